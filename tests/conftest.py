@@ -82,6 +82,5 @@ def no_process_is_left() -> Iterator[None]:
         return
     wait_until(
         lambda: Counter(child_processes().values()) <= before,
-        timeout_s=5,
         what=f"the end of this test's child processes {child_processes()}",
     )

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from dynamo.cli.local_cluster import free_ports
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 _has_java = bool(shutil.which("java") or os.environ.get("JAVA_HOME"))
 needs_spark = pytest.mark.skipif(
@@ -30,7 +30,7 @@ def stop_java() -> None:
     gateway, SparkContext._gateway, SparkContext._jvm = SparkContext._gateway, None, None
     gateway.shutdown()
     gateway.proc.stdin.close()
-    gateway.proc.wait(30)
+    gateway.proc.wait(DEADLINE_S)
 
 
 @contextlib.contextmanager
@@ -64,13 +64,12 @@ def standalone_cluster(folder: Path) -> Iterator[str]:
         servers += [start(host, "worker.Worker", *limits, url) for host in hosts]
         wait_until(
             lambda: log.read_text().count("Successfully registered with master") == len(hosts),
-            120,
             "Spark's workers to find the master",
-            look_s=0.2,
+            poll_s=0.2,
         )
         yield url
     finally:
         for server in servers:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(server.pid, signal.SIGTERM)
-            server.wait(60)
+            server.wait(DEADLINE_S)

@@ -51,7 +51,7 @@ class Growing:
         process = self.processes.process(server)
         assert process is not None
         process.signal(number)
-        wait_until(lambda: not process.alive, 15, f"the end of {name}")
+        wait_until(lambda: not process.alive, f"the end of {name}")
 
     def log(self, name: str) -> str:
         (server,) = [server for server in servers(self.config) if server.name == name]
@@ -73,4 +73,4 @@ class Growing:
     def settle(self) -> None:
         """Wait until nothing of a change is left to do."""
         done = "the end of a change"
-        wait_until(lambda: self.found("transfers")["done"], 60, done, look_s=0.1)
+        wait_until(lambda: self.found("transfers")["done"], done, poll_s=0.1)

@@ -83,7 +83,7 @@ def ssh_server(folder: Path, bashrc: str = "") -> Iterator[SshServer]:
     command = [*with_its_folder(), SSHD, "-D", "-f", folder / "sshd_config", "-E", log]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as server:
         try:
-            wait_until(lambda: _listens(port) or server.poll() is not None, 10, "sshd")
+            wait_until(lambda: _listens(port) or server.poll() is not None, "sshd")
             if server.poll() is not None:
                 pytest.skip(
                     f"sshd does not start here: {log.read_text() if log.exists() else 'no right'}"

@@ -68,7 +68,7 @@ def test_a_second_up_starts_what_is_missing_and_down_stops_what_the_file_no_long
     before = cluster.running()
     victim = servers(config)[1]
     before[victim].signal(signal.SIGKILL)
-    wait_until(lambda: not before[victim].alive, 10, "the end of n2")
+    wait_until(lambda: not before[victim].alive, "the end of n2")
     lines: list[str] = []
     cluster.up(lines.append)
     after = cluster.running()

@@ -141,7 +141,7 @@ def test_a_value_over_the_limit_is_refused(dynamo: Dynamo, tmp_path: Path) -> No
 def test_a_value_with_a_time_to_live_goes(dynamo: Dynamo, store: MemoryStore) -> None:
     done(dynamo("put", "session", "ann", "--ttl", "100ms", "--ephemeral"))
     done(dynamo("put", "stays", "bob", "--ttl", "1h"))
-    wait_until(lambda: list(store.list("")) == ["stays"], 10, "the end of the session")
+    wait_until(lambda: list(store.list("")) == ["stays"], "the end of the session")
 
 
 def test_if_absent_puts_once(dynamo: Dynamo) -> None:

@@ -17,7 +17,7 @@ from dynamo.cli.local_cluster import free_ports, write_config
 from dynamo.config import load
 from dynamo.files import CHUNK_BYTES
 from dynamo.store import MemoryStore
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 JOB = """
 import time
@@ -58,7 +58,7 @@ def job(seconds: float) -> list[str]:
 
 
 def wait_for_task(folder: Path) -> None:
-    wait_until(lambda: list(folder.glob("out/_temporary/*")), 20, "a task that writes")
+    wait_until(lambda: list(folder.glob("out/_temporary/*")), "a task that writes")
 
 
 @pytest.mark.parametrize(
@@ -70,13 +70,13 @@ def test_a_job_that_is_ended_can_be_run_again(tmp_path: Path, start, number: int
     wait_for_task(tmp_path)
     running.send_signal(number)
     running.send_signal(number)  # as `timeout` does
-    _, errors = running.communicate(timeout=20)
+    _, errors = running.communicate(timeout=DEADLINE_S)
     assert running.returncode == (1 if number == signal.SIGINT else -number)
     assert errors.strip() == "Aborted!"
     assert not (tmp_path / "out").exists()
     assert list((tmp_path / "tmp").iterdir()) == []
     again = start(*job(seconds=0))
-    assert "succeeded" in again.communicate(timeout=20)[1]
+    assert "succeeded" in again.communicate(timeout=DEADLINE_S)[1]
     assert (tmp_path / "out" / "part-00000").read_text() == "a\t1\n"
 
 
@@ -93,7 +93,7 @@ def test_a_terminal_that_closes_ends_a_job_which_leaves_nothing(tmp_path: Path, 
     try:
         wait_for_task(tmp_path)
         os.close(terminal)
-        assert running.wait(20) == -signal.SIGHUP
+        assert running.wait(DEADLINE_S) == -signal.SIGHUP
     finally:
         running.kill()
         running.wait()
@@ -108,7 +108,7 @@ def test_nohup_goes_on(tmp_path: Path, start) -> None:
     )
     wait_for_task(tmp_path)
     running.send_signal(signal.SIGHUP)
-    assert "succeeded" in running.communicate(timeout=20)[1]
+    assert "succeeded" in running.communicate(timeout=DEADLINE_S)[1]
     assert running.returncode == 0
 
 
@@ -119,10 +119,10 @@ def test_servers_that_were_being_started_are_stopped(tmp_path: Path, start) -> N
     path.write_text(nodes)
     starting = start("dynamo.cli.mapreduce", "up", "--host", "127.0.0.2")  # n1 waits for n2
     cluster = ClusterProcesses(load(path))
-    wait_until(cluster.running, 20, "a server")
+    wait_until(cluster.running, "a server")
     (process,) = cluster.running().values()
     starting.send_signal(signal.SIGTERM)
-    starting.communicate(timeout=20)
+    starting.communicate(timeout=DEADLINE_S)
     assert starting.returncode == -signal.SIGTERM
     assert not process.alive
     assert cluster.running() == {}
@@ -134,7 +134,7 @@ def test_a_server_whose_terminal_closes_ends_as_by_sigterm(tmp_path: Path, start
     assert server.stdout is not None
     assert "answers" in server.stdout.readline()
     server.send_signal(signal.SIGHUP)
-    server.communicate(timeout=20)
+    server.communicate(timeout=DEADLINE_S)
     assert server.returncode == 0
 
 
@@ -151,7 +151,7 @@ def test_an_upload_that_is_interrupted_leaves_nothing(
     class Interrupting(MemoryStore):
         def multi_put(self, items, **options):
             os.kill(os.getpid(), signal.SIGINT)
-            assert told[0].wait(20)
+            assert told[0].wait(DEADLINE_S)
             return super().multi_put(items, **options)
 
     monkeypatch.setattr(file_transfer, "Event", Noted)

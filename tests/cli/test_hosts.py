@@ -21,7 +21,7 @@ from dynamo.cli.options import open_store
 from dynamo.config import load
 from tests.cli.conftest import done, failed
 from tests.cli.sshd import ROOT, SshServer, ssh_server
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 A, B = "127.0.0.2", "127.0.0.3"
 
@@ -216,12 +216,12 @@ def test_a_start_that_is_ended_leaves_nothing_on_any_host(
     ]
     with subprocess.Popen(command, cwd=ROOT, stderr=subprocess.PIPE, text=True) as starting:
         configs = [place / "cluster.ini" for place in there.values()]
-        wait_until(lambda: any(c.exists() and running(c) for c in configs), 30, "a server")
+        wait_until(lambda: any(c.exists() and running(c) for c in configs), "a server")
         starting.terminate()
-        errors = starting.communicate(timeout=60)[1]
+        errors = starting.communicate(timeout=DEADLINE_S)[1]
     assert starting.returncode == -signal.SIGTERM, errors
     # An `up` there notices a moment later that nobody waits for it.
-    wait_until(lambda: not any(c.exists() and running(c) for c in configs), 30, "their end")
+    wait_until(lambda: not any(c.exists() and running(c) for c in configs), "their end")
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from click.testing import CliRunner, Result
 from dynamo.cli.mapreduce import main
 from dynamo.config import KEYS, load
 from tests.cli.conftest import done, failed
+from tests.waiting import DEADLINE_S
 
 
 @pytest.fixture(autouse=True)
@@ -161,7 +162,7 @@ def test_up_offers_to_write_a_file_at_a_terminal(folder: Path, answer: bytes, wr
         os.write(terminal, answer)
         command = [sys.executable, "-P", "-m", "dynamo.cli.mapreduce", "up"]
         ended = subprocess.run(
-            command, stdin=its_end, stdout=its_end, stderr=its_end, timeout=60, check=False
+            command, stdin=its_end, stdout=its_end, stderr=its_end, timeout=DEADLINE_S, check=False
         )
         assert b"Write one, for a cluster on this machine? [Y/n]" in os.read(terminal, 10_000)
     finally:

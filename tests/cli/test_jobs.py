@@ -22,7 +22,7 @@ from dynamo.errors import DynamoError
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.runners.logs import is_of
 from tests.cli.conftest import TEXT, Call, done, failed
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 WORDCOUNT = Path(__file__).parents[2] / "examples" / "wordcount.py"
 
@@ -190,9 +190,7 @@ def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
     assert "mapreduce status slow" in done(mapreduce("run_job", "slow")).stdout
     failed(mapreduce("run_job", "slow"), 2, "is running already")
     assert "job slow was killed" in done(mapreduce("kill_job", "slow")).stdout
-    wait_until(
-        lambda: "job slow: killed" in mapreduce("status", "slow").stdout, 10, "the job's end"
-    )
+    wait_until(lambda: "job slow: killed" in mapreduce("status", "slow").stdout, "the job's end")
     failed(mapreduce("kill_job", "slow"), 2, "is not running")
 
 
@@ -210,16 +208,16 @@ def test_a_signal_ends_the_waiting_and_not_the_job(
     with subprocess.Popen(
         command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as waiting:
-        wait_until(lambda: _running_maps(mapreduce, "long") == 1, 20, "a running task")
+        wait_until(lambda: _running_maps(mapreduce, "long") == 1, "a running task")
         waiting.send_signal(number)
-        _, errors = waiting.communicate(timeout=10)
+        _, errors = waiting.communicate(timeout=DEADLINE_S)
     try:
         assert waiting.returncode == exit_code, errors
         assert "job long continues; `mapreduce status long --wait` waits for it again" in errors
         assert _running_maps(mapreduce, "long") == 1
     finally:
         done(mapreduce("kill_job", "long"))
-        wait_until(lambda: "killed" in mapreduce("status", "long").stdout, 10, "the job's end")
+        wait_until(lambda: "killed" in mapreduce("status", "long").stdout, "the job's end")
         done(mapreduce("rm", "long", "--output"))
 
 

@@ -16,6 +16,7 @@ from dynamo.net.client import Client
 from tests.cli.conftest import done, failed
 from tests.cli.test_keys_commands import mapreduce
 from tests.running import running
+from tests.waiting import DEADLINE_S
 
 
 @contextmanager
@@ -25,7 +26,7 @@ def writing(config: ClusterConfig, key: str) -> Iterator[None]:
 
     def write() -> None:
         number = 0
-        with Client(config.node_addresses.values(), key=key, timeout_s=30) as store:
+        with Client(config.node_addresses.values(), key=key, timeout_s=DEADLINE_S) as store:
             while not stop.wait(0.01):
                 try:
                     store.put(f"key{(number := number + 1) % 20}", b"value")
@@ -43,7 +44,7 @@ def writing(config: ClusterConfig, key: str) -> Iterator[None]:
 
 
 def is_served(config: ClusterConfig, key: str) -> bool:
-    with Client(config.node_addresses.values(), key=key, timeout_s=30) as store:
+    with Client(config.node_addresses.values(), key=key, timeout_s=DEADLINE_S) as store:
         try:
             store.get("key1")
         except NotPermitted:

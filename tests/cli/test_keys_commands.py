@@ -19,7 +19,7 @@ from tests.cli.conftest import done, failed
 from tests.cli.pages import blocks
 from tests.cli.sshd import ROOT
 from tests.running import running
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 NODE = "[node n1]\naddress = 127.0.0.1:7401\n"
 
@@ -156,7 +156,7 @@ def test_a_plain_zerorpc_client_needs_three_options(elsewhere: ClusterConfig) ->
     (program,) = (text for language, text in blocks(page) if language == "python")
     program = f"node_address = {elsewhere.nodes[0].address!r}\n{program}"
     command = [sys.executable, "-c", program]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
     assert "b'green'" in ended.stdout, ended.stderr
 
 
@@ -201,7 +201,7 @@ def test_a_revoked_key_is_refused_within_seconds(elsewhere: ClusterConfig) -> No
     add(elsewhere, "rob")
     done(dynamo("status", key="rob.key"))
     done(mapreduce("keys", "revoke", "rob", "--config", str(elsewhere.path)))
-    wait_until(lambda: dynamo("status", key="rob.key").exit_code == 1, 20, "the refusal of rob")
+    wait_until(lambda: dynamo("status", key="rob.key").exit_code == 1, "the refusal of rob")
     assert "connected as" not in dynamo("status", key="rob.key").stdout
     listing = ("keys", "list", "--config", str(elsewhere.path))
     found = {one["name"]: one for one in json.loads(done(mapreduce(*listing, "--json")).stdout)}

@@ -15,7 +15,7 @@ from dynamo.net.client import Client
 from dynamo.protocol.messages import Get, GetReply, Item, Put, PutReply
 from dynamo.values.cluster import RingVersion
 from tests.cli.growing import Growing
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -131,7 +131,7 @@ def test_a_plan_counts_the_bytes_that_a_node_would_get(cluster: Growing) -> None
 
     # It gets 48 of 64 partitions. Nodes measure theirs now and then only.
     expected = pytest.approx(3_000_000 * 48 / 64, rel=0.1)
-    wait_until(lambda: gets_bytes() == expected, 20, "three quarters of the bytes", look_s=0.3)
+    wait_until(lambda: gets_bytes() == expected, "three quarters of the bytes", poll_s=0.3)
 
 
 def test_a_plan_warns_of_replicas_that_there_will_not_be(cluster: Growing) -> None:
@@ -256,7 +256,7 @@ def test_a_node_that_was_removed_as_dead_joins_without_what_it_held_only(own: Gr
     def refusal() -> str:
         return own.call("join", "n4").stderr
 
-    wait_until(lambda: "n4 was removed from this cluster" in refusal(), 20, "n4 to hear of it")
+    wait_until(lambda: "n4 was removed from this cluster" in refusal(), "n4 to hear of it")
     assert f"move its data folder {n4.data} away" in refusal()
     assert own.found("plan")["plan"] is None
     own.signal("n4", signal.SIGTERM)
@@ -307,6 +307,8 @@ def test_a_node_that_moves_to_another_address_is_found_there(restarting: Growing
         restarting.take_out("n2")
         restarting.add("n2", port)
         restarting.up()
-        wait_until(lambda: client.put("after", b"2", w=3, timeout_s=5), 20, "n2 at its new address")
+        wait_until(
+            lambda: client.put("after", b"2", w=3, timeout_s=DEADLINE_S), "n2 at its new address"
+        )
     for cluster in admin.survey(restarting.config.node_addresses).by_node.values():
         assert cluster.members["n2"].address == f"127.0.0.1:{port}"

@@ -39,7 +39,7 @@ def start(tmp_path: Path) -> Iterator[Callable[[str], Process]]:
     def run(program: str) -> Process:
         log = tmp_path / f"{len(started)}.log"
         started.append(processes.start([sys.executable, "-c", program], log))
-        wait_until(lambda: "ready" in log.read_text(), 10, "the program's first line")
+        wait_until(lambda: "ready" in log.read_text(), "the program's first line")
         return started[-1]
 
     yield run
@@ -82,7 +82,7 @@ def test_a_process_whose_first_thread_has_ended_is_alive_and_then_awaited(
     start: Callable[[str], Process],
 ) -> None:
     process = start(HEADLESS)
-    wait_until(lambda: processes.start_time(process.pid) is None, 10, "the end of the thread")
+    wait_until(lambda: processes.start_time(process.pid) is None, "the end of the thread")
     assert process.alive
     assert processes.stop([process], grace_s=10) == []
     with pytest.raises(ChildProcessError):
@@ -96,7 +96,7 @@ def test_a_process_that_is_no_child_is_seen(start: Callable[[str], Process]) -> 
 
 def test_an_ended_child_is_not_alive(tmp_path: Path) -> None:
     process = processes.start([sys.executable, "-c", ""], tmp_path / "log")
-    wait_until(lambda: not process.alive, 10, "the end of an empty program")
+    wait_until(lambda: not process.alive, "the end of an empty program")
 
 
 def test_without_proc_ps_says_the_same(

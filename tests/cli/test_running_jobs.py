@@ -21,7 +21,7 @@ from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 ROOT = Path(__file__).parents[2]
 PAGES = ("running-jobs.md", "python-api.md")
@@ -141,7 +141,7 @@ def test_a_second_ctrl_c_kills_the_job_after_asking(
             command, stdin=its_end, stdout=its_end, stderr=its_end, env=environment
         ) as waiting:
             os.close(its_end)
-            wait_until(lambda: listed(mapreduce, "--state", "running"), 20, "the job's start")
+            wait_until(lambda: listed(mapreduce, "--state", "running"), "the job's start")
             waiting.send_signal(signal.SIGINT)
             seen = read_until(terminal, "Ctrl-C again")
             assert "job hangs continues; `mapreduce status hangs --wait` waits for it again" in seen
@@ -149,7 +149,7 @@ def test_a_second_ctrl_c_kills_the_job_after_asking(
             read_until(terminal, "kill job hangs? [y/N]")
             os.write(terminal, b"y\n")
             read_until(terminal, "job hangs was killed")
-            assert waiting.wait(10) == 0
+            assert waiting.wait(DEADLINE_S) == 0
     finally:
         os.close(terminal)
     assert [r["state"] for r in listed(mapreduce, "--name", "hangs")] == ["killed"]
@@ -165,5 +165,5 @@ def read_until(terminal: int, text: str) -> str:
             seen += os.read(terminal, 10_000).decode(errors="replace")
         return text in seen
 
-    wait_until(found, 20, repr(text))
+    wait_until(found, repr(text))
     return seen

@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from dynamo.cli.dynamo import main as dynamo
 from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main as mapreduce
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 PAGE = (Path(__file__).parents[2] / "docs" / "services.md").read_text("utf-8")
 BIN = Path(sys.executable).parent
@@ -93,7 +93,7 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
 def served(start: Start, commands: list[list[str]], *request: str) -> str:
     """Start the servers, the node last; what `dynamo` prints for a request; stop them."""
     servers = [start(command) for command in reversed(commands)]
-    wait_until(lambda: CliRunner().invoke(mapreduce, ["status"]).exit_code == 0, 30, "all servers")
+    wait_until(lambda: CliRunner().invoke(mapreduce, ["status"]).exit_code == 0, "all servers")
     printed = CliRunner().invoke(dynamo, request).stdout
     for server in servers:
         server.terminate()
@@ -112,7 +112,7 @@ def test_units_and_containers_run_a_cluster(start: Start, tmp_path: Path) -> Non
 
 def test_an_error_in_the_configuration_is_not_repeated(start: Start) -> None:
     for unit, command in zip(units().values(), unit_commands(["x", "x", "x"])):
-        assert start(command).wait(20) == int(setting(unit, "RestartPreventExitStatus"))
+        assert start(command).wait(DEADLINE_S) == int(setting(unit, "RestartPreventExitStatus"))
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")

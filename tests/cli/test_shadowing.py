@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from dynamo.cli.local_cluster import write_config
+from tests.waiting import DEADLINE_S
 
 JOB = """
 from helpers import words
@@ -45,7 +46,7 @@ def mapreduce(folder: Path, *arguments: str, first: str = "") -> str:
         env={**os.environ, "PYTHONPATH": first + os.pathsep.join(own)},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=DEADLINE_S,
         check=False,
     )
     assert ended.returncode == 0, ended.stderr

@@ -22,7 +22,7 @@ from dynamo.store import MemoryStore
 from mapreduce.data.inputs.store import paths_of
 from tests.cli.conftest import Call, done, failed
 from tests.cli.test_jobs import SLOW
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 CARELESS = """\
 from mapreduce import Mapper, Reducer
@@ -149,7 +149,7 @@ def test_a_job_whose_input_is_deleted_while_it_starts_fails(
     monkeypatch.setattr(job_creation, "send", send)
     result = mapreduce("submit", "first.py", "one.txt", "-o", "/out/first")
     failed(result, 2, "inputs of job first were deleted while it started; submit it again with")
-    wait_until(lambda: "killed" in done(mapreduce("status", "first")).stdout, 10, "the kill")
+    wait_until(lambda: "killed" in done(mapreduce("status", "first")).stdout, "the kill")
 
 
 def listing() -> str:
@@ -170,11 +170,10 @@ def test_ctrl_c_ends_the_waiting_and_a_running_job_is_not_replaced(
     ) as waiting:
         wait_until(
             lambda: any(r["name"] == "first" and r["map"]["running"] for r in master.jobs()),
-            30,
             "a running task",
         )
         waiting.send_signal(signal.SIGINT)
-        _, errors = waiting.communicate(timeout=20)
+        _, errors = waiting.communicate(timeout=DEADLINE_S)
     try:
         assert waiting.returncode == 0, errors
         assert "job first continues" in errors

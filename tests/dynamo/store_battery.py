@@ -107,14 +107,14 @@ class StoreBattery:
         store.put(at + "stays", b"1", ttl_s=3600.0, ephemeral=ephemeral)
         store.put(at + "goes", b"1", ttl_s=0.2, ephemeral=ephemeral)
         store.multi_put({at + "goes too": b"1"}, ttl_s=0.2, ephemeral=ephemeral)
-        wait_until(lambda: list(store.list(at)) == [at + "stays"], 10, "the end of both")
+        wait_until(lambda: list(store.list(at)) == [at + "stays"], "the end of both")
         assert store.get(at + "goes").values == ()
         assert store.multi_get([at + "stays", at + "goes too"])[at + "goes too"].values == ()
         assert store.get(at + "stays").value == b"1"
 
     def test_a_key_that_has_expired_can_be_put_again(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", ttl_s=0.1)
-        wait_until(lambda: not store.get(at + "key").values, 10, "its end")
+        wait_until(lambda: not store.get(at + "key").values, "its end")
         store.put(at + "key", b"2")
         assert store.get(at + "key").values == (b"2",)
 

@@ -12,7 +12,7 @@ import pytest
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 @pytest.fixture
@@ -31,8 +31,8 @@ def in_notebook(call: Callable[[], object]) -> list[str]:
         return sys._current_frames()[main].f_code is threading.Condition.wait.__code__
 
     def press() -> None:
-        began.wait(10)
-        wait_until(is_waiting, 10, "the call to wait for the server")
+        began.wait(DEADLINE_S)
+        wait_until(is_waiting, "the call to wait for the server")
         time.sleep(0.05)  # `wait` blocks a moment later, and a signal before that goes unnoticed
         signal.pthread_kill(main, signal.SIGINT)
 

@@ -40,7 +40,6 @@ from mapreduce.usercode import source_check
 from tests.mapreduce.specs import job_spec
 from tests.waiting import wait_until
 
-LONG_S = 30.0
 """How long anything may take, on a busy machine."""
 LOOK_S = 0.1
 """How often what costs the cluster calls is looked at."""
@@ -190,7 +189,7 @@ class JobCluster:
         victim = self.process(kind, name)
         self.orphans += processes.descendants([victim])
         victim.signal(signal.SIGKILL)
-        wait_until(lambda: not victim.alive, LONG_S, f"the end of {kind} {name}")
+        wait_until(lambda: not victim.alive, f"the end of {kind} {name}")
 
     def process(self, kind: str, name: str) -> Process:
         (server,) = (s for s in servers(self.config) if (s.kind, s.name) == (kind, name))
@@ -209,7 +208,7 @@ class JobCluster:
     @property
     def leader(self) -> str:
         """The master that leads."""
-        wait_until(self._leaders, LONG_S, "a master that leads")
+        wait_until(self._leaders, "a master that leads")
         return self._leaders()[0]
 
     def _leaders(self) -> list[str]:
@@ -219,14 +218,12 @@ class JobCluster:
         """Wait until all workers are known and idle."""
         wait_until(
             lambda: [w["running"] for w in self.master.workers()] == [0, 0, 0],
-            LONG_S,
             "three idle workers",
         )
 
     def wait_until_no_orphan(self) -> None:
         wait_until(
             lambda: not any(process.alive for process in self.orphans),
-            LONG_S,
             "the end of the killed servers' children",
         )
         self.orphans.clear()
@@ -264,13 +261,13 @@ class HeldJob:
         return {attempt: int(pid) for attempt, pid in found.items() if pid}
 
     def wait_until_held(self, count: int = 1) -> None:
-        wait_until(lambda: len(self.held()) >= count, LONG_S, f"{count} held tasks")
+        wait_until(lambda: len(self.held()) >= count, f"{count} held tasks")
 
     def past_tasks(self) -> list[PastTask]:
         """The tasks of the run, which has ended, as its history tells."""
         name, run = self.name, self.record()["run"]
         store = self.cluster.store
-        wait_until(lambda: run in [r.run for r in history.runs(store, name)], LONG_S, "the history")
+        wait_until(lambda: run in [r.run for r in history.runs(store, name)], "the history")
         return list(history.tasks(store, name, run))
 
     def pieces(self) -> set[str]:
@@ -282,14 +279,14 @@ class HeldJob:
         def at() -> list[str]:
             return [t["worker"] for t in self.record()["tasks"] if t["attempt"].startswith(kind)]
 
-        wait_until(at, LONG_S, f"a {kind} that runs")
+        wait_until(at, f"a {kind} that runs")
         return at()[-1]
 
     def wait_for_end(self) -> dict:
         def ended() -> bool:
             return self.record()["state"] not in ("new", "running")
 
-        wait_until(ended, LONG_S, "the end", look_s=LOOK_S)
+        wait_until(ended, "the end", poll_s=LOOK_S)
         return self.record()
 
     def check_end(self) -> dict:
@@ -308,12 +305,11 @@ class HeldJob:
 
     def check_nothing_is_left(self) -> None:
         pieces = f"the end of the pieces {self.pieces()}"
-        wait_until(lambda: not self.pieces(), LONG_S, pieces, look_s=LOOK_S)
+        wait_until(lambda: not self.pieces(), pieces, poll_s=LOOK_S)
         wait_until(
             lambda: self.cluster.keys("file:") - self._chunks_before == self._chunks(),
-            LONG_S,
             "the end of what nobody uses",
-            look_s=LOOK_S,
+            poll_s=LOOK_S,
         )
         self.cluster.wait_until_no_orphan()
 

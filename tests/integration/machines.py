@@ -29,7 +29,7 @@ from dynamo.simulation.history import Operation
 from dynamo.simulation.writes import Violation
 from dynamo.values.ring import Ring
 from dynamo.values.versions import EMPTY, Siblings
-from tests.integration.recording import LONG_S, RecordedClient, Recorder, Workload
+from tests.integration.recording import RecordedClient, Recorder, Workload
 from tests.waiting import wait_until
 
 KEYS = [f"key{number}" for number in range(1, 7)]
@@ -85,7 +85,7 @@ class Trial:
         began = time.monotonic()
         for process in killed:
             process.signal(signal.SIGKILL)
-        wait_until(lambda: not any(one.alive for one in killed), 10, f"the end of {names}")
+        wait_until(lambda: not any(one.alive for one in killed), f"the end of {names}")
         self.recorder.crashed(since=began)
 
     def start(self) -> None:
@@ -160,11 +160,11 @@ class Trial:
         """
         self.work.stop()
         w = self.config.write_quorum
-        wait_until(self._at_rest, LONG_S, "rest: all up and whole, nothing in flight, no hints")
+        wait_until(self._at_rest, "rest: all up and whole, nothing in flight, no hints")
         rested = {key: self._copies_of(key) for key in KEYS}
         self._read_back()
         with contextlib.suppress(AssertionError):  # then the disks will show it
-            wait_until(lambda: all(map(self._agrees, KEYS)), 10, "the end of all repairs")
+            wait_until(lambda: all(map(self._agrees, KEYS)), "the end of all repairs")
         self._end_processes()
         copies, hints = self._on_disk()
         self.recorder.count_deliveries()

@@ -22,7 +22,6 @@ from dynamo.simulation.history import History, Operation
 from dynamo.values.versions import Siblings
 from tests.waiting import wait_until
 
-LONG_S = 60.0
 """How long the nodes may take for anything, at most, on a busy machine."""
 OFTEN = 1_000_000
 """Deliveries of a write that may have been sent again: nobody counts them."""
@@ -171,7 +170,7 @@ class Workload:
 
     def wait_until(self, condition: Callable[[], object], what: str) -> None:
         """As `tests.waiting.wait_until`; what a thread died of is raised at once."""
-        wait_until(lambda: self._raise_failures() or condition(), LONG_S, what)
+        wait_until(lambda: self._raise_failures() or condition(), what)
 
     def stop(self) -> None:
         """Return when the operations under way have ended."""

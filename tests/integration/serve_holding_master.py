@@ -36,7 +36,7 @@ class HoldingClient(Client):
         others = {key: items[key] for key in items.keys() - held.keys()}
         written = super().multi_put(others, **options)
         if held:
-            wait_until(lambda: not self.hold.exists(), 60.0, "the end of the hold")
+            wait_until(lambda: not self.hold.exists(), "the end of the hold")
             written |= super().multi_put(held, **options)
         return written
 

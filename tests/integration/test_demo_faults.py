@@ -16,7 +16,7 @@ from dynamo.cli.options import open_master, open_store
 from dynamo.cli.processes import Process
 from dynamo.config import ClusterConfig
 from examples import demo
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 ROOT = Path(__file__).parents[2]
 LARGEST = 100
@@ -48,7 +48,6 @@ def test_a_worker_and_a_node_killed_in_the_middle_change_nothing(
         assert counters["map_output_records"] == sum(expected.values())
         wait_until(
             lambda: not any(process.alive for process in orphans),
-            timeout_s=10,
             what="the end of the killed worker's task processes",
         )
 
@@ -69,7 +68,7 @@ def kill_in_the_middle(
         assert record["state"] == "running", f"the job ended too early: {record}"
         return record["map"]["done"] >= 2
 
-    wait_until(in_the_middle, timeout_s=60, what="two map tasks done")
+    wait_until(in_the_middle, what="two map tasks done")
     running = {str(server): process for server, process in cluster.running().items()}
     victims = [running[f"worker {worker}"], running[f"node {node}"]]
     orphans += processes.descendants(victims)
@@ -77,7 +76,6 @@ def kill_in_the_middle(
         victim.signal(signal.SIGKILL)
     wait_until(
         lambda: not any(victim.alive for victim in victims),
-        timeout_s=10,
         what="the end of the killed processes",
     )
     record = master.job_status(demo.JOB)
@@ -111,11 +109,11 @@ def test_ctrl_c_stops_the_demo_and_leaves_no_process() -> None:
             [Process(running.pid, processes.start_time(running.pid) or "")]
         )
         running.send_signal(signal.SIGINT)
-        _, errors = running.communicate(timeout=30)
+        _, errors = running.communicate(timeout=DEADLINE_S)
     assert running.returncode == 1
     assert errors == "demo: stopped by Ctrl-C\n"
     assert len(family) >= 7  # three nodes, a master, three workers
-    wait_until(lambda: not any(one.alive for one in family), 10, "the end of all servers")
+    wait_until(lambda: not any(one.alive for one in family), "the end of all servers")
 
 
 def test_the_demo_sees_a_wrong_output(capsys: pytest.CaptureFixture[str]) -> None:

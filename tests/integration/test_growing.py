@@ -13,7 +13,7 @@ import pytest
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
 from tests.cli.growing import Growing
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 KEYS = 400
 PAUSE_S = 0.03
@@ -57,21 +57,21 @@ class Writer:
             key = f"counted/{count % 20}"
             try:
                 self._look(key)
-                self._client.put(key, b"%d" % count, timeout_s=20)
+                self._client.put(key, b"%d" % count, timeout_s=DEADLINE_S)
                 self.acknowledged[key] = count
             except DynamoError as error:
                 self.failed.append(error)
 
     def _look(self, key: str) -> None:
         least = self.acknowledged.get(key, 0)
-        found = self._client.get(key, timeout_s=20).value
+        found = self._client.get(key, timeout_s=DEADLINE_S).value
         if int(found or b"0") < least:
             self.wrong.append(f"{key}: {found!r}, and {least} was acknowledged")
 
     def goes_on(self) -> bool:
         """True once it has written some more."""
         before = sum(self.acknowledged.values())
-        wait_until(lambda: sum(self.acknowledged.values()) > before, 30, "the writer to go on")
+        wait_until(lambda: sum(self.acknowledged.values()) > before, "the writer to go on")
         return True
 
 
@@ -83,7 +83,7 @@ def test_all_first_nodes_go_and_nothing_is_lost(growing: Growing) -> None:
         client.multi_put(kept)
 
         def all_is_there() -> None:
-            found = client.multi_get(kept, timeout_s=30)
+            found = client.multi_get(kept, timeout_s=DEADLINE_S)
             assert {key: reading.value for key, reading in found.items()} == kept
             assert writer.goes_on()
             assert (writer.wrong, writer.failed) == ([], [])
@@ -123,7 +123,7 @@ def test_all_first_nodes_go_and_nothing_is_lost(growing: Growing) -> None:
 
         members = {member["name"] for member in growing.found("ring")["members"]}
         assert members == {"n4", "n5", "n6"}
-        wait_until(lambda: set(client.locate("kept/1")) == members, 20, "the client to follow")
+        wait_until(lambda: set(client.locate("kept/1")) == members, "the client to follow")
 
 
 @pytest.mark.slow
@@ -145,4 +145,4 @@ def test_a_node_that_is_removed_while_a_change_waits_for_it_lets_the_change_go_o
     told = {node["name"]: node["state"] for node in growing.found("transfers")["nodes"]}
     assert {name for name, state in told.items() if state == "up"} == {"n1", "n2", "n4"}
     growing.up()  # it comes back, and learns that nobody waits for it any more
-    wait_until(lambda: "n3: is not a member" in growing.log("n3"), 20, "n3 to hear that it is out")
+    wait_until(lambda: "n3: is not a member" in growing.log("n3"), "n3 to hear that it is out")

@@ -19,7 +19,6 @@ import pytest
 from dynamo import files
 from dynamo.cli import processes
 from tests.integration.job_cluster import (
-    LONG_S,
     REDUCES,
     SOURCE,
     HeldJob,
@@ -51,16 +50,16 @@ def held_in(phase: str, cluster: JobCluster, folder: Path, name: str) -> HeldJob
     if phase == "commit":
         cluster.hold_commits()
         job = HeldJob(cluster, folder, name)
-        wait_until(lambda: "part-00000" in job.output(), LONG_S, "a part of the output")
+        wait_until(lambda: "part-00000" in job.output(), "a part of the output")
         assert "part-00001" not in job.output()
     elif phase == "store":  # a map has stored some of its pieces
         job = HeldJob(cluster, folder, name, "store", memory_bytes=2 << 20, bulk_bytes=6 << 20)
         job.wait_until_held()
-        wait_until(job.pieces, LONG_S, "pieces")
+        wait_until(job.pieces, "pieces")
     elif phase == "fetch":  # reduces have fetched what there is, and a map still runs
         job = HeldJob(cluster, folder, name, "last map", bulk_bytes=1 << 20)
         job.wait_until_held()
-        wait_until(lambda: job.record()["reduce"]["running"] == 2, LONG_S, "early reduces")
+        wait_until(lambda: job.record()["reduce"]["running"] == 2, "early reduces")
     else:
         job = HeldJob(cluster, folder, name, phase)
         job.wait_until_held()
@@ -108,7 +107,7 @@ def test_a_task_that_stands_still_is_overtaken_by_its_copy(
 ) -> None:
     job = HeldJob(cluster, tmp_path, "straggler", "store", backups=True)
     job.wait_until_held()
-    wait_until(lambda: job.record()["map"]["done"] == 3, LONG_S, "the other maps")
+    wait_until(lambda: job.record()["map"]["done"] == 3, "the other maps")
     [(slow, pid)] = job.held().items()
     os.kill(pid, signal.SIGSTOP)
     job.let_go()
@@ -117,7 +116,7 @@ def test_a_task_that_stands_still_is_overtaken_by_its_copy(
     [tried] = [task for task in job.past_tasks() if task.task == slow.partition(".")[0]]
     told = [(attempt.state, attempt.backup) for attempt in tried.attempts]
     assert told == [("killed", False), ("succeeded", True)]
-    wait_until(lambda: processes.start_time(pid) is None, LONG_S, "the end of the slow one")
+    wait_until(lambda: processes.start_time(pid) is None, "the end of the slow one")
 
 
 @pytest.mark.slow
@@ -128,7 +127,7 @@ def test_a_worker_that_stands_still_does_no_harm_when_it_goes_on(
     job.wait_until_held(3)
     worker = cluster.process("worker", job.worker_of("map"))
     worker.signal(signal.SIGSTOP)
-    wait_until(lambda: len(cluster.master.workers()) == 2, LONG_S, "the worker to be missed")
+    wait_until(lambda: len(cluster.master.workers()) == 2, "the worker to be missed")
     worker.signal(signal.SIGCONT)
     job.let_go()
     job.check_end()

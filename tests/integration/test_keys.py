@@ -27,11 +27,10 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.errors import JobError
 from tests.mapreduce.specs import job_spec
 from tests.running import running
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 
-KNOWN_S = 10.0
 """How long it may take on a busy machine until all servers know of a change. It takes 2 s."""
 JOB = b"""
 import time
@@ -60,7 +59,7 @@ class Keyed(NamedTuple):
         return str(self.folder / "keys" / keyfiles.SERVER_KEY)
 
     def client(self, key: str) -> Client:
-        return Client(self.nodes, key=key, timeout_s=30)
+        return Client(self.nodes, key=key, timeout_s=DEADLINE_S)
 
     def add(self, name: str, role: Role) -> str:
         """The key file of a new person, whom all servers know."""
@@ -69,7 +68,7 @@ class Keyed(NamedTuple):
         keyfiles.write(path, new_key(name, role, cluster="test", servers=servers))
         with self.client(self.server_key) as store:
             people.add(store, keyfiles.read(path))
-        wait_until(lambda: self._is_known(str(path)), KNOWN_S, f"the servers to know {name}")
+        wait_until(lambda: self._is_known(str(path)), f"the servers to know {name}")
         return str(path)
 
     def _is_known(self, path: str) -> bool:
@@ -183,7 +182,7 @@ def test_a_revoked_key_ends_its_connections_and_opens_none(cluster: Keyed) -> No
                 return True
             return False
 
-        wait_until(is_refused, KNOWN_S, "the refusal of a revoked key")
+        wait_until(is_refused, "the refusal of a revoked key")
         with cluster.client(eve) as after, pytest.raises(NotPermitted, match="does not accept"):
             after.get("eve")
         with pytest.raises(RequestError, match="eve has no valid key"):
@@ -223,7 +222,7 @@ def answer_to(address: str, data: bytes, wait_s: float = 0.5) -> bytes:
     """What a server sends to someone who sends `data` over plain TCP."""
     host, _, port = address.rpartition(":")
     answer = b""
-    with socket.create_connection((host, int(port)), timeout=5) as connection:
+    with socket.create_connection((host, int(port)), timeout=DEADLINE_S) as connection:
         connection.settimeout(wait_s)
         with contextlib.suppress(OSError):
             connection.sendall(data)
@@ -273,7 +272,7 @@ def test_a_thousand_strangers_change_nothing(cluster: Keyed, ann: str) -> None:
         for number in range(1000):
             address = cluster.nodes[number % 3]
             host, _, port = address.rpartition(":")
-            with socket.create_connection((host, int(port)), timeout=10) as connection:
+            with socket.create_connection((host, int(port)), timeout=DEADLINE_S) as connection:
                 connection.sendall(b"\xff" + bytes(8) + b"\x7f\x03\x00NULL" + bytes(48))
         assert store.get("still").value == b"here"
         assert rss_mib() - before < 30

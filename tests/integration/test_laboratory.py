@@ -26,7 +26,7 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.cli.options import open_master
 from tests.cli.pages import blocks, commands, prints
-from tests.integration.job_cluster import LONG_S, HeldJob, JobCluster
+from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -207,7 +207,7 @@ def test_the_page_s_run_by_hand_counts_eight(
 @pytest.mark.slow
 def test_when_anybody_says_that_it_is_the_end_the_output_is_final(jobs: dict[str, HeldJob]) -> None:
     job = jobs["early_exit"]
-    wait_until(lambda: job.record()["reduce"]["done"] > 0, LONG_S, "the reduces that are quick")
+    wait_until(lambda: job.record()["reduce"]["done"] > 0, "the reduces that are quick")
     with ThreadPoolExecutor() as observers:
         seen = [observers.submit(observed, job, ended) for ended in (waits, asks, looks)]
         assert job.record()["state"] == "running"
@@ -233,12 +233,12 @@ def waits(job: HeldJob) -> None:
 
 def asks(job: HeldJob) -> None:
     with contextlib.closing(open_master(job.cluster.config)) as master:
-        wait_until(lambda: master.job_status(job.name)["ended_at"], 2 * LONG_S, "the end")
+        wait_until(lambda: master.job_status(job.name)["ended_at"], "the end")
 
 
 def looks(job: HeldJob) -> None:
     success = f"{job.spec.output}/_SUCCESS"
-    wait_until(lambda: files.paths_under(job.cluster.store, success), 2 * LONG_S, success)
+    wait_until(lambda: files.paths_under(job.cluster.store, success), success)
 
 
 # Exits and stalls ---------------------------------------------------------------------------------

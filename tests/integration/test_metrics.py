@@ -19,7 +19,7 @@ from dynamo.net import exporter, node_metrics
 from dynamo.net.exporter import Metric
 from mapreduce.cluster import master_metrics, worker_metrics
 from tests.running import running
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "monitoring"
 METRICS = (*node_metrics.METRICS, *master_metrics.METRICS, *worker_metrics.METRICS)
@@ -51,7 +51,7 @@ def addresses(config: ClusterConfig) -> list[str]:
 
 
 def read(address: str) -> str:
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=20) as answer:
+    with urllib.request.urlopen(f"http://{address}/metrics", timeout=DEADLINE_S) as answer:
         return str(answer.read().decode())
 
 
@@ -91,8 +91,8 @@ def test_prometheus_reads_every_server(cluster: ClusterConfig, tmp_path: Path) -
         return {one["metric"]["instance"]: one["value"][1] for one in answer["data"]["result"]}
 
     try:
-        wait_until(lambda: found("up") == dict.fromkeys(addresses(cluster), "1"), 60, "all servers")
-        wait_until(lambda: len(found("dynamo_partitions_owned")) == 2, 10, "the nodes' metrics")
+        wait_until(lambda: found("up") == dict.fromkeys(addresses(cluster), "1"), "all servers")
+        wait_until(lambda: len(found("dynamo_partitions_owned")) == 2, "the nodes' metrics")
         assert found("mapreduce_master_leads") == {cluster.masters[0].metrics: "1"}
         assert found("mapreduce_worker_has_master") == {cluster.workers[0].metrics: "1"}
     finally:
@@ -101,7 +101,7 @@ def test_prometheus_reads_every_server(cluster: ClusterConfig, tmp_path: Path) -
 
 
 def read_url(url: str) -> Any:
-    with urllib.request.urlopen(url, timeout=20) as answer:
+    with urllib.request.urlopen(url, timeout=DEADLINE_S) as answer:
         return answer.read()
 
 

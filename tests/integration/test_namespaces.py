@@ -68,7 +68,7 @@ def test_an_unplugged_host_reaches_nobody_until_all_is_healed(network: Network) 
     assert not arrives(network, "a", "b") and not arrives(network, "b", "c")
     assert arrives(network, "a", "c")
     network.heal()
-    wait_until(lambda: arrives(network, "b", "c"), 10, "the way to an unplugged host")
+    wait_until(lambda: arrives(network, "b", "c"), "the way to an unplugged host")
 
 
 def test_nothing_is_left_of_a_network_whose_test_fails() -> None:

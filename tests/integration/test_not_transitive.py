@@ -125,19 +125,17 @@ def test_a_master_that_does_not_reach_the_leader_does_not_take_the_lead(
                 one.leader_info.leader for one in elections.values()
             )
 
-        wait_until(agree, 10.0, "a leader")
+        wait_until(agree, "a leader")
         first = elections["n1"].leader_info.leader
         term = elections[first].leader_info.term
         cut_off = next(host for host in HOSTS if host != first)
         network.separate([first], [cut_off])
-        wait_until(lambda: tried(elections[cut_off]) >= tried(elections[first]) + 2, 15.0, "tries")
+        wait_until(lambda: tried(elections[cut_off]) >= tried(elections[first]) + 2, "tries")
         assert elections[first].leader_info == (term, first)
         assert elections[first].decide("end:job", "killed", term) == "killed"
         network.heal()
-        wait_until(agree, 15.0, "one leader again")
-        wait_until(
-            lambda: elections[cut_off].decided == {"end:job": "killed"}, 5.0, "what it missed"
-        )
+        wait_until(agree, "one leader again")
+        wait_until(lambda: elections[cut_off].decided == {"end:job": "killed"}, "what it missed")
 
 
 def tried(election: Election) -> int:

@@ -238,13 +238,11 @@ def test_kill_job_ends_all_that_runs_inside(
     idle = sandbox.OWN_PROCESSES + 1
     wait_until(
         lambda: len(processes.descendants([process])) > idle,
-        30,
         "the program that the task has started",
     )
     call(mapreduce, "kill_job", "hangs")
     wait_until(
         lambda: len(processes.descendants([process])) <= idle,
-        2,
         "the end of all that it has started",
     )
     call(mapreduce, "rm", "hangs")

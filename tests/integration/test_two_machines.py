@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.namespaces import Network, why_not
+from tests.waiting import DEADLINE_S
 
 TEXT = "to be or not to be\n" * 200
 
@@ -33,7 +34,7 @@ def run(network: Network, host: str, folder: Path, *words: str, **environment: s
         env={**os.environ, **environment},
         capture_output=True,
         text=True,
-        timeout=120,
+        timeout=DEADLINE_S,
         check=False,
     )
     assert ended.returncode == 0, f"{words}: {ended.stderr}"

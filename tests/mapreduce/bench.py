@@ -12,7 +12,7 @@ from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.processes.executor import Executor, Outcome
 from mapreduce.runners.folderstore import FolderStore
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 class Bench:
@@ -49,7 +49,7 @@ class Bench:
 
     def run(self, setup: str, **options: object) -> Outcome:
         self.executor.start(*self.order(setup, **options))  # type: ignore[arg-type]
-        return self.done.get(timeout=30)
+        return self.done.get(timeout=DEADLINE_S)
 
     def others(self) -> list[int]:
         """Living processes that come from this bench and are no children of this process."""
@@ -62,7 +62,7 @@ class Bench:
     def told(self, name: str) -> str:
         """What user code has written into a file, once it is there."""
         path = self.folder / name
-        wait_until(lambda: path.exists() and path.read_text().endswith("\n"), 20, name)
+        wait_until(lambda: path.exists() and path.read_text().endswith("\n"), name)
         return path.read_text().strip()
 
     def tell(self, name: str, value: str) -> str:

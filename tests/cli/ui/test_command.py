@@ -16,6 +16,7 @@ from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import ConfigError
 from tests.running import running
+from tests.waiting import DEADLINE_S
 
 
 def ui(config: ClusterConfig, *arguments: str) -> Result:
@@ -86,7 +87,7 @@ def test_the_cluster_runs_if_the_port_of_its_dashboard_is_in_use(tmp_path: Path)
 def get(link: str) -> int:
     """The status of the reply to a link."""
     address, _, path = link.removeprefix("http://").partition("/")
-    connection = HTTPConnection(address, timeout=30)
+    connection = HTTPConnection(address, timeout=DEADLINE_S)
     try:
         connection.request("GET", f"/{path}")
         return connection.getresponse().status

@@ -5,7 +5,7 @@ import threading
 from dynamo.cli.ui import questions
 from dynamo.cli.ui.questions import Answer, Question
 from dynamo.errors import Unreachable
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 def test_many_readers_ask_once() -> None:
@@ -14,7 +14,7 @@ def test_many_readers_ask_once() -> None:
 
     def ask() -> int:
         calls.append(1)
-        may_answer.wait(10)
+        may_answer.wait(DEADLINE_S)
         return 7
 
     asked = Question(ask)
@@ -48,7 +48,7 @@ def test_an_old_answer_is_shown_with_the_error() -> None:
     asked = Question(ask, every_s=0.0)
     assert asked.answer()[:2] == (7, "")
     asked.ask_again()
-    wait_until(lambda: asked.answer().error, 5, "the second answer")
+    wait_until(lambda: asked.answer().error, "the second answer")
     assert asked.answer()[:2] == (7, "no master answers")
 
 
@@ -58,14 +58,14 @@ def test_what_was_asked_before_a_change_is_asked_again() -> None:
 
     def ask() -> str:
         state = next(states)
-        may_answer.wait(10)
+        may_answer.wait(DEADLINE_S)
         return state
 
     asked = Question(ask, every_s=3600.0)
     assert asked.answer().value is None
     asked.ask_again()  # while the first answer is on its way
     may_answer.set()
-    wait_until(lambda: asked.answer().value == "paused", 5, "the new state")
+    wait_until(lambda: asked.answer().value == "paused", "the new state")
 
 
 def test_a_slow_answer_is_asked_for_less_often(monkeypatch) -> None:

@@ -20,6 +20,7 @@ from dynamo.disk.contract import (
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed
 from tests.dynamo.disk.engines import ENGINES, engine_named
+from tests.waiting import DEADLINE_S
 
 Reopen = Callable[[], Disk]
 """Closes the disk, if it is open, and opens it again as it was left."""
@@ -191,7 +192,7 @@ def test_kill_9_of_the_writer_loses_nothing_committed_and_halves_nothing(
     writer.send_signal(signal.SIGKILL)
     told = writer.stdout.read().splitlines()
     writer.stdout.close()
-    writer.wait(timeout=10)
+    writer.wait(timeout=DEADLINE_S)
     committed = int(told[-1]) if told else committed
     disk = engine(folder)
     left = [key.split()[1] for key, _ in disk.scan(b"left", b"lefu")]
@@ -249,7 +250,7 @@ def test_a_disk_that_is_full_is_one_clear_error(engine: type[LocalDisk], tmp_pat
         [sys.executable, "-c", FILLER, str(folder), engine.engine],
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=DEADLINE_S,
     )
     assert "can't write 1,000 changes: " in done.stdout
     disk = engine(folder)

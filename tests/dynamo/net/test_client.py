@@ -30,7 +30,7 @@ from dynamo.protocol.messages import Get
 from dynamo.store import Written
 from dynamo.values.versions import NOTHING_SEEN
 from tests.dynamo.net.conftest import addresses
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 def kill(config: ClusterConfig, *names: str, with_signal: int = signal.SIGKILL) -> None:
@@ -41,7 +41,7 @@ def kill(config: ClusterConfig, *names: str, with_signal: int = signal.SIGKILL) 
         assert process is not None
         os.kill(process.pid, with_signal)
         if with_signal == signal.SIGKILL:
-            wait_until(lambda process=process: not process.alive, 10, f"end of {process}")
+            wait_until(lambda process=process: not process.alive, f"end of {process}")
 
 
 def test_what_is_put_can_be_read_by_another_client(client: Client, cluster: ClusterConfig) -> None:
@@ -133,7 +133,7 @@ def test_siblings_that_would_be_too_large_are_refused_with_what_to_do(
     """One node has all the siblings, however busy it and the others are."""
     monkeypatch.setattr(link, "SILENCE_S", 3600.0)  # of the client's links
     value = bytes(8 << 20)
-    with Client(addresses(cluster), prefer="n1", timeout_s=60) as client:
+    with Client(addresses(cluster), prefer="n1", timeout_s=DEADLINE_S) as client:
         for _ in range(2):
             client.put("large", value, context={}, w=1)
         with pytest.raises(TooLarge, match=r"siblings of 25,165,824 bytes are .* with its context"):
@@ -214,20 +214,20 @@ def test_who_stops_awaiting_a_future_harms_no_later_call(client: Client) -> None
             await asyncio.wait_for(asyncio.wrap_future(client.put_async("slow", b"1")), 0.0)
 
     asyncio.run(give_up())
-    wait_until(lambda: client.get("slow").values == (b"1",), 10, "the put")
+    wait_until(lambda: client.get("slow").values == (b"1",), "the put")
 
 
 def test_a_callback_that_exits_harms_no_later_call(client: Client) -> None:
     for _ in range(3):
         client.put_async("exits", b"1").add_done_callback(lambda _: sys.exit("from a callback"))
-    assert client.get("exits", timeout_s=60).values == (b"1",)
+    assert client.get("exits", timeout_s=DEADLINE_S).values == (b"1",)
 
 
 def test_an_unexpected_error_reaches_the_caller_and_harms_no_later_call(client: Client) -> None:
     requests = [("k", Get(1, ("k",)))]
     with pytest.raises(ZeroDivisionError):
         client._begin("get", requests, 60.0, lambda outcomes: 1 // 0).result()
-    assert client.get("k", timeout_s=60).values == ()
+    assert client.get("k", timeout_s=DEADLINE_S).values == ()
 
 
 def test_nobody_there_is_an_error_at_the_deadline() -> None:
@@ -245,7 +245,7 @@ def test_closing_ends_the_calls_that_wait() -> None:
     waiting = client.put_async("k", b"v")
     client.close()
     with pytest.raises(Unreachable, match="closed"):
-        waiting.result(timeout=5)
+        waiting.result(timeout=DEADLINE_S)
 
 
 def test_an_error_in_the_thread_of_a_client_ends_all_its_calls(
@@ -259,7 +259,7 @@ def test_an_error_in_the_thread_of_a_client_ends_all_its_calls(
         causing = client.put_async("k", b"v")
         for call in waiting, causing:
             with pytest.raises(Unreachable, match=r"has failed, make a new one: TypeError\("):
-                call.result(timeout=60)
+                call.result(timeout=DEADLINE_S)
     for later in lambda: client.get("k"), client.status:
         with pytest.raises(Unreachable, match="has failed, make a new one"):
             later()
@@ -339,8 +339,8 @@ def test_a_stopped_node_delays_nobody_past_the_deadline(own_cluster: ClusterConf
         kill(own_cluster, "n1", with_signal=signal.SIGSTOP)
         try:
             began = time.monotonic()
-            client.put("k", b"2", timeout_s=8)
-            assert client.get("k", timeout_s=8).value == b"2"
+            client.put("k", b"2", timeout_s=DEADLINE_S)
+            assert client.get("k", timeout_s=DEADLINE_S).value == b"2"
             assert time.monotonic() - began < 8
         finally:
             kill(own_cluster, "n1", with_signal=signal.SIGCONT)
@@ -362,10 +362,10 @@ def test_puts_go_on_from_many_threads_while_a_node_dies(own_cluster: ClusterConf
 
     with Client(addresses(own_cluster)) as client, ThreadPoolExecutor(8) as pool:
         writers = [pool.submit(write, number, client) for number in range(8)]
-        wait_until(lambda: len(acknowledged) > 100, 20, "the first puts")
+        wait_until(lambda: len(acknowledged) > 100, "the first puts")
         kill(own_cluster, "n2")
         before = len(acknowledged)
-        wait_until(lambda: len(acknowledged) > before + 500, 30, "puts after the death")
+        wait_until(lambda: len(acknowledged) > before + 500, "puts after the death")
         stop.set()
         for writer in writers:
             writer.result()

@@ -15,7 +15,7 @@ from dynamo.net.client import Client
 from dynamo.store import Written
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.test_client import kill
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 def log_of(config: ClusterConfig, name: str) -> str:
@@ -27,7 +27,7 @@ def test_what_a_killed_node_had_to_do_for_a_client_is_done_by_others_at_once(
     own_cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link, "SILENCE_S", 3600.0)  # of the client's links
-    with Client(addresses(own_cluster), prefer="n1", timeout_s=60) as client:
+    with Client(addresses(own_cluster), prefer="n1", timeout_s=DEADLINE_S) as client:
         client.put("warm", b"up")
         kill(own_cluster, "n1", with_signal=signal.SIGSTOP)
         # The node has them, and answers none.
@@ -47,7 +47,7 @@ def test_the_other_nodes_know_at_once_that_one_has_been_killed(
         kill(own_cluster, "n3")
         writes: list[Future[Written]] = [client.put_async(str(n), b"") for n in range(50)]
         assert all("n3" not in write.result().nodes for write in writes)
-        wait_until(lambda: "considers n3 down" in log_of(own_cluster, "n1"), 20, "the news")
+        wait_until(lambda: "considers n3 down" in log_of(own_cluster, "n1"), "the news")
     assert "considers n3 down: connection closed" in log_of(own_cluster, "n1")
 
 
@@ -57,9 +57,9 @@ def test_a_stopped_node_is_suspected_and_not_taken_for_gone(own_cluster: Cluster
         client.put("before", b"", w=3)
         kill(own_cluster, "n3", with_signal=signal.SIGSTOP)
         client.put("meanwhile", b"", w=2)
-        wait_until(lambda: "considers n3 down" in log_of(own_cluster, "n1"), 20, "the suspicion")
+        wait_until(lambda: "considers n3 down" in log_of(own_cluster, "n1"), "the suspicion")
         kill(own_cluster, "n3", with_signal=signal.SIGCONT)
-        wait_until(lambda: "n3 is back" in log_of(own_cluster, "n1"), 20, "its return")
+        wait_until(lambda: "n3 is back" in log_of(own_cluster, "n1"), "its return")
         assert "n3" in client.put("after", b"", w=3).nodes
     assert "considers n3 down: no answer" in log_of(own_cluster, "n1")
     assert "connection closed" not in log_of(own_cluster, "n1")

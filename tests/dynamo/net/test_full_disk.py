@@ -15,7 +15,7 @@ from dynamo.errors import DynamoError, QuorumFailed, ReadOnly
 from dynamo.net.client import Client
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.test_client import kill
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 MIB = 1 << 20
 
@@ -33,7 +33,7 @@ class Volume:
 
     def unmount(self) -> None:
         """The kernel may hold it for a moment after the last process that used it has ended."""
-        wait_until(self._unmounted, 10, f"the unmounting of {self.folder}")
+        wait_until(self._unmounted, f"the unmounting of {self.folder}")
 
     def _unmounted(self) -> bool:
         return subprocess.run(["umount", str(self.folder)], capture_output=True).returncode == 0
@@ -137,7 +137,7 @@ def test_a_full_node_refuses_writes_goes_on_reading_and_recovers(
         volume.fill(but_bytes=8 * MIB)
         written = client.multi_put(dict.fromkeys(keys, b"2"))
         assert {w.nodes for w in written.values()} <= {("n1", "n3"), ("n3", "n1")}
-        wait_until(lambda: why_read_only(client, config, "n2"), 10, "n2 to know that it is full")
+        wait_until(lambda: why_read_only(client, config, "n2"), "n2 to know that it is full")
         assert "is full: 8.0 MiB are free, 16.0 MiB are needed" in why_read_only(
             client, config, "n2"
         )
@@ -147,12 +147,12 @@ def test_a_full_node_refuses_writes_goes_on_reading_and_recovers(
 
         kill(config, "n2")
         up(config)
-        wait_until(lambda: client.get("key 2", r=3).value == b"2", 20, "n2 to read again")
+        wait_until(lambda: client.get("key 2", r=3).value == b"2", "n2 to read again")
         assert client.put("key 2", b"3").nodes
-        wait_until(lambda: why_read_only(client, config, "n2"), 10, "n2 to know that it is full")
+        wait_until(lambda: why_read_only(client, config, "n2"), "n2 to know that it is full")
 
         volume.make_room()
-        wait_until(lambda: not why_read_only(client, config, "n2"), 10, "n2 to take writes again")
+        wait_until(lambda: not why_read_only(client, config, "n2"), "n2 to take writes again")
         assert set(client.put("key 3", b"3", w=3).nodes) == {"n1", "n2", "n3"}
         last = dict.fromkeys(keys, b"2") | {"key 1": b"all three", "key 2": b"3", "key 3": b"3"}
         assert {key: r.value for key, r in client.multi_get(keys).items()} == last
@@ -205,7 +205,7 @@ def test_a_disk_that_is_full_to_the_last_byte_loses_nothing_acknowledged(
                 kill(config, "n2")
             volume.make_room()
             up(config)
-            wait_until(lambda: can_put(client), 20, "n2 to take writes again")
+            wait_until(lambda: can_put(client), "n2 to take writes again")
             found = client.multi_get(acknowledged)
             assert {key: reading.value for key, reading in found.items()} == acknowledged
             assert len(list(client.list("large"))) in (len(acknowledged), len(acknowledged) + 1)
@@ -238,7 +238,7 @@ def test_a_disk_that_turns_read_only_refuses_writes_and_reads_go_on(
             ext4_volume.unmount()
             ext4_volume.mount()
             up(config)
-            assert client.get("key", timeout_s=20).value == b"before"
-            client.put("key", b"after", timeout_s=20)
+            assert client.get("key", timeout_s=DEADLINE_S).value == b"before"
+            client.put("key", b"after", timeout_s=DEADLINE_S)
     finally:
         ClusterProcesses(config).down(say=lambda line: None)

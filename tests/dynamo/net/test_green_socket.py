@@ -10,6 +10,7 @@ from zmq.error import Again, ZMQError
 
 from dynamo.net.green_socket import GreenSocket
 from dynamo.net.sockets import SocketContext
+from tests.waiting import DEADLINE_S
 
 Pair = tuple[GreenSocket, GreenSocket]
 
@@ -17,7 +18,7 @@ Pair = tuple[GreenSocket, GreenSocket]
 @pytest.fixture
 def pair() -> Iterator[Pair]:
     """Two connected sockets with room for few messages."""
-    with SocketContext(None) as context, gevent.Timeout(10):
+    with SocketContext(None) as context, gevent.Timeout(DEADLINE_S):
         ends = context.socket(DEALER), context.socket(DEALER)
         for end in ends:
             end.setsockopt(RCVHWM, 50)

@@ -11,7 +11,7 @@ from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.test_client import kill
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 def hints(client: Client) -> dict[str, int]:
@@ -32,7 +32,7 @@ def test_a_node_that_was_dead_is_given_what_it_missed_with_no_read(
     with Client(addresses(four_nodes), prefer="n1") as client:
         client.multi_put(dict.fromkeys(keys, b"before"))
         kill(four_nodes, "n2")
-        client.put("to notice", b"", timeout_s=20)
+        client.put("to notice", b"", timeout_s=DEADLINE_S)
         missed = [key for key in keys if "n2" in client.locate(key)]
 
         def all_are_kept() -> bool:
@@ -40,9 +40,9 @@ def test_a_node_that_was_dead_is_given_what_it_missed_with_no_read(
             client.multi_put(dict.fromkeys(keys, b"after"))
             return hints(client).get("n2", 0) >= len(missed)
 
-        wait_until(all_are_kept, 20, "hints for all it missed")
+        wait_until(all_are_kept, "hints for all it missed")
         ClusterProcesses(four_nodes).up(say=lambda line: None)
-        wait_until(lambda: hints(client) == {}, 30, "all hints delivered")
+        wait_until(lambda: hints(client) == {}, "all hints delivered")
     with Client(addresses(four_nodes), prefer="n2") as client:
         readings = [client.get(key, r=1) for key in missed]
     assert {reading.nodes for reading in readings} == {("n2",)}
@@ -54,11 +54,11 @@ def test_hints_survive_kill_9_of_the_node_that_keeps_them(four_nodes: ClusterCon
     keys = [f"key {number}" for number in range(100)]
     with Client(addresses(four_nodes), prefer="n1") as client:
         kill(four_nodes, "n2")
-        client.multi_put(dict.fromkeys(keys, b"v"), timeout_s=20)
-        wait_until(lambda: hints(client).get("n2", 0) > 0, 20, "hints")
+        client.multi_put(dict.fromkeys(keys, b"v"), timeout_s=DEADLINE_S)
+        wait_until(lambda: hints(client).get("n2", 0) > 0, "hints")
         kill(four_nodes, "n1", "n3", "n4")
         ClusterProcesses(four_nodes).up(say=lambda line: None)
-        wait_until(lambda: hints(client) == {}, 30, "all hints delivered")
+        wait_until(lambda: hints(client) == {}, "all hints delivered")
         assert {r.value for r in client.multi_get(keys).values()} == {b"v"}
 
 
@@ -68,9 +68,9 @@ def test_explain_names_who_keeps_a_copy_for_whom(four_nodes: ClusterConfig) -> N
         client.put("kept", b"before", w=3)
         *_, absent = owners = client.locate("kept")
         kill(four_nodes, absent)
-        client.put("kept", b"after", timeout_s=20)
+        client.put("kept", b"after", timeout_s=DEADLINE_S)
         (substitute,) = four_nodes.node_addresses.keys() - set(owners)
-        wait_until(lambda: hints(client).get(absent), 20, "the hint")
+        wait_until(lambda: hints(client).get(absent), "the hint")
     result = CliRunner().invoke(main, ["explain", "kept", "--config", str(four_nodes.path)])
     assert f"{absent} (no answer): nothing listens at" in result.stdout
     assert re.search(

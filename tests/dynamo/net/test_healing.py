@@ -30,7 +30,7 @@ def test_a_damaged_copy_is_refused_healed_and_told_of(own_cluster: ClusterConfig
 
         first = copy()
         assert isinstance(first, CorruptData)
-        wait_until(lambda: isinstance(copy(), Siblings), 20, f"{victim} to heal its copy")
+        wait_until(lambda: isinstance(copy(), Siblings), f"{victim} to heal its copy")
         found = copy()
         assert isinstance(found, Siblings)
         assert found.values == (b"value",)

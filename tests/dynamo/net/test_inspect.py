@@ -26,7 +26,7 @@ from dynamo.values.versions import EMPTY, NOTHING_SEEN, Siblings, update
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.test_client import kill
 from tests.dynamo.protocol.records import store_copies
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 Call = Callable[..., Result]
 
@@ -98,7 +98,7 @@ def test_a_large_copy_is_told_whole(client: Client, cluster: ClusterConfig) -> N
 def test_an_address_where_nobody_listens_is_said_at_once() -> None:
     (port,) = free_ports(1)
     began = time.monotonic()
-    found = inspect.copies("any", {"n1": f"127.0.0.1:{port}"}, timeout_s=30)
+    found = inspect.copies("any", {"n1": f"127.0.0.1:{port}"}, timeout_s=DEADLINE_S)
     assert time.monotonic() - began < 10
     assert isinstance(found["n1"], Unreachable)
     assert str(found["n1"]) == f"nothing listens at 127.0.0.1:{port}"
@@ -145,7 +145,7 @@ def test_a_replica_that_missed_a_write_is_behind_until_a_get(
     text = call(cluster, "explain", "stale").stdout
     assert f"(behind): lacks {new}; still has {old}, which was replaced" in text
     client.get("stale")
-    wait_until(lambda: explained(cluster, "stale")["agree"], 10, "read repair")
+    wait_until(lambda: explained(cluster, "stale")["agree"], "read repair")
 
 
 def test_a_key_that_only_one_replica_has_seen(client: Client, cluster: ClusterConfig) -> None:
@@ -208,8 +208,8 @@ def end(config: ClusterConfig, name: str) -> None:
     can be a moment after the process has ended, while its threads are cleaned up."""
     kill(config, name)
     node = config.node(name)
-    wait_until(lambda: _refuses(node.address), 10, f"{node.address} to be free")
-    wait_until(lambda: _opens(node.data), 10, f"the lock of {node.data}")
+    wait_until(lambda: _refuses(node.address), f"{node.address} to be free")
+    wait_until(lambda: _opens(node.data), f"the lock of {node.data}")
 
 
 def _refuses(address: str) -> bool:

@@ -20,6 +20,7 @@ from dynamo.net.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, StoreCopiesReply
 from dynamo.values import versions
 from tests.dynamo.protocol.records import store_copies
+from tests.waiting import yield_until
 
 
 class Server:
@@ -51,7 +52,7 @@ class Server:
         self._rpc._task_pool.kill()
         self._running.kill()
         self._rpc.close()
-        wait(self.is_refusing, "the end of the port, which ZeroMQ closes in its own thread")
+        yield_until(self.is_refusing, "the end of the port, which ZeroMQ closes in its own thread")
 
     def is_refusing(self) -> bool:
         host, port = self.address.split(":")
@@ -93,13 +94,6 @@ def answer_none(envelopes: list[Envelope]) -> bytes:
     return wire.encode(wire.Frame("n2", 0, []))
 
 
-def wait(condition: Callable[[], object], what: str) -> None:
-    """Like `tests.waiting.wait_until`, and lets the greenlets run meanwhile."""
-    with gevent.Timeout(10, AssertionError(f"waited in vain for {what}")):
-        while not condition():
-            gevent.sleep(0.005)
-
-
 @pytest.fixture
 def server() -> Iterator[Server]:
     server = Server()
@@ -119,18 +113,18 @@ def test_what_is_sent_during_an_exchange_goes_in_the_next_one(
 ) -> None:
     server.may_answer.clear()
     caller.send(1)
-    wait(lambda: server.frames, "the first exchange")
+    yield_until(lambda: server.frames, "the first exchange")
     for id in range(2, 50):
         caller.send(id)
     server.may_answer.set()
-    wait(lambda: len(caller.replies) == 49, "all replies")
+    yield_until(lambda: len(caller.replies) == 49, "all replies")
     assert server.frames == [[1], list(range(2, 50))]
     assert caller.lost == []
 
 
 def test_a_large_batch_is_cut_into_frames(server: Server, caller: Caller) -> None:
     caller.send(*range(1, 11), value=bytes(2 << 20))
-    wait(lambda: len(caller.replies) == 10, "all replies")
+    yield_until(lambda: len(caller.replies) == 10, "all replies")
     assert [len(frame) for frame in server.frames] == [3, 3, 3, 1]
 
 
@@ -139,19 +133,19 @@ def test_a_request_is_not_sent_again_while_its_answer_may_come(
 ) -> None:
     server.may_answer.clear()
     caller.send(1)
-    wait(lambda: server.frames, "the first exchange")
+    yield_until(lambda: server.frames, "the first exchange")
     caller.send(1)
     caller.send(2)
     caller.send(2)
     server.may_answer.set()
-    wait(lambda: len(caller.replies) == 2, "both replies")
+    yield_until(lambda: len(caller.replies) == 2, "both replies")
     assert server.frames == [[1], [2]]
 
 
 def test_what_a_restarted_node_knows_nothing_of_is_lost(server: Server, caller: Caller) -> None:
     server.answers = answer_none
     caller.send(1, 2)
-    wait(lambda: len(caller.lost) == 2, "the news")
+    yield_until(lambda: len(caller.lost) == 2, "the news")
     assert {id for id, _ in caller.lost} == {1, 2}
     assert "restarted" in str(caller.lost[0][1])
     assert caller.link.up
@@ -163,16 +157,16 @@ def test_a_silent_node_loses_what_was_sent_and_what_waited_and_is_left_alone(
     monkeypatch.setattr(link, "SILENCE_S", 0.2)
     server.may_answer.clear()
     caller.send(1)
-    wait(lambda: server.frames, "the first exchange")
+    yield_until(lambda: server.frames, "the first exchange")
     caller.send(2)
-    wait(lambda: len(caller.lost) == 2, "the news")
+    yield_until(lambda: len(caller.lost) == 2, "the news")
     assert not caller.link.up
     caller.send(3)
     assert [id for id, _ in caller.lost] == [1, 2, 3]
     server.may_answer.set()
-    wait(lambda: caller.link.up, "the next try")
+    yield_until(lambda: caller.link.up, "the next try")
     caller.send(4)
-    wait(lambda: 4 in caller.replies, "the answer of the node that is back")
+    yield_until(lambda: 4 in caller.replies, "the answer of the node that is back")
     first, *_, last = server.connections
     assert first.incarnation == last.incarnation and first.number < last.number
 
@@ -184,17 +178,17 @@ def test_a_node_whose_exchanges_take_long_is_waited_for(
     monkeypatch.setattr(link.Patience, "expected_s", 60.0)
     server.may_answer.clear()
     caller.send(1)
-    wait(lambda: server.frames, "the first exchange")
+    yield_until(lambda: server.frames, "the first exchange")
     gevent.sleep(2 * link.HOLD_S)
     server.may_answer.set()
-    wait(lambda: caller.replies, "the answer")
+    yield_until(lambda: caller.replies, "the answer")
     assert caller.lost == []
 
 
 def test_a_node_that_answers_rubbish_is_left_alone(server: Server, caller: Caller) -> None:
     server.answers = lambda envelopes: b"rubbish"
     caller.send(1)
-    wait(lambda: caller.lost, "the news")
+    yield_until(lambda: caller.lost, "the news")
     assert "does not answer" in str(caller.lost[0][1])
 
 
@@ -204,12 +198,12 @@ def test_a_full_queue_refuses_at_once(
     monkeypatch.setattr(queue, "LIMIT_BYTES", 1 << 20)
     server.may_answer.clear()
     caller.send(1)
-    wait(lambda: server.frames, "the first exchange")
+    yield_until(lambda: server.frames, "the first exchange")
     caller.send(2, value=bytes(1 << 20))
     caller.send(3, value=bytes(1 << 20))
     assert [(id, type(error)) for id, error in caller.lost] == [(3, Overloaded)]
     server.may_answer.set()
-    wait(lambda: len(caller.replies) == 2, "the others' replies")
+    yield_until(lambda: len(caller.replies) == 2, "the others' replies")
 
 
 def test_what_was_asked_of_a_node_that_goes_is_lost_with_no_patience(
@@ -218,10 +212,10 @@ def test_what_was_asked_of_a_node_that_goes_is_lost_with_no_patience(
     monkeypatch.setattr(link, "SILENCE_S", 3600.0)
     server.may_answer.clear()
     caller.send(1)
-    wait(lambda: server.frames, "the first exchange")
+    yield_until(lambda: server.frames, "the first exchange")
     caller.send(2)
     server.close()
-    wait(lambda: len(caller.lost) == 2, "the news")
+    yield_until(lambda: len(caller.lost) == 2, "the news")
     assert {type(error) for _, error in caller.lost} == {PeerStopped}
     assert not caller.link.up
 
@@ -232,27 +226,27 @@ def test_where_nothing_listens_is_known_with_no_patience_and_found_again(
     monkeypatch.setattr(link, "SILENCE_S", 3600.0)
     server.close()
     caller.send(1)
-    wait(lambda: caller.lost, "the news")
+    yield_until(lambda: caller.lost, "the news")
     assert "nothing listens" in str(caller.lost[0][1])
     server.open()
-    wait(lambda: caller.link.up, "the node that is back")
+    yield_until(lambda: caller.link.up, "the node that is back")
     caller.send(2)
-    wait(lambda: caller.replies == [2], "its answer")
+    yield_until(lambda: caller.replies == [2], "its answer")
 
 
 def test_a_node_that_has_started_again_between_two_exchanges_loses_nothing(
     server: Server, caller: Caller
 ) -> None:
     caller.send(1)
-    wait(lambda: caller.replies == [1], "the answer")
+    yield_until(lambda: caller.replies == [1], "the answer")
     server.close()
-    wait(
+    yield_until(
         lambda: caller.link._connection and caller.link._connection.lost,
         "the end of the connection",
     )
     server.open()
     caller.send(2)
-    wait(lambda: caller.replies == [1, 2], "the answer of its next life")
+    yield_until(lambda: caller.replies == [1, 2], "the answer of its next life")
     assert caller.lost == []
 
 
@@ -262,8 +256,8 @@ def test_no_request_waits_for_a_node_that_is_silent_still(
     monkeypatch.setattr(link, "SILENCE_S", 0.1)
     server.may_answer.clear()
     caller.send(1)
-    wait(lambda: caller.lost, "the news")
-    wait(lambda: len(server.frames) >= 3, "two more tries")
+    yield_until(lambda: caller.lost, "the news")
+    yield_until(lambda: len(server.frames) >= 3, "two more tries")
     assert server.frames[1:3] == [[], []]
     assert not caller.link.up
     assert type(caller.lost[0][1]) is Unreachable
@@ -282,14 +276,14 @@ def test_a_request_is_prepared_when_its_turn_comes_and_not_sent_if_nobody_waits_
     try:
         server.may_answer.clear()
         caller.send(1)
-        wait(lambda: server.frames, "the first exchange")
+        yield_until(lambda: server.frames, "the first exchange")
         caller.send(2, 3)
         assert prepared == [1]
         assert [caller.link.has_queued(id) for id in (1, 2, 3)] == [False, True, True]
         server.may_answer.set()
-        wait(lambda: caller.replies == [1, 3], "the replies")
+        yield_until(lambda: caller.replies == [1, 3], "the replies")
         caller.send(4)
-        wait(lambda: prepared == [1, 2, 3, 4], "the turn of the last one")
+        yield_until(lambda: prepared == [1, 2, 3, 4], "the turn of the last one")
         assert server.frames == [[1], [3]]
         assert caller.lost == []
         assert caller.link.idle
@@ -305,7 +299,7 @@ def test_tries_to_reach_a_dead_node_leave_nothing(
     caller.send(1)
     counts = []
     for number in (3, 20):
-        wait(lambda: caller.link._connection_id.number >= number, "more tries")  # noqa: B023
+        yield_until(lambda: caller.link._connection_id.number >= number, "more tries")  # noqa: B023
         gc.collect()
         alive = [each for each in gc.get_objects() if isinstance(each, gevent.Greenlet) and each]
         counts.append((len(alive), len(list(Path("/proc/self/fd").iterdir()))))
@@ -321,10 +315,10 @@ def test_a_process_that_can_have_no_further_socket_goes_on_when_it_can(
     caller._context.max_sockets = 3
     others = [caller._context.socket(PAIR) for _ in range(3 - free)]
     caller.send(1)
-    wait(lambda: caller.lost, "the news")
+    yield_until(lambda: caller.lost, "the news")
     assert "can open no further connection: Too many open files" in str(caller.lost[0][1])
     for other in others:
         other.close()
-    wait(lambda: caller.link.up, "the next try")
+    yield_until(lambda: caller.link.up, "the next try")
     caller.send(2)
-    wait(lambda: caller.replies == [2], "the answer")
+    yield_until(lambda: caller.replies == [2], "the answer")

@@ -26,6 +26,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.node import Node, Step
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import initial_state
+from tests.waiting import DEADLINE_S
 
 
 class WatchedDisk(MemoryDisk):
@@ -50,7 +51,7 @@ class Bench:
         """Why each node that was made takes no writes, "" where it takes them."""
         self.loop = NodeLoop(self.make_node, self.disk)
         self.running = gevent.spawn(self.loop.run)
-        with gevent.Timeout(5):
+        with gevent.Timeout(DEADLINE_S):
             while not self.disk.commits:  # its first note of the cluster
                 gevent.sleep(0.001)
         self.disk.commits.clear()
@@ -80,7 +81,7 @@ def bench(monkeypatch: pytest.MonkeyPatch) -> Iterator[Bench]:
     bench = Bench()
     yield bench
     bench.loop.stop()
-    gevent.joinall([bench.running], timeout=5)
+    gevent.joinall([bench.running], timeout=DEADLINE_S)
     assert bench.running.dead
     bench.loop.close()
 
@@ -142,7 +143,7 @@ def test_callers_hear_that_a_node_is_there_while_it_is_busy_with_a_long_step(
 def test_what_waits_for_its_answer_is_not_taken_in_again(bench: Bench) -> None:
     frame = wire.encode(wire.Frame("client", 1, [Envelope("client", "n1", put(1))]))
     calls = [gevent.spawn(bench.loop.exchange, frame) for _ in range(2)]
-    gevent.joinall(calls, timeout=5)
+    gevent.joinall(calls, timeout=DEADLINE_S)
     assert sum(len(wire.decode(call.value).envelopes) for call in calls) == 1
     assert bench.loop.handled["Put"] == 1
 
@@ -192,7 +193,7 @@ def test_a_disk_that_recovers_takes_writes_again_and_says_so_once(
     for id in (1, 2, 3):
         assert [type(reply) for reply in bench.exchange(put(id))] == [ErrorReply]
     bench.disk.refuses = ""
-    with gevent.Timeout(5):
+    with gevent.Timeout(DEADLINE_S):
         while bench.loop.status()["read_only"]:
             gevent.sleep(0.005)
     assert [type(reply) for reply in bench.exchange(put(4))] == [PutReply]
@@ -213,7 +214,7 @@ def test_a_disk_that_fails_otherwise_ends_the_node() -> None:
     bench.disk.recover = fail  # type: ignore[method-assign]
     assert bench.exchange(put(1)) == []
     with pytest.raises(NodeFailed, match="opened again"):
-        bench.running.get(timeout=5)
+        bench.running.get(timeout=DEADLINE_S)
     bench.loop.close()
 
 
@@ -245,7 +246,7 @@ def test_callers_that_never_fetch_their_answers_share_one_bound(
         bench.loop._submit(f"client {number}", [Envelope(f"client {number}", "n1", get)])
         for number, get in enumerate(Get(1, ("key 1",)) for _ in range(50))
     ]
-    with gevent.Timeout(5):
+    with gevent.Timeout(DEADLINE_S):
         while any(session.in_progress for session in sessions):
             gevent.sleep(0.005)
     assert bench.loop._answers.used_bytes < 21 << 20
@@ -266,7 +267,7 @@ def test_past_the_limit_the_answer_is_overloaded_at_once(
     assert {reply.reason for reply in refused if isinstance(reply, ErrorReply)} == {
         ErrorReason.OVERLOADED
     }
-    assert [type(reply) for reply in first.get(timeout=5)] == [PutReply] * 8
+    assert [type(reply) for reply in first.get(timeout=DEADLINE_S)] == [PutReply] * 8
 
 
 def test_answers_that_no_frame_had_room_for_are_still_owed(bench: Bench) -> None:
@@ -280,7 +281,9 @@ def test_answers_that_no_frame_had_room_for_are_still_owed(bench: Bench) -> None
 
 
 def test_a_plain_call_gets_its_own_answer(bench: Bench) -> None:
-    assert isinstance(bench.loop.ask("put", "key", lambda id: put(id), timeout_s=5), PutReply)
+    assert isinstance(
+        bench.loop.ask("put", "key", lambda id: put(id), timeout_s=DEADLINE_S), PutReply
+    )
     status = bench.loop.status()
     assert status["handled"] == {"Put": 1}
     assert status["requests_in_flight"] == 0
@@ -295,10 +298,10 @@ def test_a_request_that_a_link_has_lost_is_news_to_the_node() -> None:
     at_work = NodeLoop(lambda read_only: node, disk)
     running = gevent.spawn(at_work.run)
     at_work._on_lost([Envelope("n1", "n2", Put(5, (Item("key", b""),), 1.0))], Unreachable("gone"))
-    with gevent.Timeout(5):
+    with gevent.Timeout(DEADLINE_S):
         while "n2" in node.members.up:
             gevent.sleep(0.005)
     assert at_work.status()["members"] == {"n2": False}
     at_work.stop()
-    running.join(timeout=5)
+    running.join(timeout=DEADLINE_S)
     at_work.close()

@@ -94,7 +94,7 @@ def test_2000_callers_with_a_mebibyte_each_are_served_or_refused_in_bounded_memo
         assert ended["Unreachable"] < CALLERS // 4, ended  # 1 in 100, on a machine that is not busy
         assert max(peak_memory_bytes(config).values()) < NODE_LIMIT_BYTES
         done = [number for number, future in enumerate(futures) if not future.exception()]
-        wait_until(lambda: can_put(clients[0]), 60, "the queues to be worked off")
+        wait_until(lambda: can_put(clients[0]), "the queues to be worked off")
         for number in done[:: len(done) // 20 + 1]:
             assert clients[0].get(f"key {number}", timeout_s=60).value == value
 

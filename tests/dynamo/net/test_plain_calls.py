@@ -10,12 +10,12 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import NodeFailed
 from dynamo.net.client import Client
 from dynamo.net.server import serve
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 @pytest.fixture
 def plain(cluster: ClusterConfig) -> Iterator[zerorpc.Client]:
-    rpc = zerorpc.Client(f"tcp://{cluster.nodes[0].address}", timeout=15)
+    rpc = zerorpc.Client(f"tcp://{cluster.nodes[0].address}", timeout=DEADLINE_S)
     yield rpc
     rpc.close()
 
@@ -35,7 +35,7 @@ def test_put_get_delete_locate_status(plain: zerorpc.Client, client: Client) -> 
 
 def test_a_plain_put_may_have_a_time_to_live(plain: zerorpc.Client) -> None:
     plain.put("passing", b"1", 0.1)
-    wait_until(lambda: plain.get("passing")["values"] == [], 10, "its end")
+    wait_until(lambda: plain.get("passing")["values"] == [], "its end")
 
 
 @pytest.mark.parametrize(

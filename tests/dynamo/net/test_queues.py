@@ -18,6 +18,7 @@ from dynamo.protocol.messages import (
     StoreCopiesReply,
 )
 from dynamo.values import versions
+from tests.waiting import DEADLINE_S
 
 
 def put(id: int, size_bytes: int = 0) -> Envelope:
@@ -70,8 +71,8 @@ def test_an_exchange_that_was_given_up_takes_no_answers_from_the_one_after_it() 
     gevent.sleep(0)
     for id in (1, 2):
         session.answer(put(id).reply(StoreCopiesReply(id)))
-    assert given_up.get(timeout=5) == []
-    assert [e.message.id for e in current.get(timeout=5)] == [1, 2]
+    assert given_up.get(timeout=DEADLINE_S) == []
+    assert [e.message.id for e in current.get(timeout=DEADLINE_S)] == [1, 2]
     session.expect([put(3)])
     session.answer(put(3).reply(StoreCopiesReply(3)))
     assert session.collect(0.0, old) == []  # it can come to be read after the new one, too

@@ -26,6 +26,6 @@ def test_tombstones_are_dropped_as_soon_as_the_file_says(tmp_path: Path) -> None
                 status = client.status().values()
                 return sum(one["dead"]["reaped"] for one in status if isinstance(one, dict))
 
-            wait_until(lambda: reaped() == 3, 60, "all three nodes to drop the tombstone")
+            wait_until(lambda: reaped() == 3, "all three nodes to drop the tombstone")
     finally:
         processes.down(say=lambda line: None)

@@ -22,7 +22,7 @@ from dynamo.protocol.messages import ErrorReply, GetCluster
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.test_client import kill
 from tests.dynamo.store_battery import StoreBattery
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 @pytest.fixture
@@ -57,7 +57,6 @@ def test_there_is_a_socket_for_each_member_whoever_was_told(
     with through_gate(members[:1], folder) as client:
         wait_until(
             lambda: sorted(path.name for path in folder.iterdir()) == sorted(members),
-            20,
             "a socket for each",
         )
         assert len(client.put("everywhere", b"yes", w=3).nodes) == 3
@@ -123,9 +122,9 @@ def test_a_large_value_is_passed_on_whole(cluster: ClusterConfig, folder: Path) 
 def test_a_node_that_dies_and_comes_back_is_known_of_through_the_relay(
     own_cluster: ClusterConfig, folder: Path
 ) -> None:
-    with through_gate(addresses(own_cluster), folder, prefer="n1", timeout_s=60) as client:
+    with through_gate(addresses(own_cluster), folder, prefer="n1", timeout_s=DEADLINE_S) as client:
         client.put("before", b"", w=3)
         kill(own_cluster, "n1")
         assert all("n1" not in client.put(f"key {n}", b"v").nodes for n in range(20))
         ClusterProcesses(own_cluster).up(say=lambda line: None)
-        wait_until(lambda: "n1" in client.put("again", b"").nodes, 30, "its return")
+        wait_until(lambda: "n1" in client.put("again", b"").nodes, "its return")

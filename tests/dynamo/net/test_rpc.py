@@ -16,6 +16,7 @@ from zmq.sugar.frame import Frame
 from dynamo.cli.local_cluster import free_ports
 from dynamo.net import rpc
 from dynamo.net.rpc import Server
+from tests.waiting import DEADLINE_S
 
 LIMIT_BYTES = 100_000
 
@@ -56,7 +57,7 @@ def connect(address: str, timeout_s: float = 30.0) -> rpc.Client:
 
 @pytest.fixture
 def client(address: str) -> Iterator[rpc.Client]:
-    client = connect(address, timeout_s=10)
+    client = connect(address, timeout_s=DEADLINE_S)
     yield client
     client.close()
 
@@ -118,7 +119,7 @@ def test_a_server_that_is_stopped_ends_its_calls_and_all_its_greenlets() -> None
     server = Server(Service(), LIMIT_BYTES)
     server.listen(address)
     running = gevent.spawn(server.run)
-    client = connect(address, timeout_s=10)
+    client = connect(address, timeout_s=DEADLINE_S)
     assert client("echo", 1) == 1
     calls = [gevent.spawn(client, "slow", 0.05) for _ in range(3)]
     gevent.sleep(0.02)
@@ -126,7 +127,7 @@ def test_a_server_that_is_stopped_ends_its_calls_and_all_its_greenlets() -> None
     assert [call.get() for call in calls] == ["done"] * 3
     server.close()
     client.close()
-    with gevent.Timeout(10, False):  # on a busy machine the last one ends a little later
+    with gevent.Timeout(DEADLINE_S, False):  # on a busy machine the last one ends a little later
         while greenlets() > before:
             gevent.sleep(0.01)
     assert greenlets() <= before
@@ -148,7 +149,7 @@ def test_calls_above_the_limit_wait_for_the_others() -> None:
     server = Server(Counting(), LIMIT_BYTES, calls_at_once=3)
     server.listen(address)
     running = gevent.spawn(server.run)
-    client = connect(address, timeout_s=10)
+    client = connect(address, timeout_s=DEADLINE_S)
     gevent.joinall([gevent.spawn(client, "count") for _ in range(50)], raise_error=True)
     assert (len(at_once), max(at_once)) == (50, 3)
     client.close()
@@ -201,7 +202,7 @@ def raw(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iter
     monkeypatch.setattr(rpc, "PING_S", request.param)
     monkeypatch.setattr(rpc, "SILENCE_S", 0.1)
     host, _, port = request.getfixturevalue("address").partition(":")
-    with gevent.Timeout(10), create_connection((host, int(port))) as raw:
+    with gevent.Timeout(DEADLINE_S), create_connection((host, int(port))) as raw:
         raw.sendall(b"\xff" + bytes(8) + b"\x7f\x03\x01" + b"NULL".ljust(52, b"\0"))
         ready = b"\x05READY\x0bSocket-Type" + struct.pack(">I", 6) + b"DEALER"
         raw.sendall(b"\x04" + bytes([len(ready)]) + ready)

@@ -18,7 +18,7 @@ from dynamo.net.client import Client
 from dynamo.net.resources import memory_now
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.test_client import kill
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 def test_the_figures_are_of_what_was_done(own_cluster: ClusterConfig) -> None:
@@ -85,7 +85,7 @@ def test_stats_are_watched_until_ctrl_c(cluster: ClusterConfig) -> None:
             assert watching.stdout is not None
             lines = [watching.stdout.readline() for _ in range(2)]
             watching.send_signal(signal.SIGINT)
-            _, errors = watching.communicate(timeout=20)
+            _, errors = watching.communicate(timeout=DEADLINE_S)
         assert watching.returncode == 0, errors
         assert errors == b""
         if arguments:
@@ -106,10 +106,10 @@ def test_a_death_and_a_return_are_a_line_each_in_the_logs_of_the_others(
     with Client(addresses(own_cluster), prefer="n1") as client:
         kill(own_cluster, "n2")
         for _ in range(20):
-            client.multi_put({f"k{number}": b"" for number in range(50)}, timeout_s=20)
-        wait_until(lambda: log_of(own_cluster, "n1"), 20, "n1 to say that n2 is down")
+            client.multi_put({f"k{number}": b"" for number in range(50)}, timeout_s=DEADLINE_S)
+        wait_until(lambda: log_of(own_cluster, "n1"), "n1 to say that n2 is down")
         ClusterProcesses(own_cluster).up(say=lambda line: None)
-        wait_until(lambda: len(log_of(own_cluster, "n1")) > 1, 20, "n1 to say that n2 is back")
+        wait_until(lambda: len(log_of(own_cluster, "n1")) > 1, "n1 to say that n2 is back")
     down, back = log_of(own_cluster, "n1")
     assert "WARNING n1: considers n2 down" in down
     assert "INFO n1: n2 is back, after" in back

@@ -214,7 +214,7 @@ def test_a_cluster_writes_the_same_bytes(case: Case, ini: Path, store: Client) -
         return [key for key in found if not key.startswith("job:")]
 
     # The master cleans up after it has told that the job has succeeded.
-    wait_until(lambda: not left(), 30, "the run's keys to go")
+    wait_until(lambda: not left(), "the run's keys to go")
 
 
 @pytest.mark.slow

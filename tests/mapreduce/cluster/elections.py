@@ -46,5 +46,5 @@ class Masters:
                 and len({s.leader for s in leader_infos}) == 1
             )
 
-        wait_until(is_settled, 10.0, "a leader")
+        wait_until(is_settled, "a leader")
         return next(one for one in self.alive.values() if one.leader_info.term)

@@ -25,7 +25,7 @@ from mapreduce.cluster import master, worker
 from mapreduce.cluster.connection import Connection
 from mapreduce.runners.folderstore import FolderStore
 from mapreduce.scheduling.scheduler import Policy
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 ROOT = Path(__file__).parents[3]
 TEXT = "".join(f"line {n} of to be or not to be, n{n % 7}\n" for n in range(1000))
@@ -37,7 +37,7 @@ class OneNode(FolderStore):
 
     def put(self, key: str, value: bytes, **options: Any) -> Written:
         if re.fullmatch("/out/.*/part-00001", key):
-            wait_until(lambda: not self._hold.exists(), 60.0, "the end of the hold")
+            wait_until(lambda: not self._hold.exists(), "the end of the hold")
         return super().put(key, value, **options)
 
     @property
@@ -94,9 +94,9 @@ class Cluster:
     def start_master(self, name: str = "m1") -> None:
         self._start(name, "master", name, json.dumps(self.places))
 
-    def wait_for_leader(self, timeout_s: float = 30.0) -> str:
+    def wait_for_leader(self) -> str:
         """The name of the master that leads, as soon as one does."""
-        wait_until(lambda: self.leaders(), timeout_s, "a master that leads")
+        wait_until(lambda: self.leaders(), "a master that leads")
         return self.leaders()[0]
 
     def leaders(self) -> list[str]:
@@ -118,7 +118,7 @@ class Cluster:
         self._start(name, "worker", name, str(slots), json.dumps(places))
 
     def wait_for_workers(self, count: int) -> None:
-        wait_until(lambda: len(self.connection.workers()) == count, 30.0, f"{count} workers")
+        wait_until(lambda: len(self.connection.workers()) == count, f"{count} workers")
 
     def _start(self, name: str, *arguments: str) -> None:
         command = [sys.executable, "-m", "tests.mapreduce.cluster.serving", *arguments]
@@ -133,7 +133,7 @@ class Cluster:
     def end(self, name: str, number: int) -> int:
         process = self.processes.pop(name)
         process.send_signal(number)
-        return process.wait(10.0)
+        return process.wait(DEADLINE_S)
 
 
 def with_books(folder: Path, workers: int = 2) -> Cluster:

@@ -7,11 +7,9 @@ master is that stood still for a while and does not know yet that it leads no mo
 import contextlib
 import io
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TypeVar
-
-import gevent
 
 from dynamo import files
 from dynamo.store import MemoryStore, Store
@@ -26,6 +24,7 @@ from mapreduce.jobs.specs import TaskResult
 from mapreduce.processes.executor import Outcome
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.scheduler import Policy
+from tests.waiting import DEADLINE_S, yield_until
 
 SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
 POLICY = Policy(takeover_wait_s=0.0, locality_wait_s=0.0)
@@ -54,7 +53,7 @@ class Gated(MemoryStore):
     def put(self, key, value, **options):
         if self.closed_for and key.startswith(self.closed_for):
             self.waiting += 1
-            assert self._open.wait(10.0)
+            assert self._open.wait(DEADLINE_S)
         return super().put(key, value, **options)
 
     def open(self) -> None:
@@ -76,7 +75,7 @@ class Succession:
         if self.terms:
             self._election.raise_above(self._election.leader_info.term)
         number = self.terms[-1].dispatcher.term if self.terms else 0
-        until(lambda: self._election.leader_info.term > number, "a new term")
+        yield_until(lambda: self._election.leader_info.term > number, "a new term")
         dispatcher = Dispatcher(
             self._store, self._election, self._election.leader_info.term, POLICY
         )
@@ -118,12 +117,6 @@ class TaskServer:
         )  # fmt: skip
         self.running += [order.attempt for order in orders.run]
         return orders
-
-
-def until(condition: Callable[[], object], what: str) -> None:
-    with gevent.Timeout(5.0, AssertionError(f"waited in vain for: {what}")):
-        while not condition():
-            gevent.sleep(0.005)
 
 
 def part(store: MemoryStore, task: TaskId, text: bytes, output: str = "/out/wc") -> TaskResult:

@@ -11,7 +11,7 @@ from mapreduce.cluster import records
 from mapreduce.jobs import store_keys
 from tests.dynamo.net.conftest import addresses, running
 from tests.dynamo.net.test_client import kill
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.slow
@@ -21,10 +21,12 @@ def test_pieces_go_that_the_node_has_missed_which_is_asked_to_delete_them(tmp_pa
     with contextmanager(running)(tmp_path) as config:
         with Client(addresses(config), prefer="n1") as client:
             kill(config, "n3")
-            client.multi_put(dict.fromkeys(keys, b"x"), ttl_s=600, ephemeral=True, timeout_s=20)
+            client.multi_put(
+                dict.fromkeys(keys, b"x"), ttl_s=600, ephemeral=True, timeout_s=DEADLINE_S
+            )
             ClusterProcesses(config).up(say=lambda line: None)
         with Client(addresses(config), prefer="n3") as client:
-            wait_until(lambda: len(client.status()) == 3, 20, "all three")
+            wait_until(lambda: len(client.status()) == 3, "all three")
             records.clean_up(client, "run")
             records.clean_up_everywhere(client, "run")
             assert list(client.list(store_keys.pieces("run"))) == []

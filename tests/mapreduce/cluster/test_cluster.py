@@ -20,7 +20,7 @@ from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
 from tests.mapreduce.cluster.serving import TEXT, Cluster, with_books
 from tests.mapreduce.specs import job_spec
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 WORDCOUNT = b"""
 from mapreduce import Mapper, Reducer
@@ -57,11 +57,11 @@ def expected() -> Counter[str]:
     return Counter(word for part in range(8) for word in TEXT[part * 17 :].split())
 
 
-def ended(cluster: Cluster, name: str, timeout_s: float = 20.0) -> dict:
+def ended(cluster: Cluster, name: str) -> dict:
     def over() -> bool:
         return cluster.connection.job_status(name)["state"] not in ("new", "running")
 
-    wait_until(over, timeout_s, f"the end of {name}")
+    wait_until(over, f"the end of {name}")
     return cluster.connection.job_status(name)
 
 
@@ -130,9 +130,7 @@ class TestJobs:
 
     def test_no_intermediate_keys_stay(self, cluster):
         record = run(cluster, "tidy")
-        wait_until(
-            lambda: not list(cluster.store.list(store_keys.pieces(record["run"]))), 5, "sweep"
-        )
+        wait_until(lambda: not list(cluster.store.list(store_keys.pieces(record["run"]))), "sweep")
 
     def test_a_job_without_reducers_writes_the_mappers_pairs(self, cluster):
         record = run(cluster, "maponly", reducers=0)
@@ -163,7 +161,7 @@ class TestJobs:
             cluster, "nowhere", code, output=f"file://{tmp_path}/out", max_attempts=1, reducers=1
         )
         assert record["state"] == "failed"
-        wait_until(lambda: not (tmp_path / "out").exists(), 10, "the output to be removed")
+        wait_until(lambda: not (tmp_path / "out").exists(), "the output to be removed")
 
     def test_a_task_that_raises_is_tried_again(self, cluster, tmp_path):
         first = tmp_path / "first"
@@ -184,7 +182,7 @@ class TestJobs:
             for k in cluster.store.list(store_keys.run_keys(record["run"]))
         ]
         assert any(b"the first try fails" in log for log in logs)
-        wait_until(lambda: "run succeeded" in said(cluster, record, "master"), 10, "it")
+        wait_until(lambda: "run succeeded" in said(cluster, record, "master"), "it")
         error = r"OSError: the first try fails, in MyMapper\.map \(wc\.py, line "
         by_master = said(cluster, record, "master")
         failure = re.search(rf"(map-\d+)\.1 failed on (w\d): {error}", by_master)
@@ -192,12 +190,12 @@ class TestJobs:
         task, worker = failure.groups()
         name = f"worker-{worker}"
         failed = f"{task}.1 failed: OSError: the first try fails, in "
-        wait_until(lambda: failed in said(cluster, record, name), 10, "the log of the worker")
+        wait_until(lambda: failed in said(cluster, record, name), "the log of the worker")
         assert f"{task}.1 accepted\n" in said(cluster, record, name)
         assert re.search(rf"assigned {task}\.2 to w\d", said(cluster, record, "master"))
         # A busy worker may return the second attempt unrun; then a later one ends the task.
         again = re.compile(rf"{task}\.([2-9]|\d\d+) done\n")
-        wait_until(lambda: again.search(said(cluster, record, "worker")), 10, "its end")
+        wait_until(lambda: again.search(said(cluster, record, "worker")), "its end")
 
     def test_reduces_begin_while_a_map_still_runs(self, cluster, tmp_path):
         go_on = tmp_path / "go on"
@@ -213,7 +211,7 @@ class TestJobs:
         def early() -> bool:
             return cluster.connection.job_status("early")["reduce"]["running"] == 2
 
-        wait_until(early, 10, "the reduces")
+        wait_until(early, "the reduces")
         assert cluster.connection.job_status("early")["map"]["done"] < 8
         go_on.touch()
         assert ended(cluster, "early")["state"] == "succeeded"
@@ -234,7 +232,7 @@ class TestJobs:
             keys = cluster.store.list(store_keys.run_keys(run_id))
             return [cluster.store.get(key).value for key in keys if ":log:" in key]
 
-        wait_until(lambda: b"so far\n" in logs(), 10, "what it has printed")
+        wait_until(lambda: b"so far\n" in logs(), "what it has printed")
         assert cluster.connection.job_status("talks")["state"] == "running"
         go_on.touch()
         assert ended(cluster, "talks")["state"] == "succeeded"
@@ -255,10 +253,10 @@ class TestJobs:
         marker = tmp_path / "pids"
         cluster.connection.new_job(spec("endless"), endless(marker))
         cluster.connection.run_job("endless")
-        wait_until(lambda: marker.exists() and processes_with(marker), 10, "the job's start")
+        wait_until(lambda: marker.exists() and processes_with(marker), "the job's start")
         started = time.monotonic()
         assert cluster.connection.kill_job("endless")["state"] == "killed"
-        wait_until(lambda: not processes_with(marker), 2.0, "the end of its processes")
+        wait_until(lambda: not processes_with(marker), "the end of its processes")
         assert time.monotonic() - started < 2.0
         assert cluster.connection.job_status("endless")["state"] == "killed"
 
@@ -268,7 +266,7 @@ class TestJobs:
         cluster.connection.new_job(spec("murder"), SLOW)
         cluster.connection.run_job("murder")
 
-        wait_until(lambda: busy(cluster, "w3"), 5, "w3 to work")
+        wait_until(lambda: busy(cluster, "w3"), "w3 to work")
         cluster.end("w3", signal.SIGKILL)
         record = ended(cluster, "murder")
         assert record["state"] == "succeeded", record["error"]
@@ -286,7 +284,7 @@ class TestServers:
         cluster.wait_for_workers(3)
         cluster.connection.new_job(spec("leaving"), endless(marker))
         cluster.connection.run_job("leaving")
-        wait_until(lambda: marker.exists() and len(processes_with(marker)) == 6, 10, "6 tasks")
+        wait_until(lambda: marker.exists() and len(processes_with(marker)) == 6, "6 tasks")
         assert cluster.end("w4", signal.SIGTERM) == 0
         assert len(processes_with(marker)) == 4
         board = cluster.connection.scoreboard()
@@ -305,7 +303,7 @@ class TestServers:
         cluster.wait_for_workers(3)
         cluster.connection.new_job(spec("reborn"), SLOW)
         cluster.connection.run_job("reborn")
-        wait_until(lambda: busy(cluster, "w5"), 5, "w5 to work")
+        wait_until(lambda: busy(cluster, "w5"), "w5 to work")
         cluster.end("w5", signal.SIGKILL)
         cluster.start_worker("w5")
         record = ended(cluster, "reborn")
@@ -318,7 +316,7 @@ class TestServers:
         original = cluster.processes.pop("w1")
         try:
             cluster.start_worker("w1")
-            wait_until(lambda: "is already running" in cluster.log("w1"), 10, "the rejection")
+            wait_until(lambda: "is already running" in cluster.log("w1"), "the rejection")
         finally:
             cluster.end("w1", signal.SIGTERM)
             cluster.processes["w1"] = original
@@ -337,7 +335,7 @@ class TestServers:
             run(cluster, "before")
             cluster.connection.new_job(spec("interrupted"), code)
             cluster.connection.run_job("interrupted")
-            wait_until(lambda: ran.exists(), 10.0, "its first task")
+            wait_until(lambda: ran.exists(), "its first task")
             cluster.end("m1", signal.SIGKILL)
             with pytest.raises(Unreachable, match="start it with `mapreduce up`"):
                 cluster.connection.jobs()
@@ -477,7 +475,7 @@ class TestAnyClient:
 
     @pytest.fixture
     def client(self, cluster):
-        client = zerorpc.Client(f"tcp://{cluster.address}", timeout=5, heartbeat=None)
+        client = zerorpc.Client(f"tcp://{cluster.address}", timeout=DEADLINE_S, heartbeat=None)
         yield client
         client.close()
 
@@ -492,12 +490,12 @@ class TestAnyClient:
         given = {"name": "plain-endless", "inputs": ["/books/0.txt"], "output": "/out/endless"}
         client.new_job(given, endless(tmp_path / "pids"))
         client.run_job("plain-endless")
-        wait_until(lambda: client.job_status("plain-endless")["map"]["running"], 10, "a task")
+        wait_until(lambda: client.job_status("plain-endless")["map"]["running"], "a task")
         states = {record["name"]: record["state"] for record in client.jobs()}
         assert states["plain-endless"] == "running"
         assert client.kill_job("plain-endless")["state"] == "killed"
         assert client.job_status("plain-endless")["state"] == "killed"
-        wait_until(lambda: client.history("plain-endless"), 10, "the history")
+        wait_until(lambda: client.history("plain-endless"), "the history")
         assert [record["state"] for record in client.history("plain-endless")] == ["killed"]
 
     @pytest.mark.parametrize(
@@ -534,7 +532,7 @@ class TestAnyClient:
                 messages.Report(worker="x", node="", slots=0, session="s", number=number)
             )
 
-        client = zerorpc.Client(f"tcp://{cluster.address}", timeout=5, heartbeat=None)
+        client = zerorpc.Client(f"tcp://{cluster.address}", timeout=DEADLINE_S, heartbeat=None)
         started = time.monotonic()
         older = client.report(report(1), **{"async": True})
         newer = client.report(report(2), **{"async": True})

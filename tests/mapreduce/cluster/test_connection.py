@@ -16,7 +16,7 @@ from dynamo.net.rpc import Server
 from mapreduce.cluster.connection import Connection
 from mapreduce.errors import JobError
 from mapreduce.jobs.specs import JobSpec
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 class Master:
@@ -70,18 +70,16 @@ def test_threads_that_call_leave_no_open_files(connection: Connection) -> None:
             thread.start()
         for thread in threads:
             thread.join()
-    wait_until(lambda: open_files() <= before, 5, "the end of the calls' sockets")
+    wait_until(lambda: open_files() <= before, "the end of the calls' sockets")
 
 
 def test_a_call_ends_when_another_thread_closes_the_connection(connection: Connection) -> None:
     with ThreadPoolExecutor(1) as thread:
         call = thread.submit(connection.job_status, "endless")
-        wait_until(
-            lambda: connection._hub._thread and connection._hub._thread._calls, 5, "the call"
-        )
+        wait_until(lambda: connection._hub._thread and connection._hub._thread._calls, "the call")
         connection.close()
         with pytest.raises(Unreachable, match="closed"):
-            call.result(timeout=5)
+            call.result(timeout=DEADLINE_S)
 
 
 def test_a_read_is_repeated_after_its_master_ended(connection: Connection) -> None:

@@ -25,10 +25,10 @@ from tests.mapreduce.cluster.succession import (
     output,
     parts,
     succession,
-    until,
     with_texts,
 )
 from tests.mapreduce.specs import job_spec
+from tests.waiting import yield_until
 
 SPEC = job_spec(reducers=0, split_bytes=6)
 NEW, NEW_SOURCE = msgspec.structs.replace(SPEC, params={"new": "yes"}), SOURCE + b"\nclass New: ..."
@@ -126,7 +126,7 @@ def finish(term: Term, store: MemoryStore, worker: TaskServer) -> None:
     """Run the tasks of the job to its end."""
     worker.report(term)
     worker.report(term, *(ended(store, attempt) for attempt in worker.running))
-    until(lambda: term.requests.record("wc").state is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: term.requests.record("wc").state is JobState.SUCCEEDED, "the end")
     assert parts(store) == [b"be\t1\n"] * 2
 
 
@@ -164,7 +164,7 @@ def test_a_commit_is_completed_with_the_same_winners(masters: Succession) -> Non
         store, worker = term.dispatcher.store, workers[-1]
         assert isinstance(store, Mortal)
         worker.report(term, *(ended(store.common, a, b"first\n") for a in worker.running))
-        until(lambda: store.writes_left < 0 or has_closed(term), "the end")
+        yield_until(lambda: store.writes_left < 0 or has_closed(term), "the end")
         if store.writes_left < 0:
             raise Unreachable("the master is dead")
 
@@ -194,7 +194,7 @@ def complete(term: Term, store: MemoryStore, worker: TaskServer) -> None:
     """Run the job, and wait until its final record is stored."""
     submit(term)
     finish(term, store, worker)
-    until(lambda: not term.dispatcher.closing, "the record")
+    yield_until(lambda: not term.dispatcher.closing, "the record")
 
 
 @pytest.mark.slow

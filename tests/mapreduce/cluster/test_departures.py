@@ -8,6 +8,7 @@ from dynamo.net.connection import Connection
 from dynamo.net.rpc import Server
 from dynamo.net.sockets import shared
 from mapreduce.cluster.departures import Departures
+from tests.waiting import DEADLINE_S
 
 
 class Master:
@@ -26,7 +27,7 @@ def test_a_closed_connection_is_the_one_that_its_calls_came_over():
     try:
         numbers = stays("connection"), goes("connection")
         goes.close()
-        with gevent.Timeout(10.0):
+        with gevent.Timeout(DEADLINE_S):
             while not closed:
                 gevent.sleep(0.01)
         assert closed == [numbers[1]] != [numbers[0]]

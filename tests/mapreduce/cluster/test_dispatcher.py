@@ -26,6 +26,7 @@ from mapreduce.jobs.specs import TaskResult
 from mapreduce.processes.executor import Outcome
 from mapreduce.scheduling.events import AttemptId, FailureCounted, JobState, TaskId, Tick
 from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S, yield_until
 
 SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
 SPEC = job_spec(reducers=0)
@@ -41,7 +42,7 @@ class Patient(MemoryStore):
         self.refused = ""
 
     def locate(self, key, **options):
-        assert self.may_go_on.wait(10.0)
+        assert self.may_go_on.wait(DEADLINE_S)
         return super().locate(key, **options)
 
     def put(self, key, value, **options):
@@ -61,7 +62,7 @@ def store():
 def term(store, tmp_path):
     leadership = Leadership("m1", [MasterConfig("m1", "127.0.0.1:1", "", tmp_path)], store)
     leadership.start()
-    until(lambda: leadership.leader_info.term, "its term")
+    yield_until(lambda: leadership.leader_info.term, "its term")
     leadership.term.requests.new_job(SPEC, SOURCE)
     yield leadership.term
     leadership.stop()
@@ -71,12 +72,6 @@ def report(term: Term, number: int, *finished: Outcome, worker: str = "w1") -> R
     return term.reports.report(
         Report(worker=worker, node="", slots=1, session="s", number=number, finished=finished)
     )
-
-
-def until(condition, what: str) -> None:
-    with gevent.Timeout(5.0, AssertionError(f"waited in vain for: {what}")):
-        while not condition():
-            gevent.sleep(0.01)
 
 
 def test_a_leader_whose_journal_the_store_does_not_take_lets_another_lead(store, monkeypatch):
@@ -93,7 +88,7 @@ def test_a_leader_whose_journal_the_store_does_not_take_lets_another_lead(store,
     store.refused = "job:"
     attempt = AttemptId(TaskId("wc-1.1", "map", 0), 1)
     journal.append(FailureCounted(attempt, "w1"))
-    with gevent.Timeout(5.0):
+    with gevent.Timeout(DEADLINE_S):
         journal.flush()
     journal.stop()
     assert resigned == ["job:"]
@@ -130,7 +125,7 @@ def test_a_worker_whose_connection_was_closed_is_lost_unless_it_reports_again(te
         term.reports.connection_closed(number)
     connection.set(9)
     report(term, 2, worker="w2")
-    until(lambda: len(term.requests.workers()) == 1, "the loss of w1")
+    yield_until(lambda: len(term.requests.workers()) == 1, "the loss of w1")
     board = term.requests.scoreboard()
     assert [worker.name for worker in board.workers] == ["w2"]
     assert [(worker.name, worker.state) for worker in board.gone] == [("w1", "lost")]
@@ -143,7 +138,7 @@ def test_a_job_that_is_run_as_a_term_begins_waits_for_the_workers_to_find_the_le
     gevent.idle()
     assert not running.ready()
     report(term, 1)
-    assert running.get(timeout=5.0).state is JobState.RUNNING
+    assert running.get(timeout=DEADLINE_S).state is JobState.RUNNING
 
 
 def test_no_worker_looks_dead_that_has_yet_to_find_a_leader_that_has_just_begun(term):
@@ -152,18 +147,18 @@ def test_no_worker_looks_dead_that_has_yet_to_find_a_leader_that_has_just_begun(
     gevent.idle()
     assert not asked.ready()
     report(term, 1, worker="w2")
-    assert [worker.name for worker in asked.get(timeout=5.0)] == ["w1", "w2"]
+    assert [worker.name for worker in asked.get(timeout=DEADLINE_S)] == ["w1", "w2"]
 
 
 def test_the_master_answers_while_the_store_does_not(term, store):
     report(term, 1)
     store.may_go_on.clear()
     starting = gevent.spawn(term.requests.run_job, "wc")
-    until(lambda: term.requests.record("wc").state is JobState.RUNNING, "the start")
+    yield_until(lambda: term.requests.record("wc").state is JobState.RUNNING, "the start")
     with pytest.raises(JobError, match="running already"):
         term.requests.run_job("wc")
     store.may_go_on.set()
-    starting.get(timeout=5.0)
+    starting.get(timeout=DEADLINE_S)
     assert len(report(term, 2).run) == 1
 
 
@@ -171,10 +166,10 @@ def test_a_job_killed_while_it_is_planned_gives_no_orders(term, store):
     report(term, 1)
     store.may_go_on.clear()
     starting = gevent.spawn(term.requests.run_job, "wc")
-    until(lambda: term.requests.record("wc").state is JobState.RUNNING, "the start")
+    yield_until(lambda: term.requests.record("wc").state is JobState.RUNNING, "the start")
     term.requests.kill_job("wc")
     store.may_go_on.set()
-    assert starting.get(timeout=5.0).state is JobState.KILLED
+    assert starting.get(timeout=DEADLINE_S).state is JobState.KILLED
     assert report(term, 2).run == ()
 
 
@@ -201,7 +196,7 @@ def test_two_running_jobs_do_not_write_to_one_folder(term, store, output):
             term.requests.submit_job(third, SOURCE)
         if not is_planned:
             store.may_go_on.set()
-            starting.get(timeout=5.0)
+            starting.get(timeout=DEADLINE_S)
     term.requests.kill_job("first")
     assert term.requests.run_job("second").state is JobState.RUNNING
 
@@ -214,7 +209,7 @@ def test_a_commit_leaves_the_output_that_another_cluster_has_written(term, tmp_p
     part = output.write("part-00000", "map-0.1", [(b"ours\n", 1)])
     output.commit([output.write("part-00000", "map-0.1", [(b"theirs\n", 1)])], {"job": "theirs"})
     report(term, 3, Outcome(attempt=order.attempt, result=TaskResult(parts=(part,))))
-    until(lambda: term.requests.record("late").state is JobState.FAILED, "the end")
+    yield_until(lambda: term.requests.record("late").state is JobState.FAILED, "the end")
     assert "exists already" in term.requests.record("late").error
     assert b"".join(output.read("part-00000")) == b"theirs\n"
     assert output.summary() == {"job": "theirs"}
@@ -228,9 +223,9 @@ def test_a_commit_that_fails_fails_the_job_and_leaves_no_output(term, store):
     part = StoreOutput(store, "/out/wc").write("part-00000", "map-0.1", [(b"be\t2\n" * 1000, 1)])
     store.refused = "/out/wc"
     report(term, 3, Outcome(attempt=order.attempt, result=TaskResult(parts=(part,))))
-    until(lambda: term.requests.record("wc").state is JobState.FAILED, "the end")
+    yield_until(lambda: term.requests.record("wc").state is JobState.FAILED, "the end")
     assert "could not be committed" in term.requests.record("wc").error
-    until(lambda: not any(store.list("file:")), "the part's chunk to go")
+    yield_until(lambda: not any(store.list("file:")), "the part's chunk to go")
     assert files.paths_under(store, "/out/wc") == []
 
 
@@ -245,7 +240,7 @@ def test_terms_that_end_and_tries_to_begin_one_leave_no_threads(store, tmp_path,
     monkeypatch.setattr(store, "list", list_nothing)
     leadership = Leadership("m1", [MasterConfig("m1", "127.0.0.1:1", "", tmp_path)], store)
     leadership.start()
-    until(lambda: tries, "the first try")
-    until(lambda: len(tries) > 40, "more of them")
+    yield_until(lambda: tries, "the first try")
+    yield_until(lambda: len(tries) > 40, "more of them")
     leadership.stop()
     assert tries[-1] < tries[0] + 20

@@ -26,7 +26,7 @@ def test_one_leads_and_another_follows_it_with_a_higher_term_and_all_decisions(m
     assert second.decide("commit:a", "2", second.leader_info.term) == "1"
     three.start(old.leader)
     three.leader()  # all agree again
-    wait_until(lambda: three.alive[old.leader].decided == second.decided, 5.0, "catching up")
+    wait_until(lambda: three.alive[old.leader].decided == second.decided, "catching up")
 
 
 def test_a_leader_that_resigns_is_followed_by_another_that_knows_all_it_did(masters):
@@ -36,7 +36,7 @@ def test_a_leader_that_resigns_is_followed_by_another_that_knows_all_it_did(mast
     old = first.leader_info
     assert first.decide("commit:a", "1", old.term) == "1"
     first.resign()
-    wait_until(lambda: not first.leader_info.term, 5.0, "its end")
+    wait_until(lambda: not first.leader_info.term, "its end")
     second = three.leader()
     assert second is not first and second.leader_info.term > old.term
     assert second.decided == {"commit:a": "1"}
@@ -48,7 +48,7 @@ def test_an_old_term_decides_nothing(masters):
     leader = three.leader()
     old = leader.leader_info.term
     leader.raise_above(old + 10)
-    wait_until(lambda: leader.leader_info.term > old, 5.0, "the new term")
+    wait_until(lambda: leader.leader_info.term > old, "the new term")
     assert leader.leader_info.term == old + 11
     late = next(one for one in three.alive.values() if one is not leader)
     for call in (
@@ -69,7 +69,7 @@ def test_without_a_majority_nobody_leads_and_nothing_is_decided(masters, monkeyp
     term = leader.leader_info.term
     for name in three.addresses.keys() - {leader.leader_info.leader}:
         three.end(name)
-    wait_until(lambda: not leader.leader_info.term, 5.0, "the end of its term")
+    wait_until(lambda: not leader.leader_info.term, "the end of its term")
     monkeypatch.setattr("mapreduce.cluster.election.DECISION_TIMEOUT_S", 0.2)
     with pytest.raises(Undecided, match="no majority"):
         leader.decide("a", "1", term)
@@ -106,11 +106,11 @@ def test_a_master_that_lacks_entries_which_the_others_have_dropped_gets_their_st
     for number in range(30):
         leader.decide(f"end:{number}", "x" * 8000, leader.leader_info.term)
     leader._raft.forceLogCompaction()
-    wait_until(lambda: len(leader._log) < 5, 5.0, "compaction")
+    wait_until(lambda: len(leader._log) < 5, "compaction")
     three.start("m3")
-    wait_until(lambda: three.alive["m3"].decided == leader.decided, 5.0, "m3 to catch up")
+    wait_until(lambda: three.alive["m3"].decided == leader.decided, "m3 to catch up")
     leader.decide("end:a", "commit", leader.leader_info.term)
-    wait_until(lambda: "end:a" in three.alive["m3"].decided, 5.0, "m3 to follow")
+    wait_until(lambda: "end:a" in three.alive["m3"].decided, "m3 to follow")
 
 
 def test_changes_are_told(masters):
@@ -141,7 +141,7 @@ def test_who_has_lost_its_log_helps_to_elect_nobody_who_lacks_a_decision(masters
     three.start("m1", "m2")
     leader = three.leader()
     assert leader.decide("end:a", "commit", leader.leader_info.term) == "commit"
-    wait_until(lambda: three.alive["m2"].decided == three.alive["m1"].decided, 5.0, "both")
+    wait_until(lambda: three.alive["m2"].decided == three.alive["m1"].decided, "both")
     three.end("m1")
     three.end("m2")
     (tmp_path / "m2" / "raft.journal").write_bytes(b"")
@@ -153,7 +153,7 @@ def test_who_has_lost_its_log_helps_to_elect_nobody_who_lacks_a_decision(masters
     leader = three.leader()
     assert leader is not three.alive["m2"]
     assert leader.decided == {"end:a": "commit"}
-    wait_until(lambda: not three.alive["m2"].trouble, 5.0, "m2 to catch up")
+    wait_until(lambda: not three.alive["m2"].trouble, "m2 to catch up")
     three.end("m1")
     assert three.leader().decided == {"end:a": "commit"}
 
@@ -173,7 +173,7 @@ def test_a_master_alone_goes_on_with_what_can_be_read(masters, tmp_path, caplog)
         caplog.clear()
         alone.start()
         leader = alone.leader()
-        wait_until(lambda one=leader: not one.trouble, 5.0, "a vote")
+        wait_until(lambda one=leader: not one.trouble, "a vote")
         assert leader.decided == decided
         assert "m1: " in caplog.text
         assert "renamed. Decisions about runs that were ending are lost" in caplog.text
@@ -196,7 +196,7 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_until_there_is_room(
     full = three.alive["m3"]
     if (first := three.leader()) is not full:
         first.resign()
-        wait_until(lambda: full.leader_info.term, 5.0, "m3 to lead")
+        wait_until(lambda: full.leader_info.term, "m3 to lead")
     term = full.leader_info.term
     volume_of_m3.fill(but_bytes=0)
     with pytest.raises(Undecided):
@@ -205,12 +205,12 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_until_there_is_room(
     assert not full.leader_info.term
     assert "No space left on device" in full.trouble
     others = [three.alive["m1"], three.alive["m2"]]
-    wait_until(lambda: any(one.leader_info.term > term for one in others), 10.0, "another")
+    wait_until(lambda: any(one.leader_info.term > term for one in others), "another")
     leader = next(one for one in others if one.leader_info.term)
     leader.decide("end:b", "commit", leader.leader_info.term)
     assert "end:b" not in full.decided
     volume_of_m3.make_room()
-    wait_until(lambda: full.decided == leader.decided, 10.0, "it to follow")
+    wait_until(lambda: full.decided == leader.decided, "it to follow")
     assert not full.trouble
     said = [record.getMessage() for record in caplog.records]
     assert ["until there is space" in line for line in said] == [True, False]
@@ -228,7 +228,6 @@ def test_who_follows_a_leader_that_has_ended_waits_for_no_heartbeats(masters, mo
     late = time.monotonic() + 30.0
     wait_until(
         lambda: all(raft._SyncObj__raftElectionDeadline > late for raft in others),
-        5.0,
         "a heartbeat",
     )
     three.end(old.leader)

@@ -7,6 +7,7 @@ from mapreduce.cluster.messages import ReportReply
 from mapreduce.jobs.specs import SubjobSpec, TaskSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
 from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S
 
 PHASE = SubjobSpec(name="wc.1", spec=job_spec(), run="wc")
 
@@ -42,7 +43,7 @@ def test_a_held_report_gets_orders_as_soon_as_they_come():
     held = gevent.spawn(box.collect, 5.0)
     gevent.idle()
     box.run(PHASE, order(1))
-    assert held.get(timeout=1.0) == ReportReply(phases=(PHASE,), run=(order(1),))
+    assert held.get(timeout=DEADLINE_S) == ReportReply(phases=(PHASE,), run=(order(1),))
 
 
 def test_a_newer_report_gets_the_orders_and_the_older_is_let_go_at_once():
@@ -52,8 +53,8 @@ def test_a_newer_report_gets_the_orders_and_the_older_is_let_go_at_once():
     newer = gevent.spawn(box.collect, 5.0)
     gevent.idle()
     box.run(PHASE, order(1))
-    assert older.get(timeout=1.0) == ReportReply()
-    assert newer.get(timeout=1.0) == ReportReply(phases=(PHASE,), run=(order(1),))
+    assert older.get(timeout=DEADLINE_S) == ReportReply()
+    assert newer.get(timeout=DEADLINE_S) == ReportReply(phases=(PHASE,), run=(order(1),))
 
 
 def test_a_worker_is_told_to_drain_until_it_reports_that_it_does():

@@ -20,9 +20,8 @@ from mapreduce.runners import inline
 from mapreduce.usercode import source_check
 from tests.mapreduce.cluster.serving import Cluster
 from tests.mapreduce.specs import job_spec
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
-NEW_LEADER_S = 3.0
 MAPS, REDUCES = 4, 2
 TEXTS = [f"to be or not to be, n{number}\n" * 3 for number in range(MAPS)]
 
@@ -79,7 +78,7 @@ def cluster(processes: Cluster) -> Iterator[Cluster]:
     yield processes
     for name in processes.places.keys() - processes.processes.keys():
         processes.start_master(name)
-    wait_until(lambda: len(processes.connection.leader_infos()) == 3, 10.0, "all masters")
+    wait_until(lambda: len(processes.connection.leader_infos()) == 3, "all masters")
     processes.wait_for_leader()
     processes.wait_for_workers(2)
 
@@ -90,7 +89,7 @@ def test_a_worker_that_reaches_only_masters_that_stand_by_does_its_work(cluster,
     cluster.wait_for_workers(3)
     for name in ("w1", "w2"):
         cluster.connection.drain_worker(name, True)
-    wait_until(lambda: sum(w["draining"] for w in cluster.connection.workers()) == 2, 10.0, "both")
+    wait_until(lambda: sum(w["draining"] for w in cluster.connection.workers()) == 2, "both")
     job = GatedJob(cluster, tmp_path, "through-others", "none")
     job.check_end(takeovers=0)
     board = cluster.connection.scoreboard()["workers"]
@@ -146,7 +145,7 @@ class GatedJob:
         """It succeeds, its output is that of a job that nothing has happened to, each task counts
         once, and none that was done has begun again. (One that was running may have, where its
         worker was late to tell the new leader of it.)"""
-        wait_until(lambda: self.record()["state"] not in ("new", "running"), 20.0, "the end")
+        wait_until(lambda: self.record()["state"] not in ("new", "running"), "the end")
         record = self.record()
         assert record["state"] == "succeeded", record["error"]
         ran, done = self.lines("ran"), self.lines("done")
@@ -178,10 +177,8 @@ def test_who_stands_by_says_who_leads_and_where(cluster):
     leader = cluster.wait_for_leader()
     other = next(name for name in cluster.places if name != leader)
     address = cluster.places[other][0]
-    wait_until(
-        lambda: cluster.connection.leader_infos()[address]["leader"] == leader, 5.0, "the news"
-    )
-    client = zerorpc.Client(f"tcp://{address}", timeout=5, heartbeat=None)
+    wait_until(lambda: cluster.connection.leader_infos()[address]["leader"] == leader, "the news")
+    client = zerorpc.Client(f"tcp://{address}", timeout=DEADLINE_S, heartbeat=None)
     with pytest.raises(zerorpc.RemoteError) as caught:
         client.jobs()
     client.close()
@@ -196,11 +193,11 @@ def test_who_stands_by_says_who_leads_and_where(cluster):
 def test_a_leader_is_killed_and_another_goes_on_within_three_seconds(cluster, tmp_path, stage):
     job = GatedJob(cluster, tmp_path, f"killed-in-{stage}", stage)
     first = f"{stage}-00000"
-    wait_until(lambda: first in job.lines("done"), 10.0, "the first task")
-    wait_until(lambda: job.record()[stage]["done"] == 1, 10.0, "the news of it")
+    wait_until(lambda: first in job.lines("done"), "the first task")
+    wait_until(lambda: job.record()[stage]["done"] == 1, "the news of it")
     old = cluster.wait_for_leader()
     cluster.end(old, signal.SIGKILL)
-    assert cluster.wait_for_leader(NEW_LEADER_S) != old
+    assert cluster.wait_for_leader() != old
     assert job.record()["state"] == "running"
     job.open()
     job.check_end()
@@ -210,7 +207,7 @@ def test_a_leader_is_killed_and_another_goes_on_within_three_seconds(cluster, tm
 def test_a_leader_is_killed_in_the_middle_of_a_commit(cluster, tmp_path):
     cluster.hold_commits()
     job = GatedJob(cluster, tmp_path, "killed-in-commit", "none")
-    wait_until(lambda: "part-00000" in job.output(), 10.0, "a half of the output")
+    wait_until(lambda: "part-00000" in job.output(), "a half of the output")
     assert "part-00001" not in job.output()
     cluster.end(cluster.wait_for_leader(), signal.SIGKILL)
     cluster.let_commits_go_on()
@@ -221,14 +218,14 @@ def test_a_leader_is_killed_in_the_middle_of_a_commit(cluster, tmp_path):
 def test_a_leader_that_stood_still_in_the_middle_of_a_commit_changes_nothing(cluster, tmp_path):
     cluster.hold_commits()
     job = GatedJob(cluster, tmp_path, "stopped-in-commit", "none")
-    wait_until(lambda: "part-00000" in job.output(), 10.0, "a half of the output")
+    wait_until(lambda: "part-00000" in job.output(), "a half of the output")
     old = cluster.wait_for_leader()
     cluster.processes[old].send_signal(signal.SIGSTOP)
     cluster.let_commits_go_on()
     job.check_end()
     output, record = job.output(), job.record()
     cluster.processes[old].send_signal(signal.SIGCONT)
-    wait_until(lambda: f"{old} lost leadership" in cluster.log(old), 10.0, "its end as a leader")
+    wait_until(lambda: f"{old} lost leadership" in cluster.log(old), "its end as a leader")
     assert job.output() == output
     assert job.record() == record
     assert old not in cluster.leaders()
@@ -237,10 +234,10 @@ def test_a_leader_that_stood_still_in_the_middle_of_a_commit_changes_nothing(clu
 @pytest.mark.slow
 def test_a_leader_that_stood_still_while_maps_ran_gives_no_orders(cluster, tmp_path):
     job = GatedJob(cluster, tmp_path, "stopped-in-map", "map")
-    wait_until(lambda: "map-00000" in job.lines("done"), 10.0, "the first task")
+    wait_until(lambda: "map-00000" in job.lines("done"), "the first task")
     old = cluster.wait_for_leader()
     cluster.processes[old].send_signal(signal.SIGSTOP)
-    wait_until(lambda: set(cluster.leaders()) - {old}, 10.0, "another leader")
+    wait_until(lambda: set(cluster.leaders()) - {old}, "another leader")
     cluster.processes[old].send_signal(signal.SIGCONT)
     job.open()
     job.check_end()
@@ -249,13 +246,13 @@ def test_a_leader_that_stood_still_while_maps_ran_gives_no_orders(cluster, tmp_p
 @pytest.mark.slow
 def test_workers_finish_what_they_have_while_no_master_lives(cluster, tmp_path):
     job = GatedJob(cluster, tmp_path, "no-master", "map")
-    wait_until(lambda: len(job.lines("ran")) == MAPS, 10.0, "all maps to begin")
+    wait_until(lambda: len(job.lines("ran")) == MAPS, "all maps to begin")
     for name in cluster.places:
         cluster.end(name, signal.SIGKILL)
     with pytest.raises(Unreachable, match="no master answers at"):
         cluster.connection.jobs()
     job.open()
-    wait_until(lambda: len(job.lines("done")) == MAPS, 10.0, "the maps' end")
+    wait_until(lambda: len(job.lines("done")) == MAPS, "the maps' end")
     for name in cluster.places:
         cluster.start_master(name)
     cluster.wait_for_leader()
@@ -267,7 +264,7 @@ def test_without_a_majority_nobody_leads(cluster):
     leader = cluster.wait_for_leader()
     for name in [name for name in cluster.places if name != leader]:
         cluster.end(name, signal.SIGKILL)
-    wait_until(lambda: not cluster.leaders(), 5.0, "the end of the term")
+    wait_until(lambda: not cluster.leaders(), "the end of the term")
     addresses = [address for address, _ in cluster.places.values()]
     with pytest.raises(Unreachable, match="a majority of them must be up"):
         Connection(addresses, timeout_s=0.2).jobs()

@@ -110,7 +110,7 @@ def test_only_who_has_the_servers_key_is_heard(
         visitor.disable_monitor()
     assert is_accepted == (who == "the servers' key")
     if is_accepted:
-        wait_until(is_carried_out, 5.0, "the command")
+        wait_until(is_carried_out, "the command")
     three.alive[name].confirm(term)
     assert (tmp_path / "proof").exists() == is_accepted
     assert state(three) == before
@@ -131,7 +131,7 @@ def test_200_strangers_leave_an_election_as_it_was(three: Masters) -> None:
         for _ in range(20):
             time.sleep(0.1)
             assert state(three) == before
-    wait_until(lambda: len(os.listdir("/proc/self/fd")) <= files, 10.0, "the end of connections")  # noqa: PTH208
+    wait_until(lambda: len(os.listdir("/proc/self/fd")) <= files, "the end of connections")  # noqa: PTH208
 
 
 NEW = new_key("server", cluster="example")
@@ -156,10 +156,10 @@ def test_masters_get_another_key_one_after_the_other(
     for number, key in enumerate(steps):
         for name in three.addresses:
             three.keys[name] = key
-            wait_until(lambda name=name: has_key(three, name), 5.0, "the new key")
-            wait_until(lambda key=f"{name}:{number}": decide(three, key), 10.0, "a decision")
+            wait_until(lambda name=name: has_key(three, name), "the new key")
+            wait_until(lambda key=f"{name}:{number}": decide(three, key), "a decision")
     for one in three.alive.values():
-        wait_until(lambda one=one: len(one.decided) == 3 * len(steps), 5.0, "all decisions")
+        wait_until(lambda one=one: len(one.decided) == 3 * len(steps), "all decisions")
 
 
 def decide(masters: Masters, key: str) -> bool:
@@ -196,7 +196,7 @@ def test_late_messages_and_those_of_others_are_dropped(
     ask(90, sent_at_ns=9, sender="127.0.0.1:1")
     visitor.send(b"GET / HTTP/1.1")
     ask(60, sent_at_ns=3)
-    wait_until(lambda: two.alive["m1"]._raft.raftCurrentTerm >= 60, 5.0, "the last message")
+    wait_until(lambda: two.alive["m1"]._raft.raftCurrentTerm >= 60, "the last message")
     assert two.alive["m1"]._raft.raftCurrentTerm == 60
 
 
@@ -217,7 +217,7 @@ def test_a_repeated_entry_deletes_no_later_ones(
         sender = two.addresses["m2"]
         visitor.send(message(sender, 2 * number, entries=entries, **append, **after))
         visitor.send(msgspec.msgpack.encode((sender, 2 * number + 1)))
-        wait_until(lambda at=2 * number + 1: newest(two) == at, 5.0, "both messages")
+        wait_until(lambda at=2 * number + 1: newest(two) == at, "both messages")
         assert log[-1][1] == last
 
 
@@ -237,4 +237,4 @@ def test_another_master_with_a_key_leads_after_the_leader_was_killed(
     with Cluster(tmp_path / "store", workers=0, masters=3) as cluster:
         first = cluster.wait_for_leader()
         cluster.end(first, signal.SIGKILL)
-        wait_until(lambda: set(cluster.leaders()) - {first}, 10.0, "another leader")
+        wait_until(lambda: set(cluster.leaders()) - {first}, "another leader")

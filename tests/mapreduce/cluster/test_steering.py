@@ -61,13 +61,13 @@ def running(cluster: Cluster, name: str) -> list[str]:
 
 
 def wait_for_tasks(cluster: Cluster, name: str, count: int) -> None:
-    wait_until(lambda: len(running(cluster, name)) == count, 20, f"{count} tasks of {name}")
+    wait_until(lambda: len(running(cluster, name)) == count, f"{count} tasks of {name}")
 
 
 def past_tasks(cluster: Cluster, record: dict) -> list[PastTask]:
     """The history of a run, which is written when it has ended."""
     name, run = record["name"], record["run"]
-    wait_until(lambda: run in [r.run for r in history.runs(cluster.store, name)], 20, "the history")
+    wait_until(lambda: run in [r.run for r in history.runs(cluster.store, name)], "the history")
     return list(history.tasks(cluster.store, name, run))
 
 
@@ -96,13 +96,13 @@ def test_a_killed_job_leaves_no_process_and_no_piece(cluster, tmp_path, hangs, r
     code = mapping(PIECE, last, NOTES_ITSELF % str(marker).encode(), hangs)
     start(cluster, name, code)
     run_id = cluster.connection.job_status(name)["run"]
-    wait_until(lambda: cluster.connection.job_status(name)["map"]["done"] == 7, 20, "7 maps")
+    wait_until(lambda: cluster.connection.job_status(name)["map"]["done"] == 7, "7 maps")
     enough = 2 if "forks" in name else 1
-    wait_until(lambda: marker.exists() and len(processes_with(marker)) == enough, 20, "the hang")
+    wait_until(lambda: marker.exists() and len(processes_with(marker)) == enough, "the hang")
     assert keys_of(cluster, run_id)
     assert cluster.connection.kill_job(name)["state"] == "killed"
-    wait_until(lambda: not processes_with(marker), 20, "the end of its processes")
-    wait_until(lambda: not keys_of(cluster, run_id), 20, "the end of its pieces")
+    wait_until(lambda: not processes_with(marker), "the end of its processes")
+    wait_until(lambda: not keys_of(cluster, run_id), "the end of its pieces")
 
 
 def test_a_killed_task_starts_again_and_is_no_failure(cluster, tmp_path):
@@ -158,12 +158,12 @@ def test_a_drained_worker_ends_what_it_runs_and_gets_no_more(cluster, tmp_path):
         return {worker["name"]: worker["draining"] for worker in cluster.connection.workers()}
 
     cluster.connection.drain_worker("w2")
-    wait_until(lambda: drained() == {"w1": False, "w2": True}, 20, "w2 to be drained")
+    wait_until(lambda: drained() == {"w1": False, "w2": True}, "w2 to be drained")
     record = run(cluster, "by-w1")
     tasks = past_tasks(cluster, record)
     assert {attempt.worker for task in tasks for attempt in task.attempts} == {"w1"}
     cluster.connection.drain_worker("w2", False)
-    wait_until(lambda: not any(drained().values()), 20, "w2 to be back")
+    wait_until(lambda: not any(drained().values()), "w2 to be back")
     with pytest.raises(JobError, match="no worker 'w9' is alive"):
         cluster.connection.drain_worker("w9")
 

@@ -31,10 +31,10 @@ from tests.mapreduce.cluster.succession import (
     part,
     parts,
     succession,
-    until,
     with_texts,
 )
 from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S, yield_until
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def begin(masters: Succession, worker: TaskServer, **fields: object) -> tuple[Te
 
 def kept(term: Term, worker: TaskServer) -> None:
     """Wait until all that the worker has told is in the journal."""
-    until(lambda: worker.report(term).journaled == worker.number, "the journal")
+    yield_until(lambda: worker.report(term).journaled == worker.number, "the journal")
 
 
 def state(term: Term) -> JobState:
@@ -93,7 +93,7 @@ def test_what_was_finished_is_not_done_again_and_the_rest_is(masters, store):
     assert again.attempt.task == waiting.attempt.task
     assert again.attempt.number > waiting.attempt.number
     restarted.report(second, ended(store, again.attempt, b"second\n"))
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     assert parts(store) == [b"first\n", b"second\n"]
     record = second.requests.record("wc")
     assert (record.takeovers, record.term) == (1, second.dispatcher.term)
@@ -108,7 +108,7 @@ def test_what_runs_goes_on_under_the_new_master(masters, store):
         term=second.dispatcher.term, journaled=worker.number
     )
     worker.report(second, *(ended(store, order.attempt) for order in orders.run))
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     assert parts(store) == [b"be\t1\n"] * 2
 
 
@@ -119,11 +119,11 @@ def test_what_is_not_in_the_journal_is_not_called_kept(masters, store):
     before = worker.number
     told = [ended(store, order.attempt) for order in orders.run]
     assert worker.report(first, told[0]).journaled == before
-    until(lambda: store.waiting, "the journal's first key")
+    yield_until(lambda: store.waiting, "the journal's first key")
     second = masters.lead()
     worker.report(second, *told)  # as it was not kept
     store.open()
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     assert parts(store) == [b"be\t1\n"] * 2
 
 
@@ -133,17 +133,17 @@ def test_two_masters_in_the_middle_of_one_commit_write_the_same(masters, store):
     inputs = set(store.list("file:"))
     store.closed_for = "/out/wc/"
     worker.report(first, *(ended(store, order.attempt) for order in orders.run))
-    until(lambda: store.waiting == 1, "the first master's commit")
+    yield_until(lambda: store.waiting == 1, "the first master's commit")
     second = masters.lead()
-    until(lambda: store.waiting == 2, "the second master's commit")
+    yield_until(lambda: store.waiting == 2, "the second master's commit")
     store.open()
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
-    until(lambda: state(first) is JobState.SUCCEEDED, "the end of what the first one did")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(first) is JobState.SUCCEEDED, "the end of what the first one did")
     after = output(store)
     assert list(after.values())[1:] == [b"be\t1\n"] * 2
     summary = json.loads(after["/out/wc/_SUCCESS"])
     assert summary["counters"]["lines"] == 2
-    until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the record")
+    yield_until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the record")
     assert records.load(store)["wc"].term == second.dispatcher.term
     assert len(set(store.list("file:")) - inputs) == 2  # those of the winners' parts
 
@@ -157,13 +157,13 @@ def test_a_master_that_was_followed_neither_commits_nor_ends_anything(masters, s
     late = TaskServer()
     late.report(first, *(ended(store, order.attempt, b"first\n") for order in orders.run))
     first_flushed = gevent.spawn(first.dispatcher.journal.flush)
-    first_flushed.get(timeout=5.0)
+    first_flushed.get(timeout=DEADLINE_S)
     with pytest.raises(TermOver):
         first.requests.kill_job("wc")
     with pytest.raises(TermOver):
         first.requests.new_job(job_spec("other"), SOURCE)
     worker.report(second, winners[1])
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     assert parts(store) == [b"second\n"] * 2
     assert first.requests.record("wc").state is not JobState.SUCCEEDED
     assert list(records.load(store)) == ["wc"]
@@ -179,11 +179,11 @@ def test_a_loser_is_deleted_only_when_the_journal_names_the_winner(masters, stor
     loser = ended(store, AttemptId(attempt.task, 77), b"loser\n")
     both = set(store.list("file:")) - chunks
     worker.report(first, loser)
-    until(lambda: store.waiting, "the journal")
+    yield_until(lambda: store.waiting, "the journal")
     gevent.sleep(0.05)
     assert set(store.list("file:")) - chunks == both
     store.open()
-    until(lambda: len(set(store.list("file:")) - chunks) == 1, "the loser's chunk to go")
+    yield_until(lambda: len(set(store.list("file:")) - chunks) == 1, "the loser's chunk to go")
 
 
 def test_a_master_that_was_followed_deletes_nothing(masters, store):
@@ -195,11 +195,11 @@ def test_a_master_that_was_followed_deletes_nothing(masters, store):
     worker.report(first, ended(store, attempt, b"first\n"))
     chosen = ended(store, AttemptId(attempt.task, attempt.number + 1), b"second\n")
     worker.report(first, chosen)  # to the first master it has lost
-    until(lambda: first.dispatcher.journal.kept == 1, "the first one's journal")
+    yield_until(lambda: first.dispatcher.journal.kept == 1, "the first one's journal")
     assert len(set(store.list("file:")) - chunks) == 2
     worker.report(second, chosen)
     worker.report(second, ended(store, orders.run[1].attempt, b"other\n"))
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     assert b"".join(files.read(store, f"/out/wc/part-{attempt.task.index:05d}")) == b"second\n"
 
 
@@ -212,9 +212,9 @@ def test_a_kill_is_remembered(masters, store):
     assert first.requests.kill_job("wc").state is JobState.KILLED
     first.dispatcher.stop()  # before it could note more than its decision
     second = masters.lead()
-    until(lambda: state(second) is JobState.KILLED, "the end")
+    yield_until(lambda: state(second) is JobState.KILLED, "the end")
     assert set(worker.report(second).kill) == {orders.run[1].attempt}
-    until(lambda: len(set(store.list("file:"))) < len(inputs), "the winner's chunk to go")
+    yield_until(lambda: len(set(store.list("file:"))) < len(inputs), "the winner's chunk to go")
     assert output(store) == {}
 
 
@@ -233,11 +233,11 @@ def test_a_failure_that_was_decided_stays_one(masters, store):
     first, orders = begin(masters, worker, max_attempts=1)
     store.closed_for = store_keys.status("wc")  # the first master does not come to note it
     worker.report(first, Outcome(attempt=orders.run[0].attempt, error="Traceback: my own mistake"))
-    until(lambda: store.waiting, "the record")
+    yield_until(lambda: store.waiting, "the record")
     first.dispatcher.stop()
     store.closed_for = ""
     second = masters.lead()
-    until(lambda: records.load(store)["wc"].state is JobState.FAILED, "the record")
+    yield_until(lambda: records.load(store)["wc"].state is JobState.FAILED, "the record")
     assert "my own mistake" in second.requests.record("wc").error
     store.open()
     assert set(worker.report(second).kill) == {orders.run[1].attempt}
@@ -277,17 +277,17 @@ def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
     heard = [ended(store, attempt) for attempt in (again.attempt, other)]
     assert len(set(store.list("file:")) - chunks) == 3
     worker.report(term, *heard)
-    until(lambda: state(term) is JobState.SUCCEEDED, "the end")
-    until(lambda: len(set(store.list("file:")) - chunks) == len(orders.run), "it to go")
+    yield_until(lambda: state(term) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: len(set(store.list("file:")) - chunks) == len(orders.run), "it to go")
     assert parts(store) == [b"be\t1\n"] * 2
 
     # Another worker was paused, and has continued an attempt after the end of the run.
-    until(lambda: term.dispatcher._closed, "the final record")
+    yield_until(lambda: term.dispatcher._closed, "the final record")
     late = AttemptId(unheard.task, 3)
     part(store, late.task, b"late\n")
     worker.running = [late]
     assert worker.report(term).kill == (late,)
-    until(lambda: len(set(store.list("file:")) - chunks) == len(orders.run), "it to go too")
+    yield_until(lambda: len(set(store.list("file:")) - chunks) == len(orders.run), "it to go too")
     assert parts(store) == [b"be\t1\n"] * 2
 
 
@@ -301,10 +301,10 @@ def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store
     put()
     [reduce] = worker.report(term, *done).run
     worker.report(term, ended(store, reduce.attempt))
-    until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the final record")
+    yield_until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the final record")
     assert list(store.list("piece:")) == []
     put()  # as the replica is up again, and still has it
-    until(lambda: not any(store.list("piece:")), "it to go too")
+    yield_until(lambda: not any(store.list("piece:")), "it to go too")
 
 
 def test_what_all_replicas_have_deleted_is_not_looked_for(masters, store, monkeypatch):
@@ -316,9 +316,9 @@ def test_what_all_replicas_have_deleted_is_not_looked_for(masters, store, monkey
     listed = []
     monkeypatch.setattr(store, "list", lambda prefix: listed.append(prefix) or iter(()))
     worker.report(term, ended(store, reduce.attempt))
-    until(lambda: not store.get(key).values, "the piece to go")
+    yield_until(lambda: not store.get(key).values, "the piece to go")
     state_key = store_keys.subjob_state(reduce.attempt.task.job, term.dispatcher.term)
-    until(lambda: not store.get(state_key).values, "the run's state to go")
+    yield_until(lambda: not store.get(state_key).values, "the run's state to go")
     assert listed == []
 
 
@@ -348,7 +348,7 @@ def test_failures_count_on_and_each_once(masters, store):
     assert second.requests.record("wc").map.failed_attempts == 1
     assert state(second) is JobState.RUNNING
     worker.report(second, Outcome(attempt=again.attempt, error="boom"))
-    until(lambda: state(second) is JobState.FAILED, "the end")
+    yield_until(lambda: state(second) is JobState.FAILED, "the end")
     assert "failed in all 2 attempts" in second.requests.record("wc").error
 
 
@@ -362,7 +362,7 @@ def test_a_run_of_several_steps_goes_on_in_the_step_it_was_in(masters, store):
         bad = Skipped(number=order.attempt.task.index, input="/books/a", error="bad")
         result = msgspec.structs.replace(result, skipped=(bad,))
         worker.report(first, Outcome(attempt=order.attempt, result=result))
-    until(lambda: first.requests.record("wc").step == 2, "the second step")
+    yield_until(lambda: first.requests.record("wc").step == 2, "the second step")
     second = masters.lead()
     record = second.requests.record("wc")
     assert (record.step, record.state) == (2, JobState.RUNNING)
@@ -371,7 +371,7 @@ def test_a_run_of_several_steps_goes_on_in_the_step_it_was_in(masters, store):
     rest = restarted.report(second)
     assert {phase.step for phase in rest.phases} == {1}
     restarted.report(second, *(ended(store, order.attempt) for order in rest.run))
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     record = second.requests.record("wc")
     assert len(record.told) == 2
     assert [skipped["step"] for skipped in record.skipped] == [1, 1]
@@ -384,27 +384,27 @@ def test_nothing_is_left_of_a_run_that_was_taken_over(masters, store, monkeypatc
     second = masters.lead()
     worker.report(second)
     worker.report(second, *(ended(store, order.attempt) for order in orders.run))
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     run = second.requests.record("wc").run
 
     def left() -> list[str]:
         kept = (":plan:", ".servers:")
         return [k for k in store.list(f"job:{run}") if not any(kind in k for kind in kept)]
 
-    until(lambda: not left(), "the journal to go")
-    until(lambda: second.dispatcher.election.decided == {}, "the decisions to be forgotten")
+    yield_until(lambda: not left(), "the journal to go")
+    yield_until(lambda: second.dispatcher.election.decided == {}, "the decisions to be forgotten")
 
 
 def test_each_master_tells_of_a_run_what_it_did(masters, store):
     worker = TaskServer()
     _, orders = begin(masters, worker)
     assigned = f"assigned {orders.run[0].attempt}"
-    until(lambda: assigned in said(store, masters.terms[0]), "the log of the first")
+    yield_until(lambda: assigned in said(store, masters.terms[0]), "the log of the first")
     second = masters.lead()
     worker.report(second)
     worker.report(second, *(ended(store, order.attempt) for order in orders.run))
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
-    until(lambda: "run succeeded" in said(store, second), "the log of the second")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: "run succeeded" in said(store, second), "the log of the second")
     assert "started step 1: 2 map and 0 reduce tasks" in said(store, masters.terms[0])
     assert "took over step 1: 0 of 2 map and 0 reduce tasks done" in said(store, second)
     assert "run succeeded" not in said(store, masters.terms[0])
@@ -436,12 +436,12 @@ def test_a_run_of_which_too_little_is_known_has_failed(masters, store):
 def test_terms_in_the_store_are_not_undercut_by_masters_that_have_forgotten(store, tmp_path):
     records.create(store, job_spec(), b"", term=41)
     election = Election("m1", {"m1": ""}, tmp_path / "new")
-    until(lambda: election.leader_info.term, "a first term")
+    yield_until(lambda: election.leader_info.term, "a first term")
     dispatcher = Dispatcher(store, election, election.leader_info.term, POLICY)
     with pytest.raises(TermOver):
         dispatcher.start()
     dispatcher.stop()
-    until(lambda: election.leader_info.term == 42, "a term above")
+    yield_until(lambda: election.leader_info.term == 42, "a term above")
     election.close()
 
 
@@ -454,7 +454,7 @@ def test_large_plans_and_journals_go_over_several_keys(masters, store, monkeypat
     kept(first, worker)
     assert len(list(store.list(store_keys.plan(phase)))) == 2
     second = masters.lead()
-    until(lambda: second.requests.record("wc").map.done == 1, "what was done")
+    yield_until(lambda: second.requests.record("wc").map.done == 1, "what was done")
 
 
 def test_standing_by_names_the_leader():
@@ -470,7 +470,7 @@ def stored_late(masters: Succession, store: Gated, worker: TaskServer) -> Term:
     store.closed_for = store_keys.status("wc")
     spec = job_spec(reducers=0, split_bytes=6)
     submitted = gevent.spawn(first.requests.submit_job, spec, SOURCE)
-    until(lambda: store.waiting, "the job's record")
+    yield_until(lambda: store.waiting, "the job's record")
     second = masters.lead()
     assert second.requests.jobs() == []
     store.open()
@@ -484,12 +484,12 @@ def test_a_job_that_was_stored_late_is_found_by_who_asks_for_it(masters, store):
     assert state(second) is JobState.RUNNING
     orders = worker.report(second)
     worker.report(second, *(ended(store, order.attempt) for order in orders.run))
-    until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     assert parts(store) == [b"be\t1\n"] * 2
 
 
 def test_a_job_that_was_stored_late_runs_though_nobody_asks(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.dispatcher.SECOND_LOAD_S", 0.2)
     second = stored_late(masters, store, TaskServer())
-    until(second.requests.jobs, "the job")
+    yield_until(second.requests.jobs, "the job")
     assert state(second) is JobState.RUNNING

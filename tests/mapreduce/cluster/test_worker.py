@@ -3,7 +3,7 @@
 import functools
 import io
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -24,6 +24,7 @@ from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.policy import Policy
 from tests.mapreduce.cluster.serving import OneNode
 from tests.mapreduce.specs import job_spec
+from tests.waiting import yield_until
 
 SOURCE = b"""
 from mapreduce import Mapper, Reducer
@@ -39,12 +40,6 @@ class MyReducer(Reducer):
         yield key, sum(values)
 """
 TEXT = "to be or not to be\n"
-
-
-def until(condition: Callable[[], object], what: str, timeout_s: float = 20.0) -> None:
-    with gevent.Timeout(timeout_s, AssertionError(f"waited in vain for: {what}")):
-        while not condition():
-            gevent.sleep(0.01)
 
 
 @contextmanager
@@ -93,16 +88,16 @@ class Played:
 def test_orders_of_an_older_term_are_not_obeyed(tmp_path):
     new, old = Played(ReportReply(term=5)), Played(ReportReply(term=4, drain=True))
     with served(new) as first, served(old) as second, working(tmp_path, first, second):
-        until(lambda: len(new.heard) > 2, "orders to be taken")
+        yield_until(lambda: len(new.heard) > 2, "orders to be taken")
         new.leads = False
-        until(lambda: len(old.heard) > 1, "reports to the other")
+        yield_until(lambda: len(old.heard) > 1, "reports to the other")
         new.leads = True
         known = len(new.heard)
-        until(lambda: len(new.heard) > known, "reports to the first again")
+        yield_until(lambda: len(new.heard) > known, "reports to the first again")
         assert not any(report.draining for report in new.heard + old.heard)
         old.orders = ReportReply(term=6, drain=True)
         new.leads = False
-        until(lambda: old.heard[-1].draining, "a newer term to be obeyed")
+        yield_until(lambda: old.heard[-1].draining, "a newer term to be obeyed")
 
 
 class Lossy:
@@ -138,13 +133,13 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
     leadership = Leadership("m1", [me], store, policy)
     leadership.start()
     try:
-        until(lambda: leadership.leader_info.term, "its term")
+        yield_until(lambda: leadership.leader_info.term, "its term")
         requests = leadership.term.requests
         with served(Lossy(leadership)) as address, working(folder, address):
-            until(requests.workers, "the worker")
+            yield_until(requests.workers, "the worker")
             requests.new_job(job_spec(reducers=2, split_bytes=len(TEXT)), SOURCE)
             requests.run_job("wc")
-            until(lambda: requests.record("wc").state.ended, "the end")
+            yield_until(lambda: requests.record("wc").state.ended, "the end")
         record = requests.record("wc")
         assert record.state is JobState.SUCCEEDED, record.error
         assert record.counters["lines"] == 6
@@ -161,7 +156,7 @@ def test_without_any_master_it_goes_on_asking(tmp_path, capfd):
         del worker
         silent = "no master answers at"
         seen: list[str] = []
-        until(lambda: seen.append(capfd.readouterr().err) or silent in "".join(seen), "it")
+        yield_until(lambda: seen.append(capfd.readouterr().err) or silent in "".join(seen), "it")
 
 
 @pytest.fixture(autouse=True)

@@ -5,10 +5,11 @@ import threading
 import pytest
 
 from mapreduce.data.parallel import in_parallel
+from tests.waiting import DEADLINE_S
 
 
 def test_calls_run_at_the_same_time() -> None:
-    all_here = threading.Barrier(3, timeout=10.0)
+    all_here = threading.Barrier(3, timeout=DEADLINE_S)
     in_parallel(*[all_here.wait] * 3)
 
 

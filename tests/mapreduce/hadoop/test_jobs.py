@@ -551,7 +551,7 @@ def test_progress_is_that_of_the_task_which_runs(book: Path) -> None:
     job.set_output_value_class(Text)
     job.set_reducer_class(Reducer)
     job.submit()
-    wait_until(lambda: 0.5 < job.map_progress() < 1.0, 20.0, "two lines of three")
+    wait_until(lambda: 0.5 < job.map_progress() < 1.0, "two lines of three")
     assert job.reduce_progress() == 0.0
     go.touch()
     assert job.wait_for_completion()

@@ -19,7 +19,7 @@ from mapreduce.tasks import child
 from tests.conftest import child_processes
 from tests.mapreduce.bench import Bench, stat
 from tests.mapreduce.sandboxes import box, needs_bwrap
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="measured in /proc")
 
@@ -32,7 +32,7 @@ def no_process_is_left() -> Iterator[None]:
     """Tests share an executor, whose process begins anew when one of them ends it."""
     before = child_processes()
     yield
-    wait_until(lambda: child_processes().keys() <= before.keys(), 5, "the end of the executor")
+    wait_until(lambda: child_processes().keys() <= before.keys(), "the end of the executor")
 
 
 @pytest.fixture(
@@ -218,12 +218,12 @@ def test_tasks_that_take_more_than_their_share_are_stopped_and_go_on(tmp_path: P
     with bench.executor:
         bench.executor.start(*bench.order(f"child = os.fork()\nif child:\n    {pids}\n{end}"))
         both = list(map(int, bench.told("pids").split()))
-        wait_until(lambda: states(both) == [b"T", b"T"], 20, "both to be stopped")
-        wait_until(lambda: b"T" not in states(both), 60, "both to go on")
-        wait_until(lambda: states(both) == [b"T", b"T"], 20, "both to be stopped again")
+        wait_until(lambda: states(both) == [b"T", b"T"], "both to be stopped")
+        wait_until(lambda: b"T" not in states(both), "both to go on")
+        wait_until(lambda: states(both) == [b"T", b"T"], "both to be stopped again")
         assert [os.getpriority(os.PRIO_PROCESS, pid) for pid in both] == [19, 19]
         (tmp_path / "end").touch()
-        assert bench.done.get(timeout=60).error == ""
+        assert bench.done.get(timeout=DEADLINE_S).error == ""
 
 
 @pytest.mark.systems
@@ -235,7 +235,7 @@ def test_who_has_an_accomplice_that_continues_it_is_ended(tmp_path: Path) -> Non
         with contextlib.suppress(ProcessLookupError):
             while bench.done.empty():
                 os.kill(pid, signal.SIGCONT)
-        error = bench.done.get(timeout=20).error
+        error = bench.done.get(timeout=DEADLINE_S).error
         assert bench.run("pass", number=2).error == ""
     assert "too much processor time, although paused; worker w1 allows a task" in error
     assert "cpu_share = 5%" in error

@@ -18,9 +18,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
-LONG_S = 30.0
 """How long anything may take, on a busy machine."""
 HEARTBEAT_S = 0.2
 HOST = "127.0.0.1"
@@ -67,7 +66,7 @@ class Site:
 
     def start_master(self) -> None:
         self.master = self._start("master", str(self.port))
-        wait_until(lambda: "master listens" in self.said("master"), LONG_S, "the master")
+        wait_until(lambda: "master listens" in self.said("master"), "the master")
 
     def start_worker(self, number: int = 0) -> subprocess.Popen[bytes]:
         """The n-th one listens at the master's port + n."""
@@ -88,7 +87,7 @@ class Site:
         return (self.folder / f"{what}.log").read_text()
 
     def wait_for(self, text: str, what: str = "master") -> None:
-        wait_until(lambda: text in self.said(what), LONG_S, f"{text!r} in {self.said(what)!r}")
+        wait_until(lambda: text in self.said(what), f"{text!r} in {self.said(what)!r}")
 
     def tell(self, **message: object) -> None:
         tell(self.port, **message)
@@ -151,7 +150,7 @@ def _free(kind: socket.SocketKind, port: int) -> bool:
 
 def tell(port: int, **message: object) -> None:
     """One message on one connection, as the text says."""
-    with socket.create_connection((HOST, port), timeout=LONG_S) as connection:
+    with socket.create_connection((HOST, port), timeout=DEADLINE_S) as connection:
         connection.sendall(json.dumps(message).encode())
 
 
@@ -179,13 +178,13 @@ class Scripted:
         while not self._ended.is_set():
             with contextlib.suppress(TimeoutError):
                 connection, _ = self._socket.accept()
-                connection.settimeout(LONG_S)
+                connection.settimeout(DEADLINE_S)
                 with connection, connection.makefile("rb") as stream:
                     self.messages.put(json.loads(stream.read()))
 
     def next(self, *kinds: str) -> Json:
         """The next message, which must be of one of these kinds."""
-        message = self.messages.get(timeout=LONG_S)
+        message = self.messages.get(timeout=DEADLINE_S)
         assert not kinds or message["message_type"] in kinds, message
         return message
 
@@ -203,7 +202,7 @@ class ScriptedMaster(Scripted):
         super().__init__(port, listening)
         self._udp = socket.socket(type=socket.SOCK_DGRAM)
         self._udp.bind((HOST, port - 1))
-        self._udp.settimeout(LONG_S)
+        self._udp.settimeout(DEADLINE_S)
 
     def heartbeat(self) -> Json:
         beat: Json = json.loads(self._udp.recv(4096))
@@ -276,7 +275,7 @@ class ScriptedWorker(Scripted):
 
 def end(process: subprocess.Popen[bytes]) -> int:
     """The exit status of a process that is about to end."""
-    return process.wait(timeout=LONG_S)
+    return process.wait(timeout=DEADLINE_S)
 
 
 def kill(pid: int) -> None:

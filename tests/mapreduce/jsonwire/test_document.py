@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.jsonwire.site import LONG_S, end, free_port
+from tests.mapreduce.jsonwire.site import end, free_port
 from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
@@ -52,7 +52,7 @@ class Shell:
             process = subprocess.Popen(f"exec {line}", shell=True, cwd=self.folder, stderr=log)
         self.background.append(process)
         ready = "has registered" if before else "master listens"
-        wait_until(lambda: self.said().count(ready) == max(1, before), LONG_S, line)
+        wait_until(lambda: self.said().count(ready) == max(1, before), line)
 
 
 @pytest.mark.systems
@@ -64,7 +64,7 @@ def test_the_lines_of_the_document(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     first, second = blocks()
     try:
         shell.type(first)
-        wait_until(lambda: "job-0 is done" in shell.said(), LONG_S, "the job")
+        wait_until(lambda: "job-0 is done" in shell.said(), "the job")
         shell.type(second)
         assert [end(process) for process in shell.background] == [0, 0, 0]
     finally:

@@ -20,7 +20,7 @@ GUARD = Guard()
 def guard() -> Iterator[None]:
     """One for all tests here: it is a process."""
     GUARD.watch(0)
-    wait_until(lambda: "kill_marked" in str(child_processes()), 10, "the guard")
+    wait_until(lambda: "kill_marked" in str(child_processes()), "the guard")
     yield
     GUARD.close()
 
@@ -158,7 +158,7 @@ class TestRunning:
 
         asyncio.run(cut_short())
         for file in ("pid", "child"):
-            wait_until(lambda file=file: ended(Path(file).read_text()), 10, f"the end of {file}")
+            wait_until(lambda file=file: ended(Path(file).read_text()), f"the end of {file}")
         assert list(Path("out").rglob("*")) == [Path("out/x")]
         assert not list(Path().glob(".worker*")) and not list(Path("out").glob(".worker*"))
 
@@ -174,14 +174,14 @@ class TestRunning:
             for _ in range(turns):
                 await asyncio.sleep(0)
             with contextlib.suppress(AssertionError):
-                wait_until(Path("child").exists, 0.1, "the program")
+                wait_until(Path("child").exists, "the program")
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task
 
         asyncio.run(cut_short())
         if Path("child").exists():
-            wait_until(lambda: ended(Path("child").read_text()), 10, "the end of the child")
+            wait_until(lambda: ended(Path("child").read_text()), "the end of the child")
 
 
 def ended(pid: str) -> bool:

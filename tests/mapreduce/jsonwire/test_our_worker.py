@@ -103,14 +103,14 @@ def test_all_that_its_program_has_started_ends_with_it_at_once(
     tell(worker, **task("in/f0", program="endless"))
     tell(worker, **task("in/f1"))
     pids = site.folder / "pids"
-    wait_until(lambda: pids.exists() and pids.read_text(), 30, "the program")
+    wait_until(lambda: pids.exists() and pids.read_text(), "the program")
     if way == "shutdown":
         tell(worker, message_type="shutdown")
         assert end(site.workers[0]) == 0
     else:
         site.workers[0].kill()
     processes = [Path(f"/proc/{pid}") for pid in pids.read_text().split()]
-    wait_until(lambda: not any(p.exists() for p in processes), 30, "the end of the program")
+    wait_until(lambda: not any(p.exists() for p in processes), "the end of the program")
     assert master.messages.empty()
 
 
@@ -123,7 +123,7 @@ def test_it_registers_with_the_next_master_and_does_no_more_for_the_one_before(
     for file in ("in/f0", "in/f1"):
         tell(worker, **task(file, program="endless"))
     pid = site.folder / "pid"
-    wait_until(lambda: pid.exists() and pid.read_text(), 30, "the program")
+    wait_until(lambda: pid.exists() and pid.read_text(), "the program")
     master.close()
     following = ScriptedMaster(site.port)
     try:
@@ -165,7 +165,7 @@ def test_it_may_start_before_its_master_and_an_answer_waits_for_one_that_is_away
     master = ScriptedMaster(site.port, listening=False)
     try:
         tell(site.port + 1, **task("in/f0"))
-        wait_until((site.folder / "made/f0").exists, 30, "the task")
+        wait_until((site.folder / "made/f0").exists, "the task")
         master.listen()
         assert master.next("register")["worker_pid"] == pid
         assert master.next("status")["output_files"] == ["made/f0"]

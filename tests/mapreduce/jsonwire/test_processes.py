@@ -34,7 +34,6 @@ def test_jobs_that_come_before_any_worker_are_done_one_after_the_other_and_all_i
     folders = [f"job-{job}/{name}-output" for job in range(4) for name in ("mapper", "reducer")]
     wait_until(
         lambda: all((site.folder / "var" / folder).is_dir() for folder in folders),
-        30,
         "the folders of all jobs",
     )
     for _ in range(2):
@@ -89,7 +88,7 @@ def kill_one(site: Site, phase: str, living: set[int]) -> int:
     """Wait until each living worker has a task of `phase` under way, kill one of them, and let the
     others go on."""
     log = site.folder / f"{phase}.held-by"
-    wait_until(lambda: log.exists() and set(map(int, log.read_text().split())) == living, 30, phase)
+    wait_until(lambda: log.exists() and set(map(int, log.read_text().split())) == living, phase)
     victim = int(log.read_text().split()[0])
     kill(victim)
     (site.folder / f"{phase}.hold").unlink()
@@ -166,7 +165,7 @@ def test_by_default_a_worker_is_not_dead_before_twelve_seconds_without_a_heartbe
     site.heartbeat_s = 2.0
     site.start_master()
     workers = [site.start_worker(), site.start_worker()]
-    wait_until(lambda: site.said("master").count("has registered") == 2, 30, "both")
+    wait_until(lambda: site.said("master").count("has registered") == 2, "both")
     site.program("held-map", HELD.format(name="map", command="./map.py"))
     (site.folder / "map.hold").touch()
     site.job(mapper_executable="held-map")

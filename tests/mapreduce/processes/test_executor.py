@@ -14,7 +14,7 @@ from mapreduce.data.inputs import Slice, Split
 from mapreduce.jobs import store_keys
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 def test_a_task_s_result_comes_back_and_its_process_is_used_again(bench: Bench) -> None:
@@ -26,7 +26,7 @@ def test_a_task_s_result_comes_back_and_its_process_is_used_again(bench: Bench) 
     outputs = []
     for _ in range(2):
         bench.executor.start(phase, order)
-        outcome = bench.done.get(timeout=30)
+        outcome = bench.done.get(timeout=DEADLINE_S)
         assert outcome.error == ""
         assert outcome.result is not None
         [piece] = outcome.result.pieces
@@ -65,7 +65,7 @@ def test_an_error_of_a_generator_has_no_frame_of_ours(bench: Bench) -> None:
     )
     slices = (Slice(str(bench.folder / "lines"), 0, 2, source="local"),)
     bench.executor.start(*map_order(bench.store, source, reducers=0, slices=slices))
-    error = bench.done.get(timeout=30).error
+    error = bench.done.get(timeout=DEADLINE_S).error
     assert "mapreduce/" not in error
     assert error.splitlines()[1].strip() == 'File "job.py", line 4, in map'
 
@@ -81,14 +81,14 @@ def test_user_code_can_not_end_the_process_that_way(bench: Bench, statement: str
 
 def test_an_error_of_the_source_itself_is_told(bench: Bench) -> None:
     bench.executor.start(*map_order(bench.store, "class MyMapper: ...\nclass MyReducer: ...\n1/0"))
-    assert "ZeroDivisionError" in bench.done.get(timeout=30).error
+    assert "ZeroDivisionError" in bench.done.get(timeout=DEADLINE_S).error
 
 
 def test_a_missing_input_of_a_task_is_one_line(bench: Bench) -> None:
     gone = (Slice(str(bench.folder / "gone"), 0, 2, source="local"),)
     source = "from mapreduce import Mapper\nclass MyMapper(Mapper): ...\n"
     bench.executor.start(*map_order(bench.store, source, reducers=0, slices=gone))
-    assert "gone" in bench.done.get(timeout=30).error.splitlines()[-1]
+    assert "gone" in bench.done.get(timeout=DEADLINE_S).error.splitlines()[-1]
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_a_crash_is_noticed_though_a_grandchild_holds_everything_open(bench: Ben
     outcome = bench.run(statement + "os._exit(1)")
     assert "exit code 1" in outcome.error
     pid = int(bench.told("pid"))
-    wait_until(lambda: not alive(pid), 5, "the end of the child")
+    wait_until(lambda: not alive(pid), "the end of the child")
 
 
 def test_all_that_is_printed_is_kept_from_c_code_and_processes_too(bench: Bench) -> None:
@@ -149,7 +149,7 @@ def test_kill_ends_an_endless_loop_and_nothing_more_is_heard_of_it(bench: Bench)
     assert bench.executor.running == (order.attempt,)
     bench.executor.kill(order.attempt)
     bench.executor.kill(order.attempt)
-    wait_until(lambda: not alive(pid), 5, "the end of the child")
+    wait_until(lambda: not alive(pid), "the end of the child")
     assert bench.executor.running == ()
     assert bench.run("print('next')", number=2).output == "next\n"
     with pytest.raises(Empty):
@@ -167,7 +167,7 @@ def test_kill_ends_grandchildren_too(bench: Bench) -> None:
     pids = [int(bench.told("fork")), int(bench.told("popen"))]
     assert all(map(alive, pids))
     bench.executor.kill(order.attempt)
-    wait_until(lambda: not any(map(alive, pids)), 5, "the end of the grandchildren")
+    wait_until(lambda: not any(map(alive, pids)), "the end of the grandchildren")
 
 
 def test_an_attempt_that_waits_for_a_slot_can_be_killed(bench: Bench) -> None:
@@ -199,7 +199,7 @@ def test_slots_run_at_the_same_time(tmp_path: Path) -> None:
         for index, (mine, other) in enumerate([("a", "b"), ("b", "a")]):
             text = meet.format(mine=bench.tell(mine, "1"), other=str(tmp_path / other))
             bench.executor.start(*bench.order(text, job=mine, index=index))
-        assert [bench.done.get(timeout=30).error for _ in range(2)] == ["", ""]
+        assert [bench.done.get(timeout=DEADLINE_S).error for _ in range(2)] == ["", ""]
 
 
 def test_close_ends_what_runs(tmp_path: Path) -> None:
@@ -239,7 +239,7 @@ def test_children_grandchildren_and_their_folders_go_with_their_parent(
     )
     path = tmp_path / "pids"
     try:
-        wait_until(lambda: path.exists() and path.read_text().endswith("\n"), 20, "pids")
+        wait_until(lambda: path.exists() and path.read_text().endswith("\n"), "pids")
         assert list(temporary.glob("mapreduce-scratch-*"))
         pids = [int(pid) for pid in path.read_text().split()]
         for pid in pids if are_stopped else ():  # so does who ends a process and all it has started
@@ -247,7 +247,7 @@ def test_children_grandchildren_and_their_folders_go_with_their_parent(
     finally:
         parent.kill()
         parent.wait()
-    wait_until(lambda: not any(map(alive, pids)), 5, "the end of the orphans")
+    wait_until(lambda: not any(map(alive, pids)), "the end of the orphans")
     assert list(temporary.iterdir()) == []
 
 
@@ -260,11 +260,11 @@ def test_a_running_attempt_tells_how_far_it_is(bench: Bench) -> None:
             f"while not os.path.exists({str(bench.folder / 'go on')!r}): time.sleep(0.01)"
         )
     )
-    wait_until(lambda: bench.executor.progress, 20, "a note")
+    wait_until(lambda: bench.executor.progress, "a note")
     [note] = bench.executor.progress
     assert (note.status, note.progress) == ("page 7", 0.25)
     (bench.folder / "go on").touch()
-    assert bench.done.get(timeout=30).error == ""
+    assert bench.done.get(timeout=DEADLINE_S).error == ""
     assert bench.executor.progress == ()
 
 

@@ -82,8 +82,8 @@ def test_kill_leaves_no_process(bench: Bench, escape) -> None:
     bench.executor.start(phase, order)
     pid = int(bench.told("pid"))
     bench.executor.kill(order.attempt)
-    wait_until(lambda: not alive(pid), 2, "the end of the process")
-    wait_until(lambda: not bench.others(), 2, "the end of all others")
+    wait_until(lambda: not alive(pid), "the end of the process")
+    wait_until(lambda: not bench.others(), "the end of all others")
     assert bench.run("print('next')", number=2).output == "next\n"
 
 
@@ -96,7 +96,7 @@ def test_a_daemon_that_keeps_forking_does_not_survive(bench: Bench) -> None:
     bench.told("pid")
     bench.executor.kill(order.attempt)
     with pytest.raises(AssertionError, match="a survivor"):
-        wait_until((bench.folder / "survived").exists, 2, "a survivor")
+        wait_until((bench.folder / "survived").exists, "a survivor")
 
 
 @linux
@@ -114,7 +114,7 @@ def test_a_crash_takes_its_daemons_along(bench: Bench) -> None:
     wait = f"while not os.path.exists({str(bench.folder / 'pid')!r}): time.sleep(0.01)\n"
     outcome = bench.run(DAEMON.format(then=then) + wait + "os._exit(3)")
     assert "exit code 3" in outcome.error
-    wait_until(lambda: not bench.others(), 2, "the end of the daemon")
+    wait_until(lambda: not bench.others(), "the end of the daemon")
 
 
 DIES_AT_ONCE = """
@@ -133,4 +133,4 @@ TaskProcess(ChildConfig(b"", "local", "here"))
 def test_a_child_whose_parent_died_before_its_first_message_leaves_no_folder(tmp_path) -> None:
     died = subprocess.run([sys.executable, "-c", DIES_AT_ONCE, tmp_path], check=False)
     assert died.returncode == -signal.SIGKILL
-    wait_until(lambda: not list(tmp_path.iterdir()), 20, "the scratch folder to go")
+    wait_until(lambda: not list(tmp_path.iterdir()), "the scratch folder to go")

@@ -60,7 +60,7 @@ def test_what_waits_behind_a_long_task_is_given_back(bench: Bench) -> None:
     bench.told("runs")
     recalled: list[AttemptId] = []
     wait_until(
-        lambda: recalled.extend(bench.executor.return_prefetched()) or recalled, 5, "the recall"
+        lambda: recalled.extend(bench.executor.return_prefetched()) or recalled, "the recall"
     )
     assert recalled == [waiting.attempt]
     assert bench.executor.running == (long.attempt,)
@@ -72,4 +72,4 @@ def test_short_tasks_make_a_queue_and_a_long_one_that_runs_none(bench: Bench) ->
         bench.run("pass", number=number)
     assert bench.executor.prefetch > 0
     bench.executor.start(*bench.order("time.sleep(600)", index=1))
-    wait_until(lambda: bench.executor.prefetch == 0, 5, "the queue to end")
+    wait_until(lambda: bench.executor.prefetch == 0, "the queue to end")

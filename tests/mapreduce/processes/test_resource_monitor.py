@@ -62,8 +62,8 @@ def test_other_tasks_run_on_after_one_that_evades_its_stops_is_killed(
     try:
         monitor.add(evader)
         monitor.add(other)
-        wait_until(lambda: evader.failed, 20, "the end of the evader")
-        wait_until(lambda: not other.is_stopped, 20, "the other task to run again")
+        wait_until(lambda: evader.failed, "the end of the evader")
+        wait_until(lambda: not other.is_stopped, "the other task to run again")
         assert "cpu_share" in evader.failed
         assert not other.failed
     finally:

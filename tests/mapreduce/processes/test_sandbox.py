@@ -20,7 +20,7 @@ from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.processes.test_killing import IGNORE, forks_from_daemon_to_daemon
 from tests.mapreduce.sandboxes import box, needs_bwrap
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = needs_bwrap
 
@@ -39,7 +39,7 @@ def no_process_is_left() -> Iterator[None]:
     """Tests share a sandbox, which begins anew when one of them kills it."""
     before = child_processes()
     yield
-    wait_until(lambda: child_processes().keys() <= before.keys(), 5, "the end of the sandbox")
+    wait_until(lambda: child_processes().keys() <= before.keys(), "the end of the sandbox")
 
 
 @pytest.fixture(scope="module")
@@ -234,9 +234,9 @@ def test_kill_leaves_no_process(boxed: Bench) -> None:
     daemons = forks_from_daemon_to_daemon(boxed).replace(str(path.parents[1] / "pid"), str(path))
     phase, order = boxed.order(daemons)
     boxed.executor.start(phase, order)
-    wait_until(lambda: path.exists() and path.read_text().endswith("\n"), 20, "the daemons")
+    wait_until(lambda: path.exists() and path.read_text().endswith("\n"), "the daemons")
     boxed.executor.kill(order.attempt)
-    wait_until(lambda: len(living()) <= IDLE, 2, "the end of all but an idle sandbox")
+    wait_until(lambda: len(living()) <= IDLE, "the end of all but an idle sandbox")
     assert boxed.run("print('next')", number=2).output == "next\n"
 
 
@@ -250,10 +250,10 @@ def test_what_forks_faster_than_anybody_can_look_ends_at_once(boxed: Bench) -> N
         "os._exit(0)"
     )
     boxed.executor.start(phase, order)
-    wait_until((boxed.folder / "store" / "begun").exists, 20, "the first of them")
-    wait_until(lambda: len(living()) > IDLE, 20, "some of them")
+    wait_until((boxed.folder / "store" / "begun").exists, "the first of them")
+    wait_until(lambda: len(living()) > IDLE, "some of them")
     boxed.executor.kill(order.attempt)
-    wait_until(lambda: len(living()) <= IDLE, 4, "the end of all but an idle sandbox")
+    wait_until(lambda: len(living()) <= IDLE, "the end of all but an idle sandbox")
 
 
 @pytest.mark.parametrize(
@@ -274,7 +274,7 @@ def test_urls_are_refused_with_the_reason(boxed: Bench) -> None:
     source = "from mapreduce import Mapper\nclass MyMapper(Mapper): ...\n"
     order = map_order(boxed.store, source, reducers=0, output="https://127.0.0.1:9/out")
     boxed.executor.start(*order)
-    error = boxed.done.get(timeout=30).error
+    error = boxed.done.get(timeout=DEADLINE_S).error
     assert "https://127.0.0.1:9/out can't be reached" in error
     assert CLOSED in error
     assert "dynamo put" in error
@@ -310,7 +310,7 @@ def test_the_folder_of_tasks_goes_however_the_worker_ends(end: int | None) -> No
             worker.send_signal(end)
         else:
             worker.stdin.write("\n")
-    wait_until(lambda: not home.exists(), 10, "the end of the folder")
+    wait_until(lambda: not home.exists(), "the end of the folder")
 
 
 @needs_filter

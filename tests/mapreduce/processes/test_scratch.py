@@ -45,6 +45,6 @@ def test_who_runs_tasks_deletes_abandoned_folders(tmp_path: Path, monkeypatch) -
     make_old(abandoned)
     bench = Bench(tmp_path)
     try:
-        wait_until(lambda: not abandoned.exists(), 10, "the folder to go")
+        wait_until(lambda: not abandoned.exists(), "the folder to go")
     finally:
         bench.executor.close()

@@ -47,10 +47,10 @@ def test_tasks_end_with_their_worker_though_they_are_stopped(tmp_path: Path, mod
     with worker:
         try:
             home = Path(worker.stdout.readline().strip())
-            wait_until(lambda: (tmp_path / "store" / "runs").exists(), 60, "the task")
+            wait_until(lambda: (tmp_path / "store" / "runs").exists(), "the task")
             tasks = killing.descendants(worker.pid)
-            wait_until(lambda: [stat(pid)[:1] for pid in tasks].count([b"T"]) > 0, 60, "a stop")
+            wait_until(lambda: [stat(pid)[:1] for pid in tasks].count([b"T"]) > 0, "a stop")
         finally:
             worker.kill()
-    wait_until(lambda: not any(map(alive, tasks)), 20, "the end of the tasks")
-    wait_until(lambda: not home.exists(), 20, "the end of the folder")
+    wait_until(lambda: not any(map(alive, tasks)), "the end of the tasks")
+    wait_until(lambda: not home.exists(), "the end of the folder")

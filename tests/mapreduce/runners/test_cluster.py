@@ -20,7 +20,7 @@ from mapreduce.runners.handle import JobHandle
 from mapreduce.runners.replay import replay
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.tasknames import parse_task
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 INI = """
 [cluster]
@@ -148,7 +148,7 @@ def test_a_result_may_die_in_any_thread_even_in_that_of_its_store(ini):
         results = [cluster.run(Job("dying", mapper=Words, reducer=Sum), "/books")]
         folder = results[0].output
         cluster.store._hub.post(results.clear)
-        wait_until(lambda: not files.paths_under(cluster.store, folder), 10, "the output to go")
+        wait_until(lambda: not files.paths_under(cluster.store, folder), "the output to go")
 
 
 def test_a_named_output_stays(ini):
@@ -168,7 +168,7 @@ def test_a_named_output_stays(ini):
 def test_a_job_step_by_step(cluster):
     seen = []
     job = submit(cluster, "steps", Words)
-    assert job.wait(20.0, progress=seen.append).state is JobState.SUCCEEDED
+    assert job.wait(DEADLINE_S, progress=seen.append).state is JobState.SUCCEEDED
     assert seen[-1] == job.status()
     assert list(job.results()) == EXPECTED
     assert job.counters["lines"] == 2
@@ -186,7 +186,7 @@ def test_results_wait_for_the_jobs_end_and_outlive_the_cluster(ini):
 
 def test_waiting_has_an_end_and_a_killed_job_has_no_results(cluster):
     job = submit(cluster, "endless", Endless)
-    wait_until(lambda: job.status().map.running, 10, "the job to run")
+    wait_until(lambda: job.status().map.running, "the job to run")
     assert job.wait(timeout_s=0).state is JobState.RUNNING
     assert job.kill().state is JobState.KILLED
     with pytest.raises(JobFailed, match="job 'endless' killed"):
@@ -209,14 +209,14 @@ def test_ctrl_c_ends_the_waiting_and_says_how_to_come_back(cluster):
 
 def test_a_job_is_paused_resumed_looked_back_at_and_removed(cluster):
     job = submit(cluster, "steered", Words, least_split_bytes=1 << 20)
-    job.wait(20.0)
+    job.wait(DEADLINE_S)
     with pytest.raises(JobError, match="not running, it is succeeded"):
         job.pause()
     with pytest.raises(JobError, match="not running, it is succeeded"):
         job.resume()
     with pytest.raises(JobError, match="not running, it is succeeded"):
         job.kill("map-00000")
-    wait_until(job.history, 10, "the history")
+    wait_until(job.history, "the history")
     assert [record.run for record in job.history()] == [job.record()["run"]]
     assert [task.task for task in job.past_tasks()] == ["map-00000", "reduce-00000"]
     folder = job.record()["output"]
@@ -228,7 +228,7 @@ def test_a_job_is_paused_resumed_looked_back_at_and_removed(cluster):
 
 def test_a_cluster_in_a_notebook_is_a_table_of_its_jobs(cluster):
     job = submit(cluster, "shown", Words)
-    job.wait(20.0)
+    job.wait(DEADLINE_S)
     assert "<td>shown</td><td>succeeded</td>" in cluster._repr_html_()
     assert '<progress value="1" max="1">' in job._repr_html_()
     assert [worker["name"] for worker in cluster.workers()] == ["w1"]
@@ -236,8 +236,8 @@ def test_a_cluster_in_a_notebook_is_a_table_of_its_jobs(cluster):
 
 def test_what_tasks_print_is_in_the_logs(cluster):
     job = submit(cluster, "talks", Talks)
-    job.wait(20.0)
-    wait_until(job.logs, 10, "the log to be kept")
+    job.wait(DEADLINE_S)
+    wait_until(job.logs, "the log to be kept")
     assert [(log.step, log.attempt, log.text) for log in job.logs("map-00000")] == [
         ("1", "map-00000.1", "reading 'to be or'\nreading 'not to be'\n")
     ]
@@ -297,7 +297,7 @@ class Careless(Words):
 
 def test_a_task_that_failed_can_be_replayed_on_its_own_split(cluster):
     job = submit(cluster, "careless", Careless, max_attempts=1)
-    assert job.wait(20.0).state is JobState.FAILED
+    assert job.wait(DEADLINE_S).state is JobState.FAILED
     record = job.record()
     seen = []
     with pytest.raises(ValueError, match="no 'not to be'") as caught:
@@ -308,8 +308,8 @@ def test_a_task_that_failed_can_be_replayed_on_its_own_split(cluster):
 
 def test_every_task_of_a_job_can_be_replayed(cluster):
     job = submit(cluster, "replayed", Words)
-    assert job.wait(20.0).state is JobState.SUCCEEDED
-    wait_until(job.history, 10, "the end to be written down")
+    assert job.wait(DEADLINE_S).state is JobState.SUCCEEDED
+    wait_until(job.history, "the end to be written down")
     record, store = job.record(), cluster.store
     keys = set(store.list(""))
     mapped = list(replay(store, record, parse_task("map-0")))
@@ -327,7 +327,7 @@ class Locks(Mapper):
 
 def test_a_replay_names_the_record_of_what_is_seen_late(cluster):
     job = submit(cluster, "late", Locks, max_attempts=1)
-    assert job.wait(20.0).state is JobState.FAILED
+    assert job.wait(DEADLINE_S).state is JobState.FAILED
     for task in ("map-0", "reduce-0"):
         with pytest.raises(JobError, match=r"pickle(?s:.*)at the record \(\d+, 'not to be'\)"):
             list(replay(cluster.store, job.record(), parse_task(task)))
@@ -336,7 +336,7 @@ def test_a_replay_names_the_record_of_what_is_seen_late(cluster):
 @pytest.mark.slow
 def test_what_can_not_be_replayed_is_named(cluster):
     job = submit(cluster, "once", Words)
-    job.wait(20.0)
+    job.wait(DEADLINE_S)
     for task, says in (
         ("map", "is not a task name"),
         ("2/map-0", "has 1 steps, not 2"),
@@ -376,6 +376,6 @@ print(left_open.store.get("nothing").value)
 @pytest.mark.slow
 def test_a_program_that_has_patched_itself_for_gevent_closes_what_it_opens_and_goes_on(ini):
     command = [sys.executable, "-c", PATCHED, str(ini)]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
     assert (ended.returncode, ended.stderr) == (0, "")
     assert ended.stdout == 2 * "[('to be or', 8), ('not to be', 9)]\nNone\n" + "None\n"

@@ -19,7 +19,7 @@ from mapreduce.errors import InputMissing, JobError, JobFailed, OutputExists
 from mapreduce.job import Runner
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 class Words(Mapper):
@@ -280,7 +280,7 @@ class Awaited(Reducer):
 
     def reduce(self, key: Any, values: Any) -> Any:
         if key == "d":
-            wait_until(Path(self.context.params["seen"]).exists, 10, "progress to be reported")
+            wait_until(Path(self.context.params["seen"]).exists, "progress to be reported")
         yield key, sum(values)
 
 
@@ -378,6 +378,6 @@ def test_a_program_that_has_patched_itself_for_gevent_runs_jobs(tmp_path: Path) 
     for file in files:
         file.write_text("a\n")
     ended = subprocess.run(
-        [sys.executable, "-c", PATCHED, *files], capture_output=True, text=True, timeout=60
+        [sys.executable, "-c", PATCHED, *files], capture_output=True, text=True, timeout=DEADLINE_S
     )
     assert (ended.stdout, ended.stderr) == ("8\n", "")

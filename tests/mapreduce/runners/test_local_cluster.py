@@ -17,7 +17,7 @@ from dynamo.errors import ConfigError, DynamoError
 from examples.wordcount import MyMapper, MyReducer
 from mapreduce import Job, LocalCluster
 from tests.conftest import child_processes
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.slow
@@ -78,8 +78,8 @@ def test_a_program_that_a_signal_ends_leaves_no_server_and_no_file(
     servers = ClusterProcesses(load(program.stdout.readline().strip())).running().values()
     assert len(servers) == 3
     os.killpg(program.pid, number)  # as a terminal does
-    program.communicate(timeout=30)
+    program.communicate(timeout=DEADLINE_S)
     if number == signal.SIGKILL:
-        wait_until(lambda: not list(tmp_path.iterdir()), 30, "the end of the cluster")
+        wait_until(lambda: not list(tmp_path.iterdir()), "the end of the cluster")
     assert not any(server.alive for server in servers)
     assert list(tmp_path.iterdir()) == []

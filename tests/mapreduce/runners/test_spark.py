@@ -16,7 +16,7 @@ from mapreduce.runners import spark_context, spark_tasks
 from mapreduce.scheduling.events import AttemptId, TaskId
 from tests import spark
 from tests.mapreduce import s3
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 COMMAND = Path(sys.executable).with_name("mapreduce")
 
@@ -235,10 +235,10 @@ def test_an_interrupted_job_leaves_nothing(tmp_path: Path) -> None:
     with subprocess.Popen(
         list(map(str, command)), cwd=tmp_path, env=environment, start_new_session=True
     ) as running:
-        wait_until((tmp_path / "marks" / "!hangs").exists, 300, "the mapper to begin")
+        wait_until((tmp_path / "marks" / "!hangs").exists, "the mapper to begin")
         os.kill(running.pid, signal.SIGINT)
-        assert running.wait(120) == 1
-        wait_until(lambda: not in_session(running.pid), 30, "the job's processes to end")
+        assert running.wait(DEADLINE_S) == 1
+        wait_until(lambda: not in_session(running.pid), "the job's processes to end")
     assert not (tmp_path / "out").exists()
     left = [path.name for path in (tmp_path / "tmp").iterdir() if "hsperfdata" not in path.name]
     assert not left

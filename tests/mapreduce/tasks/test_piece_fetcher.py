@@ -16,7 +16,7 @@ from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import piece_fetcher
 from mapreduce.tasks.piece_store import piece_fetch
 from tests.mapreduce.bench import Bench
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 REDUCE = AttemptId(TaskId("job.1", "reduce", 0), 1)
 
@@ -85,7 +85,7 @@ class TestTheExecutor:
         phase, busy = bench.order("time.sleep(600)")
         bench.executor.start(phase, busy)
         bench.executor.start(phase, TaskSpec(attempt=REDUCE, maps_left=3, known_maps=2))
-        wait_until(lambda: bench.executor.early == (REDUCE,), 5, "the attempt")
+        wait_until(lambda: bench.executor.early == (REDUCE,), "the attempt")
         assert not bench.executor.update_reduce(
             MapOutputUpdate(attempt=REDUCE, maps_left=1, after_maps=4, known_maps=5)
         )
@@ -121,7 +121,7 @@ class TestTheExecutor:
                 known_maps=3 - number,
             )  # fmt: skip
             assert bench.executor.update_reduce(more)
-        outcome = bench.done.get(timeout=30)
+        outcome = bench.done.get(timeout=DEADLINE_S)
         assert outcome.error == ""
         assert outcome.result is not None
         assert outcome.result.counters["reduce_input_records"] == 3
@@ -172,10 +172,10 @@ class TestTheExecutor:
 
         telling = threading.Thread(target=tell, daemon=True)
         telling.start()
-        telling.join(10.0)
+        telling.join(DEADLINE_S)
         assert not telling.is_alive()
         go_on.touch()
-        outcome = bench.done.get(timeout=30)
+        outcome = bench.done.get(timeout=DEADLINE_S)
         assert outcome.error == ""  # it has heard of all maps, or it would wait
 
 

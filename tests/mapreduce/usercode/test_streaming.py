@@ -436,5 +436,5 @@ def test_a_program_is_killed_with_its_attempt(bench: Bench) -> None:
     bench.executor.start(phase, order)
     sleeping = int(bench.told("pid"))
     bench.executor.kill(order.attempt)
-    wait_until(lambda: not alive(sleeping), 2, "the end of what the program has started")
-    wait_until(lambda: not bench.others(), 2, "the end of all others")
+    wait_until(lambda: not alive(sleeping), "the end of what the program has started")
+    wait_until(lambda: not bench.others(), "the end of all others")

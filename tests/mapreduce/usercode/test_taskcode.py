@@ -14,6 +14,7 @@ from mapreduce.usercode.taskcode import LoadedOnce, TaskCode
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.specs import job_spec
 from tests.mapreduce.task_specs import map_order
+from tests.waiting import DEADLINE_S
 
 Run = Callable[..., Any]
 
@@ -182,7 +183,7 @@ def test_code_that_can_not_be_loaded_twice_gets_a_process_for_each_task(bench: B
     )
     for index in range(3):
         bench.executor.start(*map_order(bench.store, source, index=index))
-        outcome = bench.done.get(timeout=30)
+        outcome = bench.done.get(timeout=DEADLINE_S)
         assert (outcome.output, outcome.error) == ("line 0\n", "")
 
 
