@@ -10,6 +10,7 @@ import msgspec
 from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece, with_updates
+from mapreduce.data.slices import Slice
 from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.scheduling.events import AttemptId, TaskId
 
@@ -149,6 +150,8 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     output_format: str = ""
     attached_bytes: int = 0
     """If all pieces of a map task together have at most this size, its result has them."""
+    first_slice: Slice | None = None
+    """The beginning of the step's input. A Parquet output can take its column types from there."""
 
     @property
     def step_spec(self) -> StepSpec:
