@@ -87,7 +87,7 @@ def test_one_file_alone_is_read(place: StorePlace) -> None:
 
 def test_a_glob_names_files_below_but_not_the_marks_of_jobs(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
-        pytest.skip("keys have prefixes")
+        pytest.skip("does not apply: keys have prefixes")
     for name in ("a.txt", "c.txt", "c.csv", "_SUCCESS"):
         place.put(name, b"line\n")
     assert [name for name, _, _ in lines(place, plan(place, "*.txt"))] == ["a.txt", "c.txt"]
@@ -104,7 +104,7 @@ def read_names(place: StorePlace, name: str) -> list[str]:
 
 def test_hidden_files_are_read_only_where_an_input_names_them(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
-        pytest.skip("keys are no files")
+        pytest.skip("does not apply: keys are no files")
     for name in ("a.txt", "b/c.txt", *HIDDEN):
         place.put(name, b"line\n")
     assert read_names(place, "") == ["a.txt", "c.txt"]
@@ -118,7 +118,7 @@ def test_hidden_files_are_read_only_where_an_input_names_them(place: StorePlace)
 
 def test_a_folder_with_hidden_files_only_says_so(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
-        pytest.skip("keys are no files")
+        pytest.skip("does not apply: keys are no files")
     for name in HIDDEN:
         place.put(name, b"line\n")
     with pytest.raises(InputMissing, match="everything there is hidden, such as"):
@@ -127,7 +127,7 @@ def test_a_folder_with_hidden_files_only_says_so(place: StorePlace) -> None:
 
 def test_names_are_looked_up_before_they_are_taken_for_patterns(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
-        pytest.skip("keys have prefixes")
+        pytest.skip("does not apply: keys have prefixes")
     names = ["year [2024]/a b.txt", "year 2/a b.txt", "[ab].txt", "a.txt", "100%25.txt"]
     for name in names:
         place.put(name, name.encode())
