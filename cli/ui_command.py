@@ -42,7 +42,7 @@ def ui(address: str | None, ready_fd: int | None, config: ClusterConfig) -> None
         click.echo(f"the dashboard is running: {link}")
         return
     if not is_installed():
-        raise RequestError("the dashboard needs more packages: pip install 'dynamo-mapreduce[ui]'")
+        raise RequestError(f"the dashboard needs more packages: pip install {' '.join(PACKAGES)}")
     from dynamo.cli.ui import server
 
     ending.prepare_server()

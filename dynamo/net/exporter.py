@@ -57,7 +57,7 @@ def serve(
     except ImportError:
         raise NodeFailed(
             f"{server} can't serve metrics on {address}: prometheus-client is not installed; "
-            "pip install 'dynamo-mapreduce[metrics]', or remove `metrics` from cluster.ini"
+            "pip install prometheus-client, or remove `metrics` from cluster.ini"
         ) from None
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)

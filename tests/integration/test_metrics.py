@@ -147,5 +147,5 @@ def test_a_missing_library_is_an_error_that_says_what_to_do(
     monkeypatch.setitem(sys.modules, "prometheus_client", None)
     metrics: tuple[Metric, ...] = ()
     exporter.serve("node n1", "", metrics, dict)
-    with pytest.raises(exporter.NodeFailed, match=r"pip install 'dynamo-mapreduce\[metrics\]'"):
+    with pytest.raises(exporter.NodeFailed, match="pip install prometheus-client"):
         exporter.serve("node n1", "127.0.0.1:9401", metrics, dict)

@@ -42,7 +42,7 @@ def test_missing_packages_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(ui_command, "PACKAGES", ("no_such_package",))
     refused = ui(write_config(tmp_path))
     assert refused.exit_code == 2
-    assert "pip install 'dynamo-mapreduce[ui]'" in refused.stderr
+    assert "pip install no_such_package" in refused.stderr
 
 
 @pytest.mark.slow
