@@ -1,7 +1,11 @@
-"""The package runs without the checkout, however it is installed: wheel, sdist or git."""
+"""The package runs without the checkout, however it is installed: wheel, sdist or git.
+
+It also runs with the lowest versions that pyproject.toml allows, and on the newest Python.
+"""
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -11,8 +15,15 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
 
 ROOT = Path(__file__).parents[2]
+CONSTRAINTS = ROOT / "constraints.txt"
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["classifiers"]))
+"""The supported versions, oldest first."""
+BOOK = "to be or not to be\n"
+COUNTS = "be\t2\nnot\t1\nor\t1\nto\t2\n"
 ENVIRONMENT = {
     name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "VIRTUAL_ENV")
 }
@@ -34,9 +45,9 @@ def run(folder: Path, *command: object) -> str:
     return done.stdout
 
 
-def new_python(folder: Path) -> Path:
+def new_python(folder: Path, base: str | Path = sys.executable) -> Path:
     """The interpreter of a new virtual environment."""
-    run(folder.parent, sys.executable, "-m", "venv", folder)
+    run(folder.parent, base, "-m", "venv", folder)
     return folder / "bin" / "python"
 
 
@@ -63,7 +74,7 @@ def packages(repository: Path) -> Path:
     """A folder with the sdist and the wheel, built by the backend that pyproject.toml names."""
     folder = repository.parent / "packages"
     python = new_python(repository.parent / "builder")
-    settings = tomllib.loads((repository / "pyproject.toml").read_text())["build-system"]
+    settings = PYPROJECT["build-system"]
     try:
         run(repository, python, "-m", "pip", "install", *settings["requires"])
     except AssertionError as error:
@@ -97,26 +108,59 @@ def test_an_installed_package_runs_jobs(
 ) -> None:
     python = new_python(tmp_path / "environment")
     package = f"git+file://{repository}" if source == "git" else next(packages.glob(source))
-    run(tmp_path, python, "-m", "pip", "install", "-c", ROOT / "constraints.txt", package)
+    check_first_commands(tmp_path, python, package, CONSTRAINTS)
+
     assert run(tmp_path, python.with_name("dynamo"), "--version").startswith("dynamo, version")
+    run(tmp_path, python.with_name("mapreduce"), "run", "wc.py", "book.txt", "-o", "out")
+    assert (tmp_path / "out/part-00000").read_text() == COUNTS
 
-    mapreduce = python.with_name("mapreduce")
-    (tmp_path / "wc.py").write_text(run(tmp_path, mapreduce, "examples", "wordcount"))
-    (tmp_path / "book.txt").write_text("to be or not to be\n")
-    run(tmp_path, mapreduce, "run", "wc.py", "book.txt", "-o", "out")
-    assert (tmp_path / "out/part-00000").read_text() == "be\t2\nnot\t1\nor\t1\nto\t2\n"
 
-    if source != "*.whl":
-        return  # to start a cluster once is enough
-    commands = first_commands((repository / "README.md").read_text())
-    assert len(commands) == 4
+def test_the_lowest_allowed_versions_run_a_cluster(packages: Path, tmp_path: Path) -> None:
+    python = new_python(tmp_path / "environment", find_python(PYTHONS[0]))
+    constraints = tmp_path / "lowest.txt"
+    constraints.write_text("\n".join(map(lowest, PYPROJECT["project"]["dependencies"])))
+    check_first_commands(tmp_path, python, next(packages.glob("*.whl")), constraints)
+
+
+def test_the_newest_python_runs_a_cluster(packages: Path, tmp_path: Path) -> None:
+    python = new_python(tmp_path / "environment", find_python(PYTHONS[-1]))
+    check_first_commands(tmp_path, python, next(packages.glob("*.whl")), CONSTRAINTS)
+
+
+def lowest(dependency: str) -> str:
+    """The constraint for the lowest allowed version: "rich==13" for "rich>=13"."""
+    requirement = Requirement(dependency)
+    bounds = [one.version for one in requirement.specifier if one.operator in (">=", "==")]
+    assert bounds, f"{dependency} needs a lower bound in pyproject.toml"
+    return f"{requirement.name}=={bounds[0]}"
+
+
+def find_python(version: str) -> Path:
+    """The interpreter of this version; skips the test if there is none."""
+    found = shutil.which(f"python{version}")
+    # Version managers also have commands for versions that are switched off.
+    if not found or subprocess.run([found, "--version"], capture_output=True).returncode:
+        pytest.skip(f"needs python{version} on PATH")
+    return Path(found).resolve()
+
+
+def check_first_commands(
+    folder: Path, python: Path, package: str | Path, constraints: Path
+) -> None:
+    """The README's four commands install the package and count words on a cluster."""
+    install, *others = first_commands((ROOT / "README.md").read_text())
+    assert len(others) == 3
+    (folder / "book.txt").write_text(BOOK)
+    shell = ("env", f"PATH={python.parent}:{os.environ['PATH']}", "sh", "-c")
+    arguments = shlex.join([str(package), "--constraint", str(constraints)])
+    assert install.endswith("PATH-OR-URL")
+    run(folder, *shell, install.replace("PATH-OR-URL", arguments))
     try:
-        for command in commands[1:]:
-            run(tmp_path, "env", f"PATH={python.parent}:{os.environ['PATH']}", "sh", "-c", command)
+        for command in others:
+            run(folder, *shell, command)
     finally:
-        run(tmp_path, mapreduce, "down")
-    counts = [path.read_text() for path in sorted(tmp_path.glob("book/part-*"))]
-    assert "".join(counts) == "be\t2\nnot\t1\nor\t1\nto\t2\n"
+        run(folder, *shell, "mapreduce down")
+    assert "".join(path.read_text() for path in sorted(folder.glob("book/part-*"))) == COUNTS
 
 
 def first_commands(readme: str) -> list[str]:
