@@ -6,6 +6,8 @@ SEED ?= 1
 SEEDS ?= 1
 EXAMPLES ?= 20000
 MINUTES ?= 60
+# Test processes. Three suit two cores, because many tests wait.
+PROCESSES ?= 3
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/installed
@@ -15,7 +17,7 @@ SPARK := $(VENV)/installed-spark
 INSTALL := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt \
 	--config-settings editable_mode=compat --editable
 
-.PHONY: help demo test test-all check lint types simulate simulate-jobs faults fuzz soak systems bench clean
+.PHONY: help demo test test-rest test-all check lint types simulate simulate-jobs faults fuzz soak systems bench clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -40,15 +42,17 @@ $(SPARK): $(DEVELOPERS)
 demo: $(READY)  ## Start a cluster, count the words of Python's own library on it, check the answer, stop it
 	$(BIN)/python -m examples.demo
 
-# Hundreds of processes start in the tests: they find modules compiled, whatever the environment
-# says. Three run at a time, also on two cores, as some tests wait.
-PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n 3 --dist worksteal
+# Tests start hundreds of processes, which should find their modules compiled.
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist worksteal
 
-test: $(DEVELOPERS)  ## The tests without the slow ones (about three minutes on two cores)
+test: $(DEVELOPERS)  ## The quick tests, in a few minutes (PROCESSES=n)
 	$(PYTEST) -m 'not slow and not faults and not systems'
 
-test-all: $(SPARK)  ## All tests but those of `make faults` and `make systems` (some minutes more)
-	$(PYTEST)
+test-rest: $(SPARK)  ## The tests that `make test` leaves out
+	$(PYTEST) -m 'slow or faults or systems'
+
+test-all: $(SPARK)  ## Every test
+	$(PYTEST) -m ''
 
 lint: $(DEVELOPERS)  ## ruff: rules and layout
 	$(BIN)/ruff check .
@@ -57,7 +61,7 @@ lint: $(DEVELOPERS)  ## ruff: rules and layout
 types: $(DEVELOPERS)  ## mypy --strict over dynamo, mapreduce and cli
 	$(BIN)/mypy
 
-check: lint types test-all  ## What CI runs
+check: lint types test-all  ## Lint, types and every test
 
 simulate: $(READY)  ## One simulated run with its ladder (SEED=n), or many on all cores (SEED=n SEEDS=1000)
 	$(BIN)/python -m dynamo.simulation --seed $(SEED) --seeds $(SEEDS)
@@ -66,7 +70,7 @@ simulate-jobs: $(READY)  ## The same for the scheduler of jobs (SEED=n, or SEEDS
 	$(BIN)/python -m tests.simulation.jobs --seed $(SEED) --seeds $(SEEDS)
 
 faults: $(DEVELOPERS)  ## All that may be killed while jobs run or the ring changes, and some minutes of random faults (SEED=n)
-	FAULTS_SEED=$(SEED) $(BIN)/python -m pytest -m faults -rP --timeout 1200
+	FAULTS_SEED=$(SEED) $(BIN)/python -m pytest -m faults -raP --timeout 1200
 
 fuzz: $(DEVELOPERS)  ## Random messages to the parsers of all that arrives over the network (SEED=n EXAMPLES=n)
 	FUZZ_EXAMPLES=$(EXAMPLES) $(BIN)/python -m pytest tests/fuzz --hypothesis-seed $(SEED) --timeout 3600
@@ -75,7 +79,7 @@ soak: $(READY)  ## A cluster under load and faults that must not grow: memory, f
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --seed $(SEED)
 
 systems: $(DEVELOPERS)  ## What the systems we come from promise, at full length: their suites, ssh, sandboxes (some minutes)
-	$(BIN)/python -m pytest -m systems -n 2 --timeout 600
+	$(PYTEST) -m systems
 
 bench: $(DEVELOPERS)  ## Every benchmark, side by side in one run (about ten minutes, with the extra bench installed twenty)
 	$(BIN)/python -m benchmarks

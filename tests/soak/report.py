@@ -1,4 +1,4 @@
-"""What a soak prints: a line while it runs, and in the end what goes into benchmarks/README.md."""
+"""What a soak prints: a line while it runs, and a table at its end."""
 
 from collections import Counter
 from collections.abc import Mapping
