@@ -8,6 +8,8 @@ the text.
     │   ├── TooLarge          a key, a value or all siblings of a key are over the limit
     │   ├── Conflict          the condition of a put does not hold: another client was faster
     │   ├── FileMissing       the store has no file with this path
+    │   ├── IsAFolder         the path of a file is that of a folder
+    │   ├── NotAFolder        the path of a folder is that of a file
     │   ├── NotPermitted      the caller's key does not permit it
     │   └── ConfigError       cluster.ini is invalid
     ├── QuorumFailed      too few replicas answered in time; retry later
@@ -86,6 +88,14 @@ class FileMissing(RequestError, FileNotFoundError):
 
     def __str__(self) -> str:
         return str(self.args[0])
+
+
+class IsAFolder(RequestError, IsADirectoryError):
+    """The request needs a file, and the path is a folder."""
+
+
+class NotAFolder(RequestError, NotADirectoryError):
+    """The request needs a folder, and the path is a file."""
 
 
 class ConfigError(RequestError):
