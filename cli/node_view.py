@@ -287,6 +287,8 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
     for name, status in found.items():
         if name not in statuses:
             yield f"{name}: {status}"
+    for name, status in statuses.items():
+        yield from (f"{name}: {reason}" for reason in status.get("incompatible", {}).values())
     yield from _down_lines(statuses)
     for change in sorted({status["ring"].get("change", "") for status in statuses.values()} - {""}):
         yield f"membership change in progress ({change}); see `dynamo transfers`"

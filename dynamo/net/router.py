@@ -16,6 +16,7 @@ import msgspec
 from dynamo.errors import DynamoError, NotPermitted, Overloaded, Unreachable
 from dynamo.net.batches import CoalescedOperation, coalesce
 from dynamo.net.calls import Call, Operation
+from dynamo.net.connection import KeyRefused
 from dynamo.net.ring_refresh import RingRefresh
 from dynamo.net.sockets import SocketContext
 from dynamo.protocol.messages import (
@@ -151,8 +152,9 @@ class Router:
             gevent.sleep(TICK_S)
             now = time.monotonic()
             if refused := self._ring_refresh.refused:
+                kind = NotPermitted if isinstance(refused, KeyRefused) else Unreachable
                 for id in list(self._open):
-                    self._settle(id, NotPermitted(str(refused)))
+                    self._settle(id, kind(str(refused)))
             late = [op for op in self._open.values() if op.deadline <= now]
             for operation in late:
                 self._settle(operation.request.id, self._timeout_outcome(operation))
