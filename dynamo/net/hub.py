@@ -1,5 +1,6 @@
 """A gevent hub in its own thread, for programs that don't use gevent."""
 
+import atexit
 import logging
 import os
 from collections import deque
@@ -20,6 +21,10 @@ log = logging.getLogger("dynamo.hub")
 Result = TypeVar("Result")
 
 CLOSED = "this client is closed: make a new one"
+EXIT_S = 10.0
+"""How long a program that exits waits for a hub: a callback of the program may block it."""
+
+_running: set["HubThread"] = set()
 
 
 class HubThread:
@@ -29,6 +34,7 @@ class HubThread:
     threads (`gevent.monkey`) this thread is a greenlet of the program's own hub.
 
     If a posted function raises an error, the thread ends, and all waiting and later calls fail.
+    A hub that is still open when the program exits is closed then.
     """
 
     def __init__(self, name: str) -> None:
@@ -87,8 +93,9 @@ class HubThread:
         self.post(begin)
         return answer.result()
 
-    def close(self) -> bool:
-        """Run all posted functions, then end the thread. False if it was not usable."""
+    def close(self, timeout_s: float | None = None) -> bool:
+        """Run all posted functions, then end the thread; wait at most `timeout_s` for that. False
+        if it was not usable."""
         if not self.is_usable:
             return False
         with self._posting:
@@ -98,7 +105,7 @@ class HubThread:
             self._posted.append(self._stop.set)
             self._wake.send()
         if current_thread() is not self._thread:  # the garbage collector may close from any thread
-            self._thread.join()
+            self._thread.join(timeout_s)
         return True
 
     def _main(self) -> None:
@@ -107,6 +114,7 @@ class HubThread:
         self._work = gevent.event.Event()
         self._wake = hub.loop.async_()
         self._wake.start(self._work.set)
+        _running.add(self)
         self._started.set()
         try:
             while not self._stop.is_set():
@@ -119,6 +127,7 @@ class HubThread:
             log.exception("the thread of a client has failed")
             with self._posting:
                 self._closed = f"this client has failed, make a new one: {error!r}"
+        _running.discard(self)
         self._end()
         self._wake.stop()
         self._wake.close()
@@ -135,3 +144,19 @@ class HubThread:
             greenlet.kill()
             if not answer.done():  # the greenlet had not started
                 answer.set_exception(Unreachable(self._closed))
+
+
+class _ClosesHubs:
+    """Closes all hubs before Python ends its daemon threads: ending a thread in the middle of a
+    greenlet causes a segmentation fault.
+
+    An exit handler would be too early. Those that a program has registered before it run after it,
+    and may use a client. `atexit` releases the arguments of its handlers when all of them have run.
+    """
+
+    def __del__(self) -> None:
+        for hub in list(_running):
+            hub.close(EXIT_S)
+
+
+atexit.register(lambda closes: None, _ClosesHubs())
