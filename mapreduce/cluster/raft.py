@@ -6,15 +6,19 @@ consensus algorithm".
 
 import functools
 import math
+import os
 import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
 from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, replicated
+from pysyncobj.config import SERIALIZER_STATE
 from pysyncobj.node import Node, TCPNode
+from pysyncobj.serializer import Serializer
 from pysyncobj.transport import Transport
 
+from dynamo.disk.engines import sync_folder
 from mapreduce.cluster.raft_transport import RaftTransport, ReadKey
 from mapreduce.cluster.raftlog import RaftLog
 
@@ -143,11 +147,59 @@ class _StickyTransport(RaftTransport):
         return node == self._leader or not has_leader
 
 
-class Raft(SyncObj):  # type: ignore[misc]
-    """pysyncobj with a `RaftLog` instead of its own journal."""
+class Snapshots:
+    """The snapshot at `path`, with the methods of pysyncobj's `Serializer`, which does not sync.
 
-    def __init__(self, log: RaftLog, *args: Any, **options: Any) -> None:
+    A new snapshot, written here or received from the leader, is synced before it replaces the old
+    one, and before the log drops the entries that it includes.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._new_path = path.with_name(f"{path.name}.new")
+        self._reader = _serializer(path)
+        self._writer = _serializer(self._new_path)
+
+    def __getattr__(self, name: str) -> Any:
+        """The methods that load the snapshot, and send it to other masters."""
+        return getattr(self._reader, name)
+
+    def serialize(self, state: object, index: int) -> None:
+        self._writer.serialize(state, index)
+
+    def checkSerializing(self) -> tuple[int, int | None]:  # noqa: N802, theirs
+        outcome, index = self._writer.checkSerializing()
+        if outcome == SERIALIZER_STATE.SUCCESS and not self._install():
+            outcome = SERIALIZER_STATE.FAILED
+        return outcome, index
+
+    def setTransmissionData(self, part: object) -> bool:  # noqa: N802, theirs
+        return bool(self._writer.setTransmissionData(part)) and self._install()
+
+    def _install(self) -> bool:
+        """Replace the snapshot with the new one. False if the disk fails."""
+        try:
+            with self._new_path.open("rb") as file:
+                os.fsync(file.fileno())
+            self._new_path.replace(self._path)
+            sync_folder(self._path.parent)
+        except OSError:
+            return False
+        self._reader = _serializer(self._path)  # transmissions of the old one start again
+        return True
+
+
+def _serializer(path: Path) -> Serializer:
+    hooks = dict.fromkeys(("serializer", "deserializer", "serializeChecker"))
+    return Serializer(str(path), BATCH_BYTES, tryUseFork=False, **hooks)
+
+
+class Raft(SyncObj):  # type: ignore[misc]
+    """pysyncobj with a `RaftLog` and `Snapshots` instead of its own journal and serializer."""
+
+    def __init__(self, log: RaftLog, snapshots: Snapshots, *args: Any, **options: Any) -> None:
         self.log = log
+        self._snapshots = snapshots
         super().__init__(*args, **options)
 
     @property
@@ -157,6 +209,14 @@ class Raft(SyncObj):  # type: ignore[misc]
     @_SyncObj__raftLog.setter
     def _SyncObj__raftLog(self, own: object) -> None:  # noqa: N802, theirs
         """Ignore the journal in memory that pysyncobj creates if there is no `journalFile`."""
+
+    @property
+    def _SyncObj__serializer(self) -> Snapshots:  # noqa: N802, theirs
+        return self._snapshots
+
+    @_SyncObj__serializer.setter
+    def _SyncObj__serializer(self, own: object) -> None:  # noqa: N802, theirs
+        """Ignore the serializer that pysyncobj creates."""
 
 
 def join(
@@ -180,12 +240,11 @@ def join(
         leaderFallbackTimeout=MAJORITY_LOST_S,
         appendEntriesUseBatch=False,  # send decisions immediately, not with the next heartbeat
         appendEntriesBatchSizeBytes=BATCH_BYTES,
-        logCompactionBatchSize=BATCH_BYTES,
         fullDumpFile=str(folder / "raft.dump"),
-        useFork=False,
     )
     return Raft(
         log,
+        Snapshots(Path(conf.fullDumpFile)),
         Node(name) if is_single else TCPNode(address),
         others,
         conf,

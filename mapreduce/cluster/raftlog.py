@@ -4,9 +4,9 @@ It replaces pysyncobj's own journal, a sparse memory-mapped file: on a full disk
 kills the process, and it has no checksums. This one has the same methods, and the file format of
 `raftfile`.
 
-Everything is in the file before it is sent or committed (`flush`), so it survives the end of the
-process. It is not synced, so a power failure may lose the last writes. If the disk is full or
-fails, `flush` waits; to the other masters this one then looks paused.
+Everything is synced to the disk before it is sent or committed (`flush`): a master that forgot its
+vote in a power failure could vote twice in a term. If the disk is full or fails, `flush` waits; to
+the other masters this one then looks paused.
 
 A master whose log is corrupt or lost has forgotten votes and entries. It must not vote until it has
 caught up (`must_catch_up`). So it joins with a term above any in which it can have voted; once it
@@ -20,6 +20,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
+from dynamo.disk.engines import sync_folder
 from mapreduce.cluster.raftfile import (
     HEAD_BYTES,
     MAGIC,
@@ -75,7 +76,7 @@ class RaftLog:
         return self._entries[-1][2] if self._entries else 0
 
     def flush(self) -> None:
-        """Return when all changes are in the file. Raises `OSError` only if closed meanwhile."""
+        """Return when all changes are on the disk. Raises `OSError` only if closed meanwhile."""
         while self._unwritten or self._trouble:
             try:
                 self._write()
@@ -155,11 +156,15 @@ class RaftLog:
         if os.pread(self._file, HEAD_BYTES, end).strip(b"\0"):  # an incomplete record
             os.ftruncate(self._file, end)
             self._reserved = end
+        os.fsync(self._file)  # the last process may have died between a write and its sync
+        sync_folder(self._path.parent)
 
     def _begin_file(self) -> None:
         is_first = not (self._entries or self.damage)
         try:
             self._rewrite()
+            sync_folder(self._path.parent)
+            sync_folder(self._path.parent.parent)  # the folder itself may be new
             self._path.with_name("raft.journal.meta").unlink(missing_ok=True)  # pysyncobj's format
         except OSError as error:
             if is_first:
@@ -188,10 +193,12 @@ class RaftLog:
                 if self._trouble:
                     raise
             else:
+                sync_folder(self._path.parent)
                 return
         end = self._end + len(self._unwritten)
         self._reserve(end)
         _write_at(self._file, self._unwritten, self._end)
+        os.fsync(self._file)
         self._end = end
         self._unwritten.clear()
 
@@ -206,7 +213,7 @@ class RaftLog:
                     raise
 
     def _rewrite(self) -> None:
-        """Replace the file with a shorter one of the same meaning."""
+        """Replace the file with a shorter one of the same meaning. The caller syncs the folder."""
         entries = [record(Entry(index, term, command)) for command, index, term in self._entries]
         contents = b"".join([MAGIC, record(self._vote), *entries])
         path = self._path.with_suffix(".new")
@@ -214,8 +221,7 @@ class RaftLog:
         try:
             os.posix_fallocate(file, 0, len(contents) + RESERVED_BYTES)
             _write_at(file, contents, 0)
-            if self._path.exists():
-                os.fsync(file)
+            os.fsync(file)
             path.replace(self._path)
         except OSError:
             os.close(file)
