@@ -146,8 +146,8 @@ class Election:
         self._replicate(self._decisions.forget, list(keys), term)
 
     def raise_above(self, term: int) -> None:
-        """Begin a new term above `term`, which was found in the store: the masters' folders are
-        older than that, or were lost."""
+        """Begin a new term above `term`, which the store or a worker has seen: the masters' folders
+        are older than that, or were lost."""
         self._lowest_term = max(self._lowest_term, term + 1)
         self._term = 0
 

@@ -11,6 +11,7 @@ from dynamo.net.access import connection
 from mapreduce.cluster.dispatcher import Dispatcher
 from mapreduce.cluster.mailbox import Mailbox
 from mapreduce.cluster.messages import HOLD_S, Report, ReportReply
+from mapreduce.errors import TermOver
 from mapreduce.processes.executor import Outcome
 from mapreduce.scheduling import events
 
@@ -32,6 +33,7 @@ class WorkerService:
 
     def report(self, report: Report) -> ReportReply:
         """Process a worker's report, and reply as soon as there is something for the worker."""
+        self._check_term(report)
         mailbox, term = self._dispatcher.mailbox(report.worker), self._dispatcher.term
         # The reply to the first report makes the worker repeat results: it must not wait for them.
         hold_s = HOLD_S if report.session == mailbox.session else 0.0
@@ -71,6 +73,13 @@ class WorkerService:
                 return
         mailbox.heard_at = float("-inf")
         self._handle(events.WorkerLost(worker, signed_off=False))
+
+    def _check_term(self, report: Report) -> None:
+        """End this term if the worker has seen a newer one: it would ignore all replies. Either
+        another master leads, or the masters have lost their folders and count from 1 again."""
+        if report.term > self._dispatcher.term:
+            self._dispatcher.election.raise_above(report.term)
+            raise TermOver(self._dispatcher.term)
 
     def _check_session(self, mailbox: Mailbox, report: Report) -> None:
         """Detect a worker that was restarted: the attempts of its last session are lost."""
