@@ -27,15 +27,17 @@ from dynamo.net.access import access_control, caller
 from dynamo.net.rpc import Server, allow_connections
 from dynamo.net.sockets import shared
 from dynamo.store import Store
-from mapreduce.cluster import master_metrics, messages
+from mapreduce.cluster import master_metrics, messages, plain_spec
 from mapreduce.cluster.client_service import ClientService
 from mapreduce.cluster.departures import Departures
 from mapreduce.cluster.leadership import Leadership
 from mapreduce.cluster.report_forwarder import ReportForwarder
 from mapreduce.cluster.threads import Threads
 from mapreduce.errors import NotLeader
-from mapreduce.jobs.specs import JobSpec, StepSpec
+from mapreduce.jobs.specs import JobSpec
 from mapreduce.scheduling.scheduler import Policy
+
+log = logging.getLogger("mapreduce.master")
 
 CALL_LIMIT_BYTES = 32 << 20
 """The largest calls are reports of workers that could not reach a master for long. Code has at most
@@ -71,7 +73,7 @@ def _call(role: Role) -> Callable[[Call], Call]:
             if len(args) != len(kinds) or not all(map(isinstance, args, kinds)):
                 given = ", ".join(type(arg).__name__ for arg in args) or "nothing"
                 raise RequestError(f"the call is {method.__name__}({types}), it was given {given}")
-            return method(self, *(_spec(arg) if isinstance(arg, dict) else arg for arg in args))
+            return _with_spec(method, self, *args) if dict in kinds else method(self, *args)
 
         return call
 
@@ -140,30 +142,13 @@ class MasterService:
         return messages.encode(reply)
 
 
-def _spec(fields: dict[str, Any]) -> JobSpec:
-    """The specification of a new job of the caller. In short forms, inputs are plain paths, and a
-    job of one step has the step's fields next to its own."""
-    step = {name: fields[name] for name in StepSpec.__struct_fields__ if name in fields}
-    if step and "steps" in fields:
-        raise RequestError(f"{', '.join(step)}: put this into one of the `steps`, not next to them")
-    job = {name: value for name, value in fields.items() if name not in step}
-    input_format = job.pop("input_format", "text")
-    job["inputs"] = [
-        {"path": path, "format": input_format} if isinstance(path, str) else path
-        for path in _as_list(job.get("inputs"))
-    ]
-    if step:
-        job["steps"] = [step]
-    try:
-        return msgspec.convert({**job, "owner": caller.get().name}, JobSpec)
-    except msgspec.ValidationError as error:
-        raise RequestError(f"the job's specification is wrong: {error}") from None
-
-
-def _as_list(inputs: Any) -> list[Any]:
-    if isinstance(inputs, list | tuple):
-        return list(inputs)
-    raise RequestError("the job's `inputs` must be a list of paths in the store")
+def _with_spec(method: Call, service: ClientService, fields: dict[str, Any], code: bytes) -> Any:
+    """Call a method that creates a job. The reply and the log get the warnings about `fields`."""
+    spec, warnings = plain_spec.read(fields, caller.get().name)
+    record = msgspec.to_builtins(method(service, spec, code))
+    for warning in warnings:
+        log.warning("job %r: %s", spec.name, warning)
+    return {**record, "warnings": warnings} if warnings else record
 
 
 # The process -------------------------------------------------------------------------------------

@@ -1,0 +1,63 @@
+"""Reads the specification of a job from the plain dict of a zerorpc call."""
+
+import difflib
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+
+from dynamo.errors import RequestError
+from mapreduce.jobs.specs import JobSpec, StepSpec
+
+_SHORT_FIELDS = (*StepSpec.__struct_fields__, "input_format")
+"""What the short forms add to the fields of a job."""
+
+
+def read(fields: dict[str, Any], owner: str) -> tuple[JobSpec, list[str]]:
+    """The specification of a new job of `owner`, and a warning for each unknown field.
+
+    In short forms, inputs are plain paths, and a job of one step has the step's fields next to its
+    own. Raises `RequestError` if a field is missing or has a wrong type.
+
+    >>> read({"name": "wc", "inputs": ["/in"], "output": "/out", "priorty": 2}, "ann")[1]
+    ["the unknown field 'priorty' is ignored; did you mean 'priority'?"]
+    """
+    step = {name: fields[name] for name in StepSpec.__struct_fields__ if name in fields}
+    if step and "steps" in fields:
+        raise RequestError(f"{', '.join(step)}: put this into one of the `steps`, not next to them")
+    job = {name: value for name, value in fields.items() if name not in step}
+    input_format = job.pop("input_format", "text")
+    job["inputs"] = [
+        {"path": path, "format": input_format} if isinstance(path, str) else path
+        for path in _as_list(job.get("inputs"))
+    ]
+    if step:
+        job["steps"] = [step]
+    try:
+        spec = msgspec.convert({**job, "owner": owner}, JobSpec)
+    except msgspec.ValidationError as error:
+        raise RequestError(f"the job's specification is wrong: {error}") from None
+    return spec, list(_unknown_fields(job, spec))
+
+
+def _as_list(inputs: Any) -> list[Any]:
+    if isinstance(inputs, list | tuple):
+        return list(inputs)
+    raise RequestError("the job's `inputs` must be a list of paths in the store")
+
+
+def _unknown_fields(given: Any, converted: Any, path: str = "") -> Iterator[str]:
+    """Warnings for the fields of `given`, at any depth, that its conversion has dropped."""
+    if isinstance(converted, tuple):
+        for index, (item, converted_item) in enumerate(zip(given, converted)):
+            yield from _unknown_fields(item, converted_item, f"{path}[{index}]")
+    elif isinstance(converted, msgspec.Struct) and isinstance(given, dict):
+        known = converted.__struct_fields__
+        for name, value in given.items():
+            field = f"{path}.{name}" if path else name
+            if name in known:
+                yield from _unknown_fields(value, getattr(converted, name), field)
+            else:
+                close = difflib.get_close_matches(name, known if path else known + _SHORT_FIELDS, 1)
+                advice = f"; did you mean {close[0]!r}?" if close else ""
+                yield f"the unknown field {field!r} is ignored{advice}"
