@@ -65,8 +65,16 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
 
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
-    with Client(list(config.node_addresses.values()), timeout_s=config.timeout_s) as store:
-        master.serve(me, config.masters, store, ready, trusted_network=config.trusted_network)
+    nodes = config.node_addresses.values()
+    with Client(nodes, timeout_s=config.timeout_s, cluster=config.name) as store:
+        master.serve(
+            me,
+            config.masters,
+            store,
+            ready,
+            trusted_network=config.trusted_network,
+            cluster=config.name,
+        )
 
 
 @main.command(short_help="Run a worker.")
@@ -90,6 +98,7 @@ def worker(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
         list(config.node_addresses.values()),
         prefer=me.node,
         timeout_s=config.timeout_s,
+        cluster=config.name,
     )
     become_server(config)
     ready = say_ready(f"worker {name} next to node {me.node} is connected to the master", ready_fd)
@@ -99,7 +108,16 @@ def worker(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     node = me.node if local_node.host == me.host else ""
     with worker_sandbox.tasks_of(me, open_store) as inside:
         worker.serve(
-            name, node, me.slots, masters, open_store, ready, host, *inside, metrics=me.metrics
+            name,
+            node,
+            me.slots,
+            masters,
+            open_store,
+            ready,
+            host,
+            *inside,
+            metrics=me.metrics,
+            cluster=config.name,
         )
 
 

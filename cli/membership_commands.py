@@ -198,7 +198,7 @@ def transfers(watch: bool, as_json: bool, config: ClusterConfig) -> None:
 
 def _look(config: ClusterConfig, without: str = "") -> ClusterReport:
     check_listening(config)
-    return admin.survey(config.node_addresses, without=[without])
+    return admin.survey(config.node_addresses, without=[without], cluster_name=config.required_name)
 
 
 def _stage(config: ClusterConfig, change: Change) -> None:

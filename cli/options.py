@@ -105,7 +105,9 @@ def open_store(config: ClusterConfig, *, may_be_down: bool = False) -> Iterator[
         check_listening(config)
     from dynamo.net.client import Client  # slow to import: not before it is needed
 
-    client = Client(list(config.node_addresses.values()), timeout_s=config.timeout_s)
+    client = Client(
+        config.node_addresses.values(), timeout_s=config.timeout_s, cluster=config.required_name
+    )
     try:
         yield client
     finally:
@@ -117,7 +119,7 @@ def open_master(config: ClusterConfig) -> "Connection":
         raise ConfigError(f"{config.path}: jobs need a master; add a section [master NAME]")
     from mapreduce.cluster.connection import Connection  # slow to import
 
-    return Connection(config.master_addresses.values())
+    return Connection(config.master_addresses.values(), cluster=config.required_name)
 
 
 def check_listening(config: ClusterConfig) -> None:

@@ -159,7 +159,7 @@ def describe(done: GetRingReply) -> dict[str, Any]:
 
 def describe_change(config: ClusterConfig) -> dict[str, Any]:
     """The membership change in progress, if any, and nodes of cluster.ini that are not members."""
-    found = admin.survey(config.node_addresses)
+    found = admin.survey(config.node_addresses, cluster_name=config.required_name)
     table = found.cluster.ring_state
     return {
         "phase": str(table.phase),
@@ -225,7 +225,7 @@ def _view(table: dict[str, Any]) -> Iterator[str | show.Table]:
 def newest_ring(config: ClusterConfig) -> tuple[GetRingReply, list[dict[str, Any]]]:
     """The ring with the highest epoch, and the epoch or the error of each node of cluster.ini."""
     check_listening(config)
-    found = inspect.rings(list(config.node_addresses.values()))
+    found = inspect.rings(list(config.node_addresses.values()), cluster=config.required_name)
     views = []
     for name, address in config.node_addresses.items():
         reply = found[address]

@@ -51,7 +51,7 @@ def _node_rows(config: ClusterConfig) -> list[Row]:
     with open_store(config, may_be_down=True) as store:
         found = node_view.statuses(store, config)
     return [
-        ("node", node.name, node.address, "up", "")
+        ("node", node.name, node.address, "up", "; ".join(answer.get("incompatible", {}).values()))
         if isinstance(answer := found[node.name], dict)
         else ("node", node.name, node.address, "no answer", str(answer))
         for node in config.nodes

@@ -35,7 +35,7 @@ def tasks_of(
     from dynamo.net.proxy import Proxy, ProxyEndpoint  # slow to import
 
     (addresses,) = open_store.args
-    with sandbox.home() as home, Proxy(addresses) as relay:
+    with sandbox.home() as home, Proxy(addresses, open_store.keywords.get("cluster", "")) as relay:
         allowance = msgspec.structs.replace(allowance, scratch_root=home)
 
         def open_gate() -> ProxyEndpoint:

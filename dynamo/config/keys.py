@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dynamo import addresses
+from dynamo.config.model import DEFAULT_NAME
 
 
 def name_of(text: str) -> str:
@@ -165,7 +166,7 @@ METRICS = Key(
     "host:port where Prometheus reads the server's metrics, for everyone who reaches it",
 )
 CLUSTER_KEYS = (
-    Key("name", name_of, "dynamo", "name of the cluster"),
+    Key("name", name_of, DEFAULT_NAME, "name of the cluster"),
     Key("replicas", count, None, "nodes that store each key (N); default 3, or all if fewer"),
     Key("read_quorum", count, None, "replicas a get waits for (R); default over half of N"),
     Key("write_quorum", count, None, "replicas a put waits for (W); default over half of N"),

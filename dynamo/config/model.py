@@ -7,6 +7,8 @@ from typing import TypeVar
 
 from dynamo.errors import ConfigError
 
+DEFAULT_NAME = "dynamo"
+
 
 @dataclass(frozen=True)
 class NodeConfig:
@@ -129,6 +131,12 @@ class ClusterConfig:
                 return host
         names = ", ".join(host.name for host in self.hosts)
         raise ConfigError(f"{self.path}: no server is on a host {name!r}; they are on {names}")
+
+    @property
+    def required_name(self) -> str:
+        """The name that clients require of the cluster. A client's file may list only addresses, so
+        the default name requires none: ""."""
+        return "" if self.name == DEFAULT_NAME else self.name
 
     @property
     def node_addresses(self) -> dict[str, str]:

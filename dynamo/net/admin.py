@@ -5,10 +5,12 @@ tests.
 """
 
 import time
+from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
 from dynamo.errors import DynamoError, RequestError, Unreachable
+from dynamo.net.identity import Identity, Incompatible
 from dynamo.net.inspect import REQUEST_ID, TIMEOUT_S, ask_each, expected, in_hub
 from dynamo.net.probe import StatusByAddress, statuses_of
 from dynamo.protocol.messages import (
@@ -48,18 +50,21 @@ def survey(
     addresses: Mapping[str, str],
     timeout_s: float = TIMEOUT_S,
     without: Collection[str] = (),
+    cluster_name: str = "",
 ) -> ClusterReport:
     """Ask the nodes at `addresses` (name -> "host:port"), and all members that they know.
 
     Nodes in `without` may belong to another cluster: their states are not merged into `cluster`,
     and members that only they know are not asked. Raises `Unreachable` if no other node answers.
+    With `cluster_name`, only nodes of a cluster with this name answer.
     """
     asked: dict[str, str] = {}
     answers: dict[str, ClusterState | DynamoError] = {}
     to_ask = dict(addresses)
     while to_ask:
         asked |= to_ask
-        answers |= _clusters(to_ask, timeout_s)
+        answers |= _clusters(to_ask, timeout_s, Identity(cluster_name))
+        answers |= _strangers({by: answers[by] for by in answers if by not in without})
         to_ask = {
             name: member.address
             for by, cluster in answers.items()
@@ -126,10 +131,25 @@ def statuses(addresses: Mapping[str, str]) -> dict[str, dict[str, Any] | str]:
     return {name: by_address[address] for name, address in addresses.items()}
 
 
+def _strangers(answers: Mapping[str, ClusterState | DynamoError]) -> dict[str, DynamoError]:
+    """An error for each node that belongs to another cluster than most do."""
+    ids = {
+        name: cluster.ring_state.cluster_id
+        for name, cluster in answers.items()
+        if isinstance(cluster, ClusterState) and cluster.ring_state.ring_version.epoch > 0
+    }
+    return {
+        name: Incompatible(f"the server at its address belongs to another cluster (id {id})")
+        for ours, _ in Counter(ids.values()).most_common(1)
+        for name, id in ids.items()
+        if id != ours
+    }
+
+
 def _clusters(
-    addresses: Mapping[str, str], timeout_s: float
+    addresses: Mapping[str, str], timeout_s: float, cluster: Identity
 ) -> dict[str, ClusterState | DynamoError]:
-    answers = ask_each(addresses, GetCluster(REQUEST_ID), timeout_s)
+    answers = ask_each(addresses, GetCluster(REQUEST_ID), timeout_s, cluster)
     replies = {
         name: expected(ClusterReply, answer, "GetCluster", name) for name, answer in answers.items()
     }

@@ -22,7 +22,8 @@ from dynamo.errors import BatchFailed, DynamoError
 from dynamo.net.batches import Batch, SizeBytes, batches_of, singly, windows
 from dynamo.net.calls import Call, Operation, Outcome
 from dynamo.net.hub import HubThread
-from dynamo.net.probe import LoadByAddress, StatusByAddress, statuses_of
+from dynamo.net.identity import Identity
+from dynamo.net.probe import LoadByAddress, StatusByAddress, note_other_versions, statuses_of
 from dynamo.net.router import Router
 from dynamo.net.sockets import SocketContext
 from dynamo.options import PutOptions, ReadOptions
@@ -59,7 +60,8 @@ class Client(Store):
     Raises `RequestError` for an invalid address. A client can't be used after a fork: the child
     makes its own. A process without network reaches the nodes through the sockets that a
     `dynamo.net.proxy.Proxy` has in the folder `relay`. `key` is the path of a key file, by default
-    the one that the environment variable DYNAMO_KEY names; "" for none.
+    the one that the environment variable DYNAMO_KEY names; "" for none. With `cluster`, nodes
+    refuse the client unless their cluster has this name.
 
         with Client(["127.0.0.1:7401"]) as store:
             store.put("colour", b"green")
@@ -73,11 +75,12 @@ class Client(Store):
         timeout_s: float = 10.0,
         relay: str = "",
         key: str | os.PathLike[str] | None = None,
+        cluster: str = "",
     ) -> None:
         self._addresses = check_all(addresses)
         self._timeout_s = timeout_s
         self._ids = count(1)
-        self._context = SocketContext(keyfiles.chosen(key))
+        self._context = SocketContext(keyfiles.chosen(key), Identity(cluster))
         self._hub = HubThread("dynamo-client")
         client_id = f"client-{uuid4().hex}"
         self._router = self._hub.call(  # where it starts its greenlets
@@ -105,7 +108,9 @@ class Client(Store):
 
     def status(self, timeout_s: float = 2.0) -> StatusByAddress:
         """The status of each node in `addresses`, by address; a string if it does not answer."""
-        return self._hub.call(lambda: statuses_of(self._addresses, timeout_s, self._context))
+        statuses = self._hub.call(lambda: statuses_of(self._addresses, timeout_s, self._context))
+        note_other_versions(statuses)
+        return statuses
 
     def last_hour(self, timeout_s: float = 2.0) -> LoadByAddress:
         """The load of each node, as in `Metrics.last_hour`, by address; a string if it does not

@@ -13,12 +13,14 @@ from itertools import count
 from typing import Any, TypeVar
 
 import gevent
+import zerorpc
 from gevent.hub import get_hub
 from zmq.constants import NOBLOCK, PAIR, Event
 from zmq.error import Again, ZMQError
 from zmq.sugar.socket import Socket
 
 from dynamo.errors import Unreachable
+from dynamo.net.identity import Identity, refusal
 from dynamo.net.rpc import Client, no_socket
 from dynamo.net.sockets import SocketContext
 
@@ -95,11 +97,16 @@ class Connection:
         self._read_events()  # ZeroMQ signals new events only after a read that found none
         self._rpc.connect(address, relay)
 
+    @property
+    def cluster(self) -> Identity:
+        """The server's cluster, once it has answered."""
+        return self._rpc.cluster
+
     def __call__(self, method: str, *args: object, timeout_s: float | None = None) -> Any:
         """Call a method of the server.
 
         Raises `ConnectionLost` as soon as the connection is closed, `zerorpc.TimeoutExpired` after
-        `timeout_s` (default: that of the connection), and `zerorpc.RemoteError`.
+        `timeout_s` (default: that of the connection), `Incompatible`, and `zerorpc.RemoteError`.
         """
         if self.lost is not None:
             raise _error(self.lost)
@@ -109,6 +116,8 @@ class Connection:
             answer = self._rpc(method, *args, timeout=timeout_s)
             self._context.handshakes_failed.pop(self._address, None)
             return answer
+        except zerorpc.RemoteError as error:
+            raise refusal(self._address, error.name, error.msg) or error from None
         finally:
             self._callers.discard(caller)
 

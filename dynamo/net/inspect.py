@@ -15,6 +15,7 @@ from dynamo.errors import CorruptData, DynamoError
 from dynamo.keyfiles import KeyFile
 from dynamo.net.failures import failure
 from dynamo.net.hub import HubThread
+from dynamo.net.identity import ANY_CLUSTER, Identity
 from dynamo.net.probe import ask, statuses_of
 from dynamo.net.sockets import SocketContext
 from dynamo.protocol.messages import (
@@ -39,10 +40,12 @@ Result = TypeVar("Result")
 
 
 def rings(
-    addresses: Sequence[str], timeout_s: float = TIMEOUT_S
+    addresses: Sequence[str], timeout_s: float = TIMEOUT_S, cluster: str = ""
 ) -> dict[str, GetRingReply | DynamoError]:
-    """The ring as known to the node at each of `addresses` ("host:port"), or its error."""
-    replies = ask_each({address: address for address in addresses}, GetRing(REQUEST_ID), timeout_s)
+    """The ring as known to the node at each of `addresses` ("host:port"), or its error. With
+    `cluster`, only nodes of a cluster with this name answer."""
+    nodes = {address: address for address in addresses}
+    replies = ask_each(nodes, GetRing(REQUEST_ID), timeout_s, Identity(cluster))
     return {
         address: expected(GetRingReply, reply, "ring", address)
         for address, reply in replies.items()
@@ -80,11 +83,15 @@ def hints(key: str, addresses: Mapping[str, str]) -> dict[str, dict[str, Sibling
 
 
 def ask_each(
-    addresses: Mapping[str, str], request: Request, timeout_s: float = TIMEOUT_S
+    addresses: Mapping[str, str],
+    request: Request,
+    timeout_s: float = TIMEOUT_S,
+    cluster: Identity = ANY_CLUSTER,
 ) -> dict[str, Message | DynamoError]:
     """The reply of each node to `request`, whose id is `REQUEST_ID`. Asks all in parallel."""
 
     def ask_all(context: SocketContext) -> dict[str, Message | DynamoError]:
+        context.cluster = cluster
         asked = {
             node: gevent.spawn(ask, address, request, timeout_s, context)
             for node, address in addresses.items()

@@ -25,6 +25,7 @@ import zerorpc
 from dynamo.errors import CorruptData, DynamoError, Overloaded, Unreachable
 from dynamo.net import wire
 from dynamo.net.connection import Connection, ConnectionLost
+from dynamo.net.identity import Incompatible
 from dynamo.net.queue import EnvelopeQueue
 from dynamo.net.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, Pong
@@ -124,6 +125,8 @@ class Link:
         self._connection_id = wire.ConnectionId(incarnation=secrets.randbits(53), number=0)
         self.up = True
         """False after the node did not answer, until it answers a probe or calls this process."""
+        self.refusal = ""
+        """Why the node is `Incompatible`, as of the last exchange; "" if it is not."""
         self._is_back = gevent.event.Event()
         """Set when a node that was down calls this process."""
         self._greenlet = gevent.spawn(self._run)
@@ -242,6 +245,7 @@ class Link:
             answer = self._connection("exchange", encoded, timeout_s=timeout_s)
         finally:  # count timeouts too: those exchanges would have taken even longer
             self._patience.took(time.monotonic() - began)
+        self.refusal = ""
         return wire.decode(answer)
 
     def _receive(self, answer: wire.Frame) -> None:
@@ -256,6 +260,7 @@ class Link:
         """Mark the node down and reconnect: a zerorpc client may hang after a timeout."""
         self._disconnect()
         self.up = False
+        self.refusal = str(reason) if isinstance(reason, Incompatible) else ""
         self._is_back.clear()
         self._take(limit_bytes=1 << 62)
         self._lose(reason)
@@ -309,6 +314,15 @@ class Links:
         if link is not None and not link.up:
             link.heard()
             self._on_replies([Envelope(peer, self._me, Pong(0))])
+
+    def refusals(self) -> dict[str, str]:
+        """Member -> why the server at its address is `Incompatible`."""
+        members = self._addresses()
+        return {
+            peer: link.refusal
+            for peer, link in self._links.items()
+            if link.refusal and peer in members
+        }
 
     def backlogs(self) -> dict[str, int]:
         """Member -> number of requests queued for it."""

@@ -231,6 +231,8 @@ class NodeLoop:
             **self._resources.status(own["ring"]["partitions"]),
             "queues": self._queues(),
             "handled": dict(self.handled),
+            "protocol": wire.VERSION[0],
+            "incompatible": self._links.refusals(),
         }
 
     def _queues(self) -> dict[str, Any]:
@@ -322,6 +324,7 @@ class NodeLoop:
         full = isinstance(error, Overloaded)
         if isinstance(error, PeerStopped):
             self._state_log.gone(requests[0].receiver)  # all were sent over one link
+        self._state_log.refused_by(self._links.refusals())
         failures = []
         for request in requests:
             id = request.message.id

@@ -12,6 +12,7 @@ import zerorpc
 from dynamo.errors import CorruptData, DynamoError, Unreachable
 from dynamo.net import wire
 from dynamo.net.connection import Connection, ConnectionLost, on_connection
+from dynamo.net.identity import Incompatible, other_version
 from dynamo.net.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, Message, Request
 
@@ -20,17 +21,27 @@ LoadByAddress = dict[str, list[list[float]] | str]
 
 
 def ask(
-    address: str, request: Request, timeout_s: float, context: SocketContext, relay: str = ""
+    address: str,
+    request: Request,
+    timeout_s: float,
+    context: SocketContext,
+    relay: str = "",
+    *,
+    pin: bool = False,
 ) -> Message | DynamoError:
     """The reply of the node at `address` ("host:port"), or an error.
 
     With `relay` it uses a socket in that folder (`dynamo.net.proxy`). Blocks its greenlet for at
-    most about `timeout_s`; returns immediately if nothing listens at the address.
+    most about `timeout_s`; returns immediately if nothing listens at the address. With `pin`, all
+    later calls of `context` are meant for the cluster of this node only.
     """
     deadline = time.monotonic() + timeout_s
 
     def exchange(connection: Connection) -> Message | None:
-        return _reply_of(connection, address, request, deadline)
+        reply = _reply_of(connection, address, request, deadline)
+        if pin and reply and not context.cluster.id:
+            context.cluster = connection.cluster
+        return reply
 
     try:
         reply = on_connection(address, timeout_s, context, exchange, relay)
@@ -78,6 +89,16 @@ def statuses_of(
     return {address: greenlet.get() for address, greenlet in asked.items()}
 
 
+def note_other_versions(statuses: StatusByAddress) -> None:
+    """Add this process to "incompatible" in the status of each node that would refuse its frames.
+    `status` is a plain call, which all releases answer."""
+    ours = wire.VERSION[0]
+    for address, status in statuses.items():
+        if isinstance(status, dict) and status.get("protocol") != ours:
+            reason = other_version(address, status.get("protocol", "4 or earlier"), ours)
+            status.setdefault("incompatible", {})["this client"] = reason
+
+
 def _answer_of(address: str, timeout_s: float, context: SocketContext, call: str) -> Any:
     asked = partial(on_connection, address, timeout_s, context, lambda connection: connection(call))
     try:
@@ -85,5 +106,7 @@ def _answer_of(address: str, timeout_s: float, context: SocketContext, call: str
             return asked()
         except ConnectionLost:  # a server that changes its key closes its connections
             return asked()
+    except Incompatible as error:
+        return str(error)
     except (Unreachable, zerorpc.TimeoutExpired, zerorpc.RemoteError) as error:
         return f"no answer: {error}"

@@ -23,6 +23,7 @@ from dynamo.errors import Overloaded
 from dynamo.net import wire
 from dynamo.net.connection import Connection
 from dynamo.net.hub import HubThread
+from dynamo.net.identity import Identity
 from dynamo.net.link import HOLD_S, SILENCE_S
 from dynamo.net.permissions import filter_frame, refusal_for_task
 from dynamo.net.probe import ask
@@ -44,11 +45,12 @@ _WAITING = 2
 class Proxy:
     """Opens endpoints to the members of the cluster that the nodes at `seeds` belong to.
 
-    Runs in its own thread and refreshes the list of members until it is closed.
+    Runs in its own thread and refreshes the list of members until it is closed. `cluster` is as for
+    `dynamo.net.client.Client`.
     """
 
-    def __init__(self, seeds: Sequence[str]) -> None:
-        self._context = SocketContext(keyfiles.chosen())
+    def __init__(self, seeds: Sequence[str], cluster: str = "") -> None:
+        self._context = SocketContext(keyfiles.chosen(), Identity(cluster))
         self._members = frozenset(seeds)
         self._endpoints: set[ProxyEndpoint] = set()
         self._hub = HubThread("store-relay")
@@ -98,7 +100,7 @@ class Proxy:
     def _refresh(self, seeds: Sequence[str]) -> None:
         while True:
             for address in list(dict.fromkeys([*self._members, *seeds])):
-                reply = ask(address, GetRing(REQUEST_ID), SILENCE_S, self._context)
+                reply = ask(address, GetRing(REQUEST_ID), SILENCE_S, self._context, pin=True)
                 if isinstance(reply, GetRingReply):
                     self._members = frozenset(reply.addresses.values())
                     for endpoint in list(self._endpoints):

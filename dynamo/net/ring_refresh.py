@@ -13,6 +13,7 @@ import gevent.event
 
 from dynamo.errors import DynamoError
 from dynamo.net.connection import KeyRefused
+from dynamo.net.identity import Incompatible
 from dynamo.net.link import SILENCE_S, Link, OnLost, OnReplies, Prepare
 from dynamo.net.probe import ask
 from dynamo.net.sockets import SocketContext
@@ -59,8 +60,8 @@ class RingRefresh:
         self._context = context
         self.known: tuple[Ring, int] | None = None
         """The ring and the number of replicas (N); None until the first node has answered."""
-        self.refused: KeyRefused | None = None
-        """Set while no node answers, and one does not accept this client's key."""
+        self.refused: KeyRefused | Incompatible | None = None
+        """Set while no node answers, and one does not accept this client."""
         self.links: dict[str, Link] = {}
         self.favourites: list[str] = []
         """All members in this client's order of preference. It is random, so that clients spread
@@ -93,20 +94,25 @@ class RingRefresh:
             self._is_stale.wait(wait_s)
 
     def _ask(self) -> None:
-        """Ask a member for the ring over its link; if none is up, try all known addresses."""
+        """Ask a member for the ring over its link; if none is up, try all known addresses.
+
+        The first node that knows the id of its cluster pins the client to that cluster.
+        """
         up = [node for node, link in self.links.items() if link.up]
-        if up:
+        if up and self._context.cluster.id:
             node = _random.choice(up)
             self.links[node].send([Envelope(self._me, node, GetRing(REQUEST_ID))])
             return
         refused = None
         for address in self.addresses:
-            reply = ask(address, GetRing(REQUEST_ID), SILENCE_S, self._context, self._relay)
+            reply = ask(
+                address, GetRing(REQUEST_ID), SILENCE_S, self._context, self._relay, pin=True
+            )
             if isinstance(reply, GetRingReply):
                 self.refused = None
                 self._update(reply)
                 return
-            if isinstance(reply, KeyRefused):
+            if isinstance(reply, KeyRefused | Incompatible):
                 refused = reply
         self.refused = refused
 

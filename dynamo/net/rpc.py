@@ -34,7 +34,9 @@ from zmq.constants import (
 from zmq.error import ZMQError
 
 from dynamo.errors import UNDECODABLE, TooLarge, Unreachable
+from dynamo.net import identity
 from dynamo.net.access import ANYONE, AccessControl, Caller, caller, connection
+from dynamo.net.identity import ANY_CLUSTER, Identity
 from dynamo.net.sockets import SocketContext, shared
 
 log = logging.getLogger("dynamo.rpc")
@@ -61,6 +63,8 @@ class _Header(msgspec.Struct):
     message_id: msgspec.Raw = msgspec.Raw()
     response_to: msgspec.Raw = msgspec.Raw()
     v: int = 1
+    cluster: Identity = ANY_CLUSTER
+    """The sender's cluster. Plain zerorpc clients send none, and ignore that of the server."""
 
 
 class _Event(msgspec.Struct, array_like=True):
@@ -118,6 +122,8 @@ class Client:
         self._answers: dict[bytes, AsyncResult] = {}
         """The results that greenlets wait for, by call id."""
         self._has_answered = False
+        self.cluster = ANY_CLUSTER
+        """The server's cluster, as in its last answer."""
         self._reader = gevent.spawn(self._read)
 
     def connect(self, address: str, relay: str = "") -> None:
@@ -127,13 +133,15 @@ class Client:
         id = msgspec.Raw(msgspec.msgpack.encode(self._context.new_msgid()))
         answer = self._answers[bytes(id)] = AsyncResult()
         limit_s = timeout or self._timeout_s
+        header = {"message_id": id, "v": 3, "cluster": self._context.cluster}
         try:
             # The error is no local variable: its traceback would refer to it, a reference cycle.
             with gevent.Timeout(limit_s, zerorpc.TimeoutExpired(limit_s, f"calling {method}")):
-                _send(self.socket, [b""], {"message_id": id, "v": 3}, method, args)
+                _send(self.socket, [b""], header, method, args)
                 event = answer.get()
         finally:
             del self._answers[bytes(id)]
+        self.cluster = event.header.cluster
         if event.name == "ERR":
             raise zerorpc.RemoteError(*_args.decode(event.args))
         return _unpacked(method, event.args)[0]
@@ -163,7 +171,7 @@ class Server(zerorpc.Server):  # type: ignore[misc]
 
     A call over `limit_bytes` is refused with `TooLarge`, without unpacking it. Above twice that
     size, ZeroMQ closes the connection, and the caller gets no answer. At most `calls_at_once` calls
-    run at the same time.
+    run at the same time. Calls for another cluster than that of `context` are refused.
     """
 
     def __init__(
@@ -264,6 +272,7 @@ class Server(zerorpc.Server):  # type: ignore[misc]
         call = route[0].bytes, bytes(id)
         self._running.add(call)
         try:
+            identity.check(self._context.cluster, event.header.cluster)
             self._reply(route, id, "OK", (self(event.name, *self._args_of(event)),))
         except Exception:
             texts = self._print_traceback(event.header.v < 2, sys.exc_info())
@@ -278,7 +287,12 @@ class Server(zerorpc.Server):  # type: ignore[misc]
         return _unpacked(event.name, event.args)
 
     def _reply(self, route: Sequence[Any], id: msgspec.Raw, name: str, args: Sequence[Any]) -> None:
-        header = {"message_id": self._context.new_msgid(), "v": 3, "response_to": id}
+        header = {
+            "message_id": self._context.new_msgid(),
+            "v": 3,
+            "response_to": id,
+            "cluster": self._context.cluster,
+        }
         _send(self._socket, route, header, name, args)
 
 

@@ -18,8 +18,9 @@ from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed, NotPermitted
-from dynamo.net import exporter, node_metrics, wire
+from dynamo.net import exporter, node_metrics, relocation, wire
 from dynamo.net.access import access_control, caller
+from dynamo.net.identity import Identity
 from dynamo.net.loop import OWN, NodeLoop
 from dynamo.net.permissions import refusal_for
 from dynamo.net.rpc import Server, allow_connections
@@ -136,7 +137,8 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     """Run the node `name` of `config` in this process until SIGTERM or SIGINT.
 
     Calls `ready` when the node serves requests. Raises `NodeFailed` if it can't start, because its
-    port is in use or its disk can't be opened.
+    port is in use or its disk can't be opened, and `ConfigError` if its disk is a copy from other
+    addresses.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs every error it returns
     allow_connections()
@@ -150,6 +152,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
             reserve_bytes=config.reserve_mb << 20,
         )
     )
+    relocation.check_address(config, name, disk)
     loop = NodeLoop(lambda reason: _node_of(config, name, disk, reason), disk)
     exporter.serve(
         f"node {name}", node.metrics, node_metrics.METRICS, lambda: node_metrics.figures(loop)
@@ -158,6 +161,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     service = NodeService(loop, config.timeout_s)
     rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
     _with_retries(lambda: _listen(rpc, name, node.address))
+    _set_identity(config, loop)
     calls = gevent.spawn(rpc.run)
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, loop.stop)
@@ -165,7 +169,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     # new objects, as by default, would cost an eighth of the put rate.
     gc.set_threshold(100_000, 20, 20)
     log.info("node %s listens on %s", name, node.address)
-    announcement = gevent.spawn(_announce, loop, ready)
+    announcement = gevent.spawn(_announce, config, loop, ready)
     try:
         loop.run()
     finally:
@@ -176,7 +180,15 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         disk.close()
 
 
-def _announce(loop: NodeLoop, ready: Callable[[], None]) -> None:
+def _set_identity(config: ClusterConfig, loop: NodeLoop) -> None:
+    """Name the node's cluster in all calls. In epoch 0 it has no id: the node may be new to an
+    existing cluster."""
+    ring_state = loop.node.view.table
+    cluster_id = ring_state.cluster_id if ring_state.ring_version.epoch else ""
+    shared().cluster = Identity(config.name, cluster_id)
+
+
+def _announce(config: ClusterConfig, loop: NodeLoop, ready: Callable[[], None]) -> None:
     """Call `ready` when the node serves requests; log the reason if that takes long."""
     if not loop.wait_until_settled(START_TIMEOUT_S):
         others = ", ".join(name for name in loop.node.view.members if name != loop.node.name)
@@ -187,6 +199,7 @@ def _announce(loop: NodeLoop, ready: Callable[[], None]) -> None:
             others,
         )
         loop.wait_until_settled()
+    _set_identity(config, loop)
     ready()
 
 

@@ -25,6 +25,7 @@ import dynamo.keyfiles as keyfiles
 from dynamo.errors import ConfigError
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.green_socket import GreenSocket
+from dynamo.net.identity import ANY_CLUSTER, Identity
 
 METADATA = 95
 """ZeroMQ's option for properties that a socket tells at the begin of each connection."""
@@ -86,6 +87,8 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
 
     # pyzmq permits only attributes that the class declares.
     key: KeyFile | None
+    cluster: Identity
+    """The cluster that its servers belong to, and that its calls are meant for."""
     handshakes_failed: Counter[str]
     """By address, since the last call that had an answer."""
     _next_key: Counter[str]
@@ -94,10 +97,11 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
     _id_prefix: bytes
     _id_numbers: Iterator[int]
 
-    def __init__(self, key: KeyFile | None) -> None:
+    def __init__(self, key: KeyFile | None, cluster: Identity = ANY_CLUSTER) -> None:
         super().__init__()
         self.max_sockets = SOCKETS
         self.key = key
+        self.cluster = cluster
         self.handshakes_failed = Counter()
         self._next_key = Counter()
         self._listened = 0

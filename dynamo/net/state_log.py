@@ -50,6 +50,7 @@ class StateLog:
         """Member -> time of the last contact."""
         self._gone: set[str] = set()
         """Members whose connection was closed, without contact since."""
+        self._incompatible: Mapping[str, str] = {}
         self._hints: dict[str, Episode] = {}
         self._refusals: dict[str, Episode] = {}
         self._refused: Counter[str] = Counter()
@@ -68,6 +69,13 @@ class StateLog:
     def gone(self, member: str) -> None:
         """The connection to `member` was closed, or nothing listens at its address."""
         self._gone.add(member)
+
+    def refused_by(self, incompatible: Mapping[str, str]) -> None:
+        """The servers at these members' addresses are of another cluster or release; the values
+        say which."""
+        for member, reason in sorted(incompatible.items() - self._incompatible.items()):
+            self._log(logging.WARNING, f"can't work with {member}: {reason}")
+        self._incompatible = incompatible
 
     def check(self, node: Node, refused: Mapping[str, int], now: float) -> None:
         """Log changes since the last check; `refused` has the number of refusals by reason."""

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from dynamo.errors import UNDECODABLE, CorruptData
+from dynamo.net.identity import SAME_RELEASE
 from dynamo.protocol.messages import (
     Envelope,
     FetchCopies,
@@ -29,8 +30,8 @@ from dynamo.protocol.messages import (
 )
 from dynamo.values.versions import values_bytes
 
-VERSION = b"\x04"
-"""Raised with every change of the messages: see `decode`."""
+VERSION = b"\x05"
+"""Raised with every change of the messages, also of workers' reports: see `decode`."""
 FRAME_LIMIT_BYTES = 8 << 20
 """Maximum size of a frame with several envelopes; a single envelope may be larger."""
 REFUSED_BYTES = 64 << 20
@@ -84,9 +85,8 @@ def decode(frame: object) -> Frame:
         raise CorruptData(f"a frame of {len(frame):,} bytes is over the limit of {REFUSED_BYTES:,}")
     if frame[:1] != VERSION:
         theirs, ours = frame[0] if frame else 0, VERSION[0]
-        raise CorruptData(
-            f"the other side uses version {theirs} of the protocol, this one {ours}: "
-            "run the same release of dynamo-mapreduce on all nodes and clients"
+        raise CorruptData(  # callers of other releases recognize these words
+            f"the other side uses version {theirs} of the protocol, this one {ours}: {SAME_RELEASE}"
         )
     try:
         return _decoder.decode(memoryview(frame)[1:])

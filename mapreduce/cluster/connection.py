@@ -29,6 +29,7 @@ from dynamo.interrupts import OneLineInterrupt
 from dynamo.keyfiles import KeyFile
 from dynamo.net import connection as rpc
 from dynamo.net.hub import HubThread
+from dynamo.net.identity import Identity, Incompatible
 from dynamo.net.sockets import SocketContext
 from dynamo.store import check_value
 
@@ -55,8 +56,8 @@ Record = dict[str, Any]
 
 class Connection:
     """The masters at `addresses` ("host:port", one or several), for any number of threads. Each
-    call goes to the current leader. `key` is as for `dynamo.net.client.Client`. Raises
-    `RequestError` for an invalid address.
+    call goes to the current leader. `key` and `cluster` are as for `dynamo.net.client.Client`.
+    Raises `RequestError` for an invalid address.
 
     The calls are those of `mapreduce.cluster.client_service.ClientService`; plain dicts have the
     fields of its results. They raise `Unreachable` if no leader answers within `timeout_s`. Errors
@@ -69,12 +70,13 @@ class Connection:
         *,
         timeout_s: float = 10.0,
         key: str | os.PathLike[str] | None = None,
+        cluster: str = "",
     ) -> None:
         self.addresses = check_all(addresses)
         self._timeout_s = timeout_s
         self._leader = self.addresses[0]
         """The address of the last known leader."""
-        self._hub = _Hub(keyfiles.chosen(key))
+        self._hub = _Hub(keyfiles.chosen(key), Identity(cluster))
         weakref.finalize(self, self._hub.close)
 
     def close(self) -> None:
@@ -155,11 +157,14 @@ class Connection:
     def _call(self, method: str, *args: object) -> Any:
         deadline = time.monotonic() + self._timeout_s
         while True:
-            any_listens = False
+            any_listens, refusal = False, ""
             for address in sorted(self.addresses, key=lambda one: one != self._leader):
                 try:
                     answer = self._call_leader(address, method, args)
                 except _NotListening:
+                    continue
+                except Incompatible as error:
+                    refusal = str(error)
                     continue
                 except (_NotLeading, _TimedOut, _Disconnected):
                     any_listens = True
@@ -168,7 +173,8 @@ class Connection:
                 return answer
             if not any_listens:
                 raise Unreachable(
-                    f"no master answers at {', '.join(self.addresses)} "
+                    refusal
+                    or f"no master answers at {', '.join(self.addresses)} "
                     "(start it with `mapreduce up`)"
                 )
             if time.monotonic() > deadline:
@@ -223,8 +229,8 @@ class _Sockets:
     each master, one that is idle is kept for the next call.
     """
 
-    def __init__(self, key: KeyFile | None) -> None:
-        self._context = SocketContext(key)
+    def __init__(self, key: KeyFile | None, cluster: Identity) -> None:
+        self._context = SocketContext(key, cluster)
         self._idle: dict[str, rpc.Connection] = {}
 
     def call(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
@@ -268,8 +274,9 @@ class _Hub:
     """The thread that uses the sockets of a connection. It starts with the first call, and again in
     a forked child and after it was closed."""
 
-    def __init__(self, key: KeyFile | None) -> None:
+    def __init__(self, key: KeyFile | None, cluster: Identity) -> None:
         self._key = key
+        self._cluster = cluster
         self._starting = threading.Lock()
         self._thread: HubThread | None = None
 
@@ -277,7 +284,7 @@ class _Hub:
         """Run `function` in a greenlet of the thread; returns or raises what it does."""
         with self._starting:
             if self._thread is None or not self._thread.is_usable:
-                self._sockets = _Sockets(self._key)
+                self._sockets = _Sockets(self._key, self._cluster)
                 self._thread = HubThread("master-client")
                 self._thread.at_end = self._sockets.close
             thread, sockets = self._thread, self._sockets

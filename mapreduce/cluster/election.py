@@ -54,7 +54,7 @@ class Election:
     `on_change` is called in another thread whenever `leader_info` has changed. With a key, only
     masters that have it too can take part; without one, the port must be out of reach for everyone
     else. `read_key` is called in another thread too. Raises `NodeFailed` if the port or the folder
-    can't be used.
+    can't be used. Masters with another name as `cluster` are ignored.
     """
 
     def __init__(
@@ -64,6 +64,7 @@ class Election:
         folder: Path,
         on_change: Callable[[], None] = lambda: None,
         read_key: ReadKey = lambda: None,
+        cluster: str = "",
     ) -> None:
         self._name = name
         self._names = {address: member for member, address in members.items()}
@@ -81,7 +82,7 @@ class Election:
         try:
             folder.mkdir(parents=True, exist_ok=True)
             self._log = RaftLog(folder, self._on_log_trouble)
-            self._raft = join(name, members, folder, self._log, self._decisions, read_key)
+            self._raft = join(name, members, folder, self._log, self._decisions, read_key, cluster)
         except OSError as error:
             raise NodeFailed(f"master {name} can't use its folder {folder}: {error}") from error
         except TransportNotReadyError as error:

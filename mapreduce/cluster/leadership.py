@@ -35,7 +35,7 @@ class Term(NamedTuple):
 class Leadership:
     """Has the current term while the master `name` leads.
 
-    `masters` are all masters of the cluster. Call `start` before use. Used in the hub only.
+    `masters` are all masters of `cluster`. Call `start` before use. Used in the hub only.
     """
 
     def __init__(
@@ -45,12 +45,14 @@ class Leadership:
         store: Store,
         policy: Policy | None = None,
         read_key: ReadKey = lambda: None,
+        cluster: str = "",
     ) -> None:
         self._name = name
         self._masters = {master.name: master for master in masters}
         self._store = store
         self._policy = policy
         self._read_key = read_key
+        self._cluster = cluster
         self._term: Term | None = None
         self._failing_since = 0.0
         """Since when it can't begin its term because the store does not answer; 0.0 if it can."""
@@ -64,7 +66,9 @@ class Leadership:
         self._wake.start(self._changed.set)
         members = {master.name: master.election for master in self._masters.values()}
         folder = self._masters[self._name].data
-        self._election = Election(self._name, members, folder, self._wake.send, self._read_key)
+        self._election = Election(
+            self._name, members, folder, self._wake.send, self._read_key, self._cluster
+        )
         self._follower = gevent.spawn(self._follow, self._election)
 
     def stop(self) -> None:

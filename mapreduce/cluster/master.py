@@ -24,6 +24,7 @@ from dynamo.errors import NodeFailed, RequestError
 from dynamo.keyfiles import Role
 from dynamo.net import exporter
 from dynamo.net.access import access_control, caller
+from dynamo.net.identity import Identity
 from dynamo.net.rpc import Server, allow_connections
 from dynamo.net.sockets import shared
 from dynamo.store import Store
@@ -161,23 +162,25 @@ def serve(
     ready: Callable[[], None],
     policy: Policy | None = None,
     trusted_network: bool = False,
+    cluster: str = "",
 ) -> None:
     """Run the master `me`, one of `masters`, in this process until SIGTERM or SIGINT.
 
     `ready` is called once it accepts calls; a leader may be elected only later. With
     `trusted_network`, or with keys, it may listen on addresses that other machines can reach.
-    Raises `NodeFailed` if it can't listen or can't use its folder.
+    `cluster` is the cluster's name. Raises `NodeFailed` if it can't listen or use its folder.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs each error that it returns
     allow_connections()
     context = shared()
+    context.cluster = Identity(cluster)
     host, _, port = me.address.rpartition(":")
     for address in (
         () if trusted_network or context.key else (me.address, *filter(None, [me.election]))
     ):
         check_loopback(me.name, address.rpartition(":")[0])
     reading = Threads(1)
-    leadership = Leadership(me.name, masters, store, policy, lambda: context.key)
+    leadership = Leadership(me.name, masters, store, policy, lambda: context.key, cluster)
     exporter.serve(
         f"master {me.name}",
         me.metrics,

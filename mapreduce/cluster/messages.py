@@ -1,12 +1,17 @@
 """The messages between a worker and the master: a report, and its reply with assignments.
 
 Both are msgpack in the one bytes argument of the zerorpc call `report`: zerorpc drops messages
-whose keys are not text, and this way they are validated against their types when decoded.
+whose keys are not text, and this way they are validated against their types when decoded. One byte
+comes first, the version of the protocol: a worker of another release might misread its tasks.
 """
+
+from typing import TypeVar
 
 import msgspec
 
 from dynamo.errors import UNDECODABLE, RequestError
+from dynamo.net import wire
+from dynamo.net.identity import SAME_RELEASE
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.processes.executor import Outcome
@@ -68,26 +73,32 @@ class ReportReply(msgspec.Struct, frozen=True, kw_only=True):
     """The value that the worker must report as `draining` from now on; None for no change."""
 
 
+Message = TypeVar("Message", Report, ReportReply)
+
 _encoder = msgspec.msgpack.Encoder()
 _report = msgspec.msgpack.Decoder(Report)
 _reply = msgspec.msgpack.Decoder(ReportReply)
 
 
 def encode(message: Report | ReportReply) -> bytes:
-    return _encoder.encode(message)
+    return wire.VERSION + _encoder.encode(message)
 
 
 def decode_report(data: bytes) -> Report:
     """Raises RequestError for bytes that are not a report."""
-    try:
-        return _report.decode(data)
-    except (*UNDECODABLE, TypeError) as error:
-        raise RequestError(f"not a worker's report: {error}") from None
+    return _decode(_report, data, "a worker's report")
 
 
 def decode_reply(data: bytes) -> ReportReply:
     """Raises RequestError for bytes that are not a reply."""
+    return _decode(_reply, data, "a master's reply to a report")
+
+
+def _decode(decoder: msgspec.msgpack.Decoder[Message], data: bytes, what: str) -> Message:
     try:
-        return _reply.decode(data)
+        view = memoryview(data)
+        if view[:1] == wire.VERSION:
+            return decoder.decode(view[1:])
     except (*UNDECODABLE, TypeError) as error:
-        raise RequestError(f"not a master's reply to a report: {error}") from None
+        raise RequestError(f"not {what}: {error}") from None
+    raise RequestError(f"not {what} in version {wire.VERSION[0]} of the protocol: {SAME_RELEASE}")

@@ -84,9 +84,14 @@ class _StickyTransport(RaftTransport):
     """
 
     def __init__(
-        self, raft: "Raft", me: TCPNode, others: Collection[TCPNode], read_key: ReadKey
+        self,
+        raft: "Raft",
+        me: TCPNode,
+        others: Collection[TCPNode],
+        read_key: ReadKey,
+        cluster: str,
     ) -> None:
-        super().__init__(raft, me, others, read_key)
+        super().__init__(raft, me, others, read_key, cluster)
         self._log = raft.log
         self._may_vote_without_log = len(others) == 1
         """With two masters, both have every decision, so the only other candidate lacks none."""
@@ -226,6 +231,7 @@ def join(
     log: RaftLog,
     state: Replicated,
     read_key: ReadKey,
+    cluster: str,
 ) -> Raft:
     """Join the election as the master `name` among `members` (name -> host:port). Raises
     `TransportNotReadyError` if it can't listen."""
@@ -250,6 +256,8 @@ def join(
         conf,
         consumers=[state],
         transportClass=(
-            Transport if is_single else functools.partial(_StickyTransport, read_key=read_key)
+            Transport
+            if is_single
+            else functools.partial(_StickyTransport, read_key=read_key, cluster=cluster)
         ),
     )

@@ -11,6 +11,7 @@ pysyncobj would delete newer entries of the log. A master that was paused may re
 but those of an earlier term change nothing.
 """
 
+import logging
 import math
 import time
 from collections.abc import Callable, Collection
@@ -30,7 +31,10 @@ from zmq.utils import z85
 from dynamo.errors import UNDECODABLE
 from dynamo.keyfiles import KeyFile
 from dynamo.net.access import ZAP
+from dynamo.net.identity import Identity
 from dynamo.net.sockets import secure_client, secure_server, server_keys
+
+log = logging.getLogger("mapreduce.master")
 
 HELLO_S = 0.5
 """How often a master tells each other one that it is there."""
@@ -53,6 +57,8 @@ class _Message(msgspec.Struct, array_like=True):
     """By the sender's monotonic clock."""
     content: dict[str, Any] | None = None
     """None if it only says that the sender is there."""
+    cluster: str = ""
+    """The name of the sender's cluster."""
 
 
 _decoder = msgspec.msgpack.Decoder(_Message)
@@ -61,8 +67,9 @@ _decoder = msgspec.msgpack.Decoder(_Message)
 class _Peer:
     """Another master, and the socket that sends to it."""
 
-    def __init__(self, node: TCPNode) -> None:
+    def __init__(self, node: TCPNode, cluster: str) -> None:
         self.node = node
+        self._cluster = self._heard_cluster = cluster
         self.heard_at = self.greeted_at = self.connected_at = -math.inf
         self.was_connected = False
         """What pysyncobj was told."""
@@ -97,6 +104,19 @@ class _Peer:
         """True if messages pass in both directions."""
         return not self.is_silent and bool(self._socket.events & POLLOUT)
 
+    def is_ours(self, message: _Message) -> bool:
+        """False if the master at this address belongs to another cluster; logs that once."""
+        is_ours = Identity(self._cluster).matches(Identity(message.cluster))
+        if not is_ours and message.cluster != self._heard_cluster:
+            log.warning(
+                "the master at %s is ignored: it belongs to the cluster %r, not to %r",
+                message.sender,
+                message.cluster,
+                self._cluster,
+            )
+        self._heard_cluster = message.cluster
+        return is_ours
+
     def hear(self, message: _Message) -> bool:
         """Return False if a newer message has overtaken this one on another connection. After a
         silence the sender may have another clock, as it may have been restarted elsewhere."""
@@ -108,7 +128,7 @@ class _Peer:
 
     def send(self, sender: str, content: dict[str, Any] | None = None) -> bool:
         """Return False if there is no connection, or if too many messages wait."""
-        message = _Message(sender, time.monotonic_ns(), content)
+        message = _Message(sender, time.monotonic_ns(), content, self._cluster)
         try:
             self._socket.send(msgspec.msgpack.encode(message), NOBLOCK)
         except Again:
@@ -124,12 +144,17 @@ class RaftTransport(Transport):  # type: ignore[misc]
     """
 
     def __init__(
-        self, raft: SyncObj, me: TCPNode, others: Collection[TCPNode], read_key: ReadKey
+        self,
+        raft: SyncObj,
+        me: TCPNode,
+        others: Collection[TCPNode],
+        read_key: ReadKey,
+        cluster: str = "",
     ) -> None:
         super().__init__(raft, me, others)
         self._poller = raft._poller
         self._me = me
-        self._peers = {node.address: _Peer(node) for node in others}
+        self._peers = {node.address: _Peer(node, cluster) for node in others}
         self._read_key = read_key
         self._key = read_key()
         self._sockets: dict[Any, Callable[..., None]] = {}
@@ -216,5 +241,5 @@ class RaftTransport(Transport):  # type: ignore[misc]
         except UNDECODABLE:
             return
         peer = self._peers.get(message.sender)
-        if peer and peer.hear(message) and message.content is not None:
+        if peer and peer.is_ours(message) and peer.hear(message) and message.content is not None:
             self._onMessageReceived(peer.node, message.content)

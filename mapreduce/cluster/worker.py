@@ -23,6 +23,7 @@ from gevent.event import Event
 from dynamo.errors import DynamoError
 from dynamo.net import exporter
 from dynamo.net.connection import Connection, ConnectionLost
+from dynamo.net.identity import Identity
 from dynamo.net.rpc import allow_connections
 from dynamo.net.sockets import shared
 from dynamo.store import Store
@@ -59,6 +60,7 @@ def serve(
     open_store_inside: Callable[[], Store] | None = None,
     open_gate: OpenEndpoint | None = None,
     metrics: str = "",
+    cluster: str = "",
 ) -> None:
     """Run the worker `name` in this process until SIGTERM or SIGINT.
 
@@ -67,10 +69,11 @@ def serve(
     tries all masters until one leads. `open_store` is pickled for the child processes. Sandboxed
     ones get `open_store_inside` instead, which uses the endpoint that `open_gate` opens for each.
     `allowance` limits what tasks may use of this machine. `metrics` is the address of the worker's
-    metrics, "" for none.
+    metrics, "" for none. `cluster` is the cluster's name.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs errors of calls we repeat
     allow_connections()
+    shared().cluster = Identity(cluster)
     worker = TaskServer(
         name, node, slots, masters, open_store, ready, host, allowance, open_store_inside, open_gate
     )

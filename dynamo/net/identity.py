@@ -1,0 +1,69 @@
+"""The identity of a cluster, which keeps its clients and servers away from other clusters.
+
+Each call names the cluster that it is meant for, in its header (`dynamo.net.rpc`); a server of
+another one refuses it. This guards against mistakes, such as an address that another cluster uses
+by now. It does not authenticate anybody: keys do that, but a copy of a cluster has the same keys.
+"""
+
+import re
+from typing import NamedTuple
+
+from dynamo.errors import Unreachable
+
+SAME_RELEASE = "run the same release of dynamo-mapreduce on all servers and clients"
+_OTHER_VERSION = re.compile(r"uses version (\d+) of the protocol, this one (\d+)")
+"""How nodes of all releases refuse a frame; see `dynamo.net.wire.decode`."""
+
+
+class Incompatible(Unreachable):
+    """The server is up, but belongs to another cluster, or uses another version of the protocol. It
+    has not carried out the call."""
+
+
+class Identity(NamedTuple):
+    """What a process knows of its cluster. A part that it does not know is "", and matches all.
+
+    >>> shop = Identity("shop", "5f0c")
+    >>> [shop.matches(other) for other in (Identity(), Identity("shop"), Identity("shop", "77aa"))]
+    [True, True, False]
+    """
+
+    name: str = ""
+    """As in cluster.ini."""
+    id: str = ""
+    """`RingState.cluster_id`. Nodes have it on their disks, and clients learn it with the ring."""
+
+    def matches(self, other: "Identity") -> bool:
+        return self == other or all(a == b for a, b in zip(self, other) if a and b)
+
+    def __str__(self) -> str:
+        return f"{self.name!r} (id {self.id})" if self.id else repr(self.name)
+
+
+ANY_CLUSTER = Identity()
+
+
+def check(own: Identity, wanted: Identity) -> None:
+    """Raise `Incompatible` if a server of the cluster `own` must refuse a call for `wanted`."""
+    if not own.matches(wanted):
+        raise Incompatible(
+            f"it belongs to the cluster {own}, not to {wanted}; "
+            "check the addresses and the `name` in cluster.ini"
+        )
+
+
+def refusal(address: str, error_name: str, text: str) -> Incompatible | None:
+    """The caller's error if an error of the server at `address` says that they are incompatible."""
+    if error_name == Incompatible.__name__:
+        return Incompatible(f"the server at {address} refuses calls: {text}")
+    if error_name == "CorruptData" and (versions := _OTHER_VERSION.search(text)):
+        ours, theirs = versions.groups()
+        return Incompatible(other_version(address, theirs, ours))
+    return None
+
+
+def other_version(address: str, theirs: object, ours: object) -> str:
+    return (
+        f"the server at {address} uses version {theirs} of the protocol, and its caller version "
+        f"{ours}: {SAME_RELEASE}"
+    )
