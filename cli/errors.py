@@ -7,13 +7,14 @@ import click
 
 from dynamo.cli import ending
 from dynamo.errors import DynamoError, RequestError
+from mapreduce.terminal import safe_text
 
 
 class CommandError(click.ClickException):
     """A message for the user, and the exit code: 1 the cluster failed, 2 a user error."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
-        super().__init__(message)
+        super().__init__(safe_text(message))
         self.exit_code = exit_code  # type: ignore[misc]  # click reads it from the instance
 
 

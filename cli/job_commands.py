@@ -17,6 +17,7 @@ from dynamo.cli.waiting import wait_and_tell, what_killing_did
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from mapreduce.cluster.connection import Connection
+from mapreduce.terminal import safe_text
 
 STATES = ("new", "running", "succeeded", "failed", "killed")
 POLL_S = 0.2
@@ -124,7 +125,7 @@ def logs(name: str, task: str | None, follow: bool, servers: bool, config: Clust
                 last = log[:2]
                 step = f" of step {log.step}" if record["steps"] > 1 else ""
                 click.echo(f"== {log.attempt}{step}")
-            click.echo(log.text, nl=not log.text.endswith("\n"))
+            click.echo(safe_text(log.text), nl=not log.text.endswith("\n"))
     if last is None:
         click.echo(
             f"no task of job {name}{f' like {task}' if task else ''} printed anything", err=True
@@ -140,7 +141,7 @@ def _print_server_lines(name: str, task: str | None, config: ClusterConfig) -> N
         found = [line for line in serverlog.read(store, run) if names_it(line.text)]
     width = max((len(line.server) for line in found), default=0)
     for at, server, text in found:
-        click.echo(f"{show.clock(at)}  {server:{width}}  {text}")
+        click.echo(f"{show.clock(at)}  {server:{width}}  {safe_text(text)}")
     if not found:
         about = f" about {task}" if task else ""
         click.echo(f"no server logged anything{about} in the latest run of job {name}", err=True)

@@ -24,6 +24,7 @@ from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.terminal import safe_name
 from mapreduce.usercode import modules, sidefiles
 
 NewJob = tuple[JobSpec, bytes]
@@ -119,7 +120,7 @@ def unchanged(config: ClusterConfig, master: Connection, name: str) -> Start:
     """Start a job as it was created, and report files that have changed since."""
     arguments = _arguments(config, name)
     changed = [
-        Path(path).name
+        safe_name(Path(path).name)
         for path, digest in (arguments.digests if arguments else {}).items()
         if Path(path).is_file() and file_transfer.digest(Path(path)) != digest
     ]

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from dynamo.cli import show
 from dynamo.keyfiles import Role
 from mapreduce.runners.bars import STAGES, label
+from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:
     from mapreduce.cluster.history import PastTask
@@ -84,7 +85,7 @@ def summary(record: Record) -> list[str]:
     lines += _uneven(record["told"])
     written = f"{record['output_records']:,} records, {show.size(record['output_bytes'])}"
     if record["state"] == "succeeded":
-        lines.append(f"  output   {record['output']}: {written}")
+        lines.append(f"  output   {safe_name(record['output'])}: {written}")
     lines += _indented("error", record["error"])
     if not _is_part_of(record["first_error"], record["error"]):
         lines += _indented("first error, of a task that was retried", record["first_error"])
@@ -120,7 +121,7 @@ def _running(tasks: Sequence[Record]) -> list[str]:
     lines = []
     for task in tasks[:TASKS_SHOWN]:
         share = "" if task["progress"] is None else f", {task['progress']:.0%}"
-        status = f": {task['status']}" if task["status"] else ""
+        status = f": {safe_name(task['status'])}" if task["status"] else ""
         taken = show.duration(task["seconds"])
         lines.append(f"  running  {task['attempt']} on {task['worker']} for {taken}{share}{status}")
     if len(tasks) > TASKS_SHOWN:
@@ -139,8 +140,9 @@ def print_summary(record: Record) -> None:
 def _counters(counters: Mapping[str, int]) -> list[str]:
     if not counters:
         return []
-    width = max(map(len, counters))
-    return ["  counters", *(f"    {name:<{width}}  {n:>14,}" for name, n in counters.items())]
+    rows = [(safe_name(name), n) for name, n in counters.items()]
+    width = max(len(name) for name, _ in rows)
+    return ["  counters", *(f"    {name:<{width}}  {n:>14,}" for name, n in rows)]
 
 
 def _skipped(records: Sequence[Record]) -> list[str]:

@@ -2,6 +2,7 @@
 
 import itertools
 import shlex
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -16,6 +17,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE
 from dynamo.files import Manifest
 from dynamo.store import Store
+from mapreduce.terminal import safe_name
 
 LISTED_AT_ONCE = 200
 """Keys whose values `ls -l` reads in one call."""
@@ -68,10 +70,15 @@ def ls(
             found = list(entries(store, keys))
             show.answer(as_json, found if limit is None else {"entries": found, "after": last}, ())
             return
-        show.echo([show.table(CELLS, entries(store, keys))] if long else keys)
+        if long:
+            show.echo([show.table(CELLS, entries(store, keys))])
+        else:
+            # Programs get the exact keys; without `color` click would remove escape sequences.
+            for key in map(safe_name, keys) if sys.stdout.isatty() else keys:
+                click.echo(key, color=True)
     if last is not None:
         again = shlex.join(["dynamo", "ls", prefix, "--after", last, "--limit", str(limit)])
-        click.echo(f"there are more: {again}", err=True)
+        click.echo(f"there are more: {safe_name(again)}", err=True)
 
 
 def entries(store: Store, keys: Iterator[str]) -> Iterator[dict[str, Any]]:

@@ -9,6 +9,7 @@ from dynamo.cli.options import local_files
 from dynamo.errors import RequestError
 from mapreduce.runners import inline, local, pipes
 from mapreduce.runners.bars import job_bars
+from mapreduce.terminal import safe_text
 
 
 @click.command()
@@ -88,4 +89,4 @@ def run(
         else:
             result = local.run(spec, code, processes=processes, progress=progress)
     for line in job_view.local_summary(result.summary, output):
-        click.echo(line, err=True)
+        click.echo(safe_text(line), err=True)

@@ -1,7 +1,7 @@
 """What commands show: sizes and times as text, tables, and whole views.
 
 A view is what people get, and the same values as JSON are what programs get. With `--watch` both
-are repeated every second until Ctrl-C.
+are repeated every second until Ctrl-C. Views show control characters as escapes.
 """
 
 import contextlib
@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 import click
+
+from mapreduce.terminal import safe_name, safe_text
 
 INDENT = 4 * " "
 """Before the cells that continue a row on a new line."""
@@ -109,7 +111,7 @@ def echo(view: View) -> None:
     width = shutil.get_terminal_size().columns if sys.stdout.isatty() else None
     for part in view:
         if isinstance(part, str):
-            click.echo(part)
+            click.echo(safe_text(part))
             continue
         heading, *others = lines(*part, width)
         click.secho(heading, bold=True)
@@ -147,7 +149,7 @@ def _screen(
 
     def drawn(part: str | Table) -> Text:
         if isinstance(part, str):
-            return Text(part)
+            return Text(safe_text(part))
         return Text("\n".join(lines(*part, shutil.get_terminal_size().columns)), no_wrap=True)
 
     with Live(auto_refresh=False) as live:
@@ -189,4 +191,4 @@ def _row_lines(row: Sequence[str], widths: Sequence[int], most: float) -> Iterat
 
 
 def _plain(cell: object) -> str:
-    return "-" if cell is None or cell == "" else str(cell)
+    return "-" if cell is None or cell == "" else safe_name(str(cell))

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from mapreduce.terminal import safe_name
+
 if TYPE_CHECKING:  # keeps the start of commands fast, which import this module
     from mapreduce.runners.result import Progress
     from mapreduce.scheduling.status import JobStatus
@@ -90,11 +92,15 @@ def copy_bar(
     from rich.console import Console
     from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TransferSpeedColumn
 
-    columns = [TextColumn("{task.description}"), DownloadColumn(), TransferSpeedColumn()]
+    columns = [
+        TextColumn("{task.description}", markup=False),
+        DownloadColumn(),
+        TransferSpeedColumn(),
+    ]
     if total_bytes is not None:
         columns.insert(1, BarColumn())
     with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
-        bar = progress.add_task(title, total=total_bytes)
+        bar = progress.add_task(safe_name(title), total=total_bytes)
         yield lambda moved: progress.advance(bar, moved)
 
 

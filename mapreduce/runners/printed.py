@@ -3,6 +3,8 @@
 import sys
 from collections import Counter
 
+from mapreduce.terminal import safe_text
+
 TASK_LINES = 100
 JOB_LINES = 1_000
 """At most this many lines of one task, and of the whole job, are shown."""
@@ -88,4 +90,4 @@ def _visible(line: str) -> str:
 
 def _write(line: str) -> None:
     # Looked up each time: progress bars replace it with a stream that writes above them.
-    print(line, file=sys.stderr)
+    print(safe_text(line), file=sys.stderr)

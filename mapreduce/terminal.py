@@ -1,0 +1,36 @@
+"""Makes text from other people safe to print.
+
+A terminal obeys control characters: they can rewrite its screen, set its title or fill the
+clipboard. Names, counters, errors and logs may contain any, so they are shown as escapes.
+"""
+
+import re
+
+# C0 without tab and newline, DEL, C1, overrides of the writing direction, and surrogates, which
+# stand for any undecodable byte.
+_CONTROLS = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff"
+_IN_TEXT = re.compile(f"[{_CONTROLS}]")
+_IN_NAME = re.compile(rf"[{_CONTROLS}\t\n]")
+
+
+def safe_text(text: str) -> str:
+    r"""Escape control characters, except tabs and ends of lines.
+
+    >>> print(safe_text("one\x1b[2J\r\ntwo"))
+    one\x1b[2J
+    two
+    """
+    return _IN_TEXT.sub(_escape, text.replace("\r\n", "\n"))
+
+
+def safe_name(name: str) -> str:
+    r"""Escape all control characters, so that one name can't look like several lines.
+
+    >>> print(safe_name("née\nx"))
+    née\nx
+    """
+    return _IN_NAME.sub(_escape, name)
+
+
+def _escape(match: re.Match[str]) -> str:
+    return match[0].encode("unicode_escape").decode()
