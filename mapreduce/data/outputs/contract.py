@@ -3,14 +3,21 @@
 Attempts write parts that are not visible. `commit` makes the parts of the successful attempts
 visible under their final names, then writes `_SUCCESS` (a summary as JSON), which marks the output
 as complete. `discard` deletes a part that is not needed.
+
+`replace` commits to a folder that has an older output. That one is deleted only after the new
+`_SUCCESS` is written.
 """
 
+import contextlib
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
+from dynamo.errors import DynamoError
+from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.parts import Part, made_by_commit
+from mapreduce.errors import OutputExists
 
 
 class PartWriter(Protocol):
@@ -32,6 +39,10 @@ class Output(ABC):
     @abstractmethod
     def check_absent(self) -> None:
         """Raise `OutputExists` if the folder is not empty, and `JobError` if it is not writable."""
+
+    @abstractmethod
+    def check_writable(self) -> None:
+        """Raise `JobError` if the folder is not writable."""
 
     @abstractmethod
     def open(self, name: str, attempt: str) -> PartWriter:
@@ -60,6 +71,47 @@ class Output(ABC):
         again automatically.
         """
 
+    def replace(
+        self, run: str, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = ""
+    ) -> None:
+        """Commit in the place of an older output of the same job: move that to a backup, commit,
+        and delete the backup. Raises `OutputExists` if the output is another job's.
+
+        After a failure any process can repeat this, or call `recover` to get the old output back.
+        """
+        found = self.summary()
+        if found is not None and found.get("job") != summary.get("job"):
+            raise OutputExists(str(self))
+        if not self.is_replaced_by(run):
+            self.back_up(run)
+        self.commit(parts, {**summary, "run": run}, merged)
+        with contextlib.suppress(DynamoError, OSError):  # `recover` tries it again
+            self.drop_backup(run)
+
+    def is_replaced_by(self, run: str) -> bool:
+        """True if `replace` has completed the output of `run`."""
+        return (self.summary() or {}).get("run") == run
+
+    def recover(self, run: str) -> None:
+        """Clean up after a `replace` that may have stopped anywhere. Afterwards the folder has the
+        new output if that was complete, and else the old one. This can be repeated."""
+        if not self.exists(SUCCESS):
+            self.restore_backup(run)
+        self.drop_backup(run)
+
+    @abstractmethod
+    def back_up(self, run: str) -> None:
+        """Move the old output out of sight, `_SUCCESS` first. If it is repeated, it leaves the
+        files alone that `run` has published meanwhile."""
+
+    @abstractmethod
+    def restore_backup(self, run: str) -> None:
+        """Undo `back_up` and an unfinished commit after it, `_SUCCESS` last."""
+
+    @abstractmethod
+    def drop_backup(self, run: str) -> None:
+        """Delete the backup, if there is one."""
+
     def retract(self) -> None:
         """Delete everything that an unfinished commit has made visible.
 
@@ -69,8 +121,15 @@ class Output(ABC):
             self.remove(name)
 
     @abstractmethod
+    def exists(self, name: str) -> bool: ...
+
+    @abstractmethod
     def remove(self, name: str) -> None:
         """Delete a file. In a file system it may be missing."""
+
+    @abstractmethod
+    def read_part(self, part: Part) -> Iterator[bytes]:
+        """The bytes of a part that is not visible yet."""
 
     @abstractmethod
     def discard(self, part: Part) -> None:
@@ -92,9 +151,16 @@ class Output(ABC):
     def read(self, name: str) -> Iterator[bytes]:
         """The bytes of a visible file."""
 
-    @abstractmethod
     def summary(self) -> dict[str, Any] | None:
-        """The content of `_SUCCESS`; None if the output is not complete."""
+        """The content of `_SUCCESS`; None if the output is not complete. It is empty if another
+        program has written the file."""
+        if not self.exists(SUCCESS):
+            return None
+        try:
+            summary = json.loads(b"".join(self.read(SUCCESS)))
+        except ValueError:
+            return {}
+        return summary if isinstance(summary, dict) else {}
 
 
 def as_json(summary: Mapping[str, Any]) -> bytes:

@@ -33,6 +33,10 @@ class Part(msgspec.Struct, frozen=True, array_like=True):
     """Identifies the stored data. Only the `Output` that wrote the part can interpret it."""
     size_bytes: int
     records: int
+    digests: bytes | None = None
+    """Only for pickles: see `mapreduce.data.digests`."""
+    schema: str = ""
+    """The names and types of its columns, if its format stores them."""
 
 
 def part_name(index: int, extension: str = "") -> str:

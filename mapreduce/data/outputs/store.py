@@ -1,7 +1,6 @@
 """Output to a folder in the store. The token of a part is its manifest; the commit publishes it."""
 
 import contextlib
-import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any
@@ -9,12 +8,13 @@ from typing import Any
 import msgspec
 
 from dynamo import files
-from dynamo.errors import UNDECODABLE, DynamoError, FileMissing
+from dynamo.errors import UNDECODABLE, DynamoError
 from dynamo.files import Manifest
 from dynamo.store import Store
 from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.contract import Output, as_json
-from mapreduce.data.outputs.parts import Part, is_main
+from mapreduce.data.outputs.parts import Part, is_main, made_by_commit
+from mapreduce.data.outputs.store_backup import StoreBackup
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import OutputExists
 
@@ -28,6 +28,9 @@ class StoreOutput(Output):
         self._folder = path.rstrip("/")
         files.check_path(self._folder)
 
+    def __str__(self) -> str:
+        return self._folder
+
     def check_absent(self) -> None:
         found: list[object] = []
         in_parallel(
@@ -37,6 +40,9 @@ class StoreOutput(Output):
         if found:
             raise OutputExists(self._folder)
 
+    def check_writable(self) -> None:
+        """Nothing to do: servers can write every folder of the store."""
+
     def open(self, name: str, attempt: str) -> "StorePartWriter":
         return StorePartWriter(self._store, name, self._run)
 
@@ -45,15 +51,31 @@ class StoreOutput(Output):
         if merged:
             main_parts = [name for name in manifests if is_main(name)]
             manifests[merged] = files.concatenate([manifests.pop(name) for name in main_parts])
-        # The folder was empty when the job started. If another master has run this commit, or some
+        # The folder has no older output by now. If another master has run this commit, or some
         # of it, it has put the same manifests there.
         visible = {self._path(name): manifest for name, manifest in manifests.items()}
         files.publish_new(self._store, visible)
         success = files.of_small_file(as_json(summary))
         files.publish_new(self._store, {self._path(SUCCESS): success})
 
+    def back_up(self, run: str) -> None:
+        self._backup(run).take(made_by_commit(self.names()), lambda: self.is_replaced_by(run))
+
+    def restore_backup(self, run: str) -> None:
+        self._backup(run).restore(made_by_commit(self.names()))
+
+    def drop_backup(self, run: str) -> None:
+        self._backup(run).drop()
+
+    def _backup(self, run: str) -> StoreBackup:
+        return StoreBackup(self._store, self._folder, run)
+
     def remove(self, name: str) -> None:
         files.remove(self._store, self._path(name))
+
+    def read_part(self, part: Part) -> Iterator[bytes]:
+        manifest = _manifest(part)
+        return files.read_range(self._store, manifest, 0, manifest.size_bytes)
 
     def discard(self, part: Part) -> None:
         files.discard(self._store, _manifest(part))
@@ -68,12 +90,8 @@ class StoreOutput(Output):
     def read(self, name: str) -> Iterator[bytes]:
         return files.read(self._store, self._path(name))
 
-    def summary(self) -> dict[str, Any] | None:
-        try:
-            summary: dict[str, Any] = json.loads(b"".join(self.read(SUCCESS)))
-        except FileMissing:
-            return None
-        return summary
+    def exists(self, name: str) -> bool:
+        return bool(self._store.get(self._path(name)).values)
 
     def names(self) -> list[str]:
         return sorted(map(self._name, self._store.list(self._folder + "/")))

@@ -3,6 +3,9 @@ to the final names.
 
 A move is atomic on a local file system, but object stores copy and delete. There, and after a
 crash, only `_SUCCESS`, which is written last, shows that the output is complete.
+
+While a run replaces an older output, that one is in the folder `_backup-RUN`. There `_names` lists
+its files before the first is moved, and `_complete` exists while all of them are there.
 """
 
 import contextlib
@@ -10,17 +13,19 @@ import json
 import os
 import uuid
 from abc import abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, BinaryIO
 
 from mapreduce.data.locations import SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
-from mapreduce.data.outputs.parts import Part, is_main
+from mapreduce.data.outputs.parts import Part, is_main, made_by_commit
 from mapreduce.errors import JobError, OutputExists
 
 MOVES_AT_ONCE = 16
 """The number of parallel moves. At a URL each takes several requests."""
+_NAMES = "_names"
+_COMPLETE = "_complete"
 
 
 class TreeOutput(Output):
@@ -34,15 +39,8 @@ class TreeOutput(Output):
         """True if the folder is not empty, or if its path is a file."""
 
     @abstractmethod
-    def check_writable(self) -> None:
-        """Raise JobError if the folder is not writable."""
-
-    @abstractmethod
     def create(self, name: str) -> BinaryIO:
         """Open a new file for writing. Once it is closed, other processes can see it."""
-
-    @abstractmethod
-    def exists(self, name: str) -> bool: ...
 
     @abstractmethod
     def move(self, name: str, to: str) -> None:
@@ -70,8 +68,12 @@ class TreeOutput(Output):
             self._commit(parts, as_json(summary), merged)
 
     def _commit(self, parts: Sequence[Part], success: bytes, merged: str) -> None:
-        if self.exists(SUCCESS) and b"".join(self.read(SUCCESS)) != success:
-            raise OutputExists(str(self))  # since this job began, another one has ended there
+        if self.exists(SUCCESS):
+            if self._content(SUCCESS) != success:
+                raise OutputExists(str(self))  # since this job began, another one has ended there
+            if self._is_published(parts):
+                self.remove_folder(TEMPORARY)
+                return  # a failure of the repetition must not hide a complete output
         to_merge = [part for part in parts if merged and is_main(part.name)]
         to_move = [part for part in parts if not (merged and is_main(part.name))]
         try:
@@ -85,17 +87,48 @@ class TreeOutput(Output):
             raise
         self.remove_folder(TEMPORARY)
 
+    def back_up(self, run: str) -> None:
+        backup = _backup(run)
+        with self.locked():
+            names = made_by_commit(self.names())
+            if self.exists(f"{backup}/{_COMPLETE}") or self.is_replaced_by(run):
+                return
+            if not self.exists(f"{backup}/{_NAMES}"):
+                self._write(f"{backup}/{_NAMES}", [json.dumps(names).encode()], backup)
+            for name in names:
+                self.move(name, f"{backup}/{name}")
+            self.create(f"{backup}/{_COMPLETE}").close()
+
+    def restore_backup(self, run: str) -> None:
+        backup = _backup(run)
+        if not self.exists(f"{backup}/{_NAMES}"):
+            return
+        with self.locked():
+            if self.exists(f"{backup}/{_COMPLETE}"):
+                self.retract()
+                self.remove(f"{backup}/{_COMPLETE}")
+            for name in reversed(made_by_commit(json.loads(self._content(f"{backup}/{_NAMES}")))):
+                if self.exists(f"{backup}/{name}"):
+                    self.move(f"{backup}/{name}", name)
+
+    def drop_backup(self, run: str) -> None:
+        self.remove(f"{_backup(run)}/{_NAMES}")  # so that half a backup is never restored
+        self.remove_folder(_backup(run))
+
+    def read_part(self, part: Part) -> Iterator[bytes]:
+        return self.read(_written(part))
+
     def discard(self, part: Part) -> None:
         self.remove(_written(part))
 
     def abandon(self) -> None:
         self.remove_folder(TEMPORARY)
 
-    def summary(self) -> dict[str, Any] | None:
-        if not self.exists(SUCCESS):
-            return None
-        summary: dict[str, Any] = json.loads(b"".join(self.read(SUCCESS)))
-        return summary
+    def _content(self, name: str) -> bytes:
+        return b"".join(self.read(name))
+
+    def _is_published(self, parts: Sequence[Part]) -> bool:
+        return not any(self.exists(_written(part)) for part in parts)
 
     def _publish(self, part: Part) -> None:
         written = _written(part)
@@ -112,9 +145,10 @@ class TreeOutput(Output):
         if not gone:
             self._write(name, (block for p in parts for block in self.read(_written(p))))
 
-    def _write(self, name: str, blocks: Iterator[bytes] | Sequence[bytes]) -> None:
-        """Write a file that becomes visible only when it is complete."""
-        written = f"{TEMPORARY}/{name}"
+    def _write(self, name: str, blocks: Iterable[bytes], via: str = TEMPORARY) -> None:
+        """Write a file that becomes visible only when it is complete. Until then it is in the
+        folder `via`."""
+        written = f"{via}/{uuid.uuid4().hex}"
         with self.create(written) as file:
             for block in blocks:
                 file.write(block)
@@ -155,6 +189,10 @@ class TreePartWriter:
             self._file.close()
         with contextlib.suppress(Exception):
             self._tree.remove(_written(self._part))
+
+
+def _backup(run: str) -> str:
+    return f"_backup-{run}"
 
 
 def _written(part: Part) -> str:

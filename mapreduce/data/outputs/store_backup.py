@@ -1,0 +1,86 @@
+"""Keeps an old output of the store while a commit replaces it: see `Output.replace`.
+
+    job:RUN.backup:NAME     the manifest of the old file NAME; its chunks stay where they are
+    job:RUN.backup:         empty; it marks the backup as complete
+
+No old file leaves the folder before the backup is complete.
+"""
+
+import contextlib
+import functools
+from collections.abc import Callable, Iterable, Mapping
+
+from dynamo import files
+from dynamo.errors import CorruptData
+from dynamo.store import Reading, Store
+from mapreduce.data.locations import SUCCESS
+from mapreduce.data.parallel import in_parallel
+
+
+class StoreBackup:
+    """The backup that `run` makes of `folder`. Every method can be repeated after a failure."""
+
+    def __init__(self, store: Store, folder: str, run: str) -> None:
+        self._store = store
+        self._folder = f"{folder}/"
+        self._prefix = f"job:{run}.backup:"
+
+    def is_complete(self) -> bool:
+        return bool(self._store.get(self._prefix).values)
+
+    def take(self, names: Iterable[str], is_replaced: Callable[[], bool]) -> None:
+        """Move those of the files `names` that are old from the folder to the backup."""
+        visible = self._read(self._folder, names)
+        # Asked after the read: a master that was paused must not take new files for old ones.
+        if not self.is_complete() and not is_replaced():
+            self._store.multi_put({self._prefix + n: one.values[0] for n, one in visible.items()})
+            self._store.put(self._prefix, b"")
+        saved = self._read(self._prefix, visible)
+        self._unlink({n: visible[n] for n, one in saved.items() if one.value in visible[n].values})
+
+    def restore(self, names: Iterable[str]) -> None:
+        """Put the old files in the place of the files `names`, `_SUCCESS` last."""
+        visible = self._read(self._folder, names)
+        saved = {self._folder + name: one.values[0] for name, one in self._saved().items()}
+        if self.is_complete():
+            self._unlink(visible)
+            success = saved.pop(self._folder + SUCCESS, None)
+            self._store.multi_put(saved)
+            if success is not None:
+                self._store.put(self._folder + SUCCESS, success)
+            files.Changes.note()
+
+    def drop(self) -> None:
+        """Delete the backup, with those of its chunks that the folder does not use."""
+        saved = self._saved()
+        unused = _chunk_keys(saved) - _chunk_keys(self._read(self._folder, saved))
+        self._store.delete(self._prefix)
+        self._store.multi_delete(unused)
+        self._store.multi_delete(self._prefix + name for name in saved)
+
+    def _saved(self) -> dict[str, Reading]:
+        names = (key.removeprefix(self._prefix) for key in self._store.list(self._prefix))
+        return self._read(self._prefix, filter(None, names))
+
+    def _read(self, prefix: str, names: Iterable[str]) -> dict[str, Reading]:
+        readings = self._store.multi_get([prefix + name for name in names])
+        return {key.removeprefix(prefix): one for key, one in readings.items() if one.values}
+
+    def _unlink(self, visible: Mapping[str, Reading]) -> None:
+        """Delete the manifests that were read, `_SUCCESS` first. Newer ones and chunks stay."""
+        deletes = {
+            name: functools.partial(self._store.delete, self._folder + name, context=one.context)
+            for name, one in visible.items()
+        }
+        if SUCCESS in deletes:
+            deletes.pop(SUCCESS)()
+        if deletes:
+            in_parallel(*deletes.values())
+
+
+def _chunk_keys(readings: Mapping[str, Reading]) -> set[str]:
+    keys: set[str] = set()
+    for name, reading in readings.items():
+        with contextlib.suppress(CorruptData):  # a plain value has no chunks
+            keys.update(*(manifest.chunk_keys for manifest in files.manifests_in(name, reading)))
+    return keys
