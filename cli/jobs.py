@@ -4,13 +4,15 @@ import contextlib
 import itertools
 import pdb
 import signal
+import tempfile
 from pathlib import Path
 from typing import Any
 
 import click
 import msgspec
 
-from dynamo.cli import file_transfer, input_copies, job_creation, show
+from dynamo import keyfiles
+from dynamo.cli import ending, file_transfer, input_copies, job_creation, job_view, show
 from dynamo.cli.errors import CommandError
 from dynamo.cli.job_creation import NewJob, run_and_wait
 from dynamo.cli.job_description import default_name, job_options, source_in
@@ -19,10 +21,15 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
 from dynamo.store import Store
 from mapreduce.cluster import records, replacement
-from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.connection import Connection, Record
 from mapreduce.data.locations import SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.scheduling.tasknames import parse_task
+from mapreduce.terminal import safe_text
+
+trust_option = click.option(
+    "--trust", is_flag=True, help="Let another person's job run code and read files here."
+)
 
 
 @click.command(name="new_job")
@@ -32,8 +39,8 @@ from mapreduce.scheduling.tasknames import parse_task
               help="A file, folder or glob in the store, keys:PREFIX, or a URL.")  # fmt: skip
 @click.option("--output", required=True, metavar="/PATH", help="A new folder for the result.")
 @click.option("--replace", is_flag=True,
-              help="Replace the job NAME if there is one and it is not running, and its output if "
-                   "the new job has the same --output.")  # fmt: skip
+              help="Replace the job NAME if there is one and it is not running. Its output "
+                   "stays until the new job succeeds with the same --output.")  # fmt: skip
 @job_options
 @config_option
 def new_job(
@@ -77,14 +84,15 @@ def new_job(
 @click.option("--wait", is_flag=True, help="Show progress until the job ends, then a summary.")
 @click.option("--update", is_flag=True,
               help="Create the job again first, from its files as they are now.")  # fmt: skip
+@trust_option
 @config_option
-def run_job(name: str, wait: bool, update: bool, config: ClusterConfig) -> None:
+def run_job(name: str, wait: bool, update: bool, trust: bool, config: ClusterConfig) -> None:
     """Start the job NAME. A job that failed or was killed starts again.
 
     The job runs the code that it was created with. If its source, programs, modules or side files
     have changed since, the command reports that and still runs the old ones. With --update it runs
     the new ones, with the same inputs, output and options; a job that has succeeded runs again too,
-    and its output is replaced.
+    and its output is replaced when the new run succeeds.
 
     With --wait, Ctrl-C stops waiting, and the job continues; press it again to kill the job, after
     a question.
@@ -95,6 +103,8 @@ def run_job(name: str, wait: bool, update: bool, config: ClusterConfig) -> None:
       mapreduce run_job wc --wait --update
     """
     master = open_master(config)
+    if update and not trust:
+        _check_own(master.job_status(name), "--update runs and sends the local files that it names")
     prepare = job_creation.updated if update else job_creation.unchanged
     start = prepare(config, master, name)
     if wait:
@@ -109,8 +119,11 @@ def run_job(name: str, wait: bool, update: bool, config: ClusterConfig) -> None:
 @click.argument("task")
 @click.option("--limit", type=click.IntRange(1), help="Stop after this many pairs.")
 @click.option("--pdb", "debug", is_flag=True, help="Open a debugger where the job's code raises.")
+@trust_option
 @config_option
-def replay(name: str, task: str, limit: int | None, debug: bool, config: ClusterConfig) -> None:
+def replay(
+    name: str, task: str, limit: int | None, debug: bool, trust: bool, config: ClusterConfig
+) -> None:
     """Run TASK of the latest run of the job NAME again, in this process, and print its output
     pairs.
 
@@ -127,6 +140,8 @@ def replay(name: str, task: str, limit: int | None, debug: bool, config: Cluster
     from mapreduce.tasks.child import describe
 
     record = open_master(config).job_status(name)
+    if not trust:
+        _check_own(record, "replay runs its code in this process, with your key")
     count = 0
     try:
         with open_store(config) as store:
@@ -137,7 +152,7 @@ def replay(name: str, task: str, limit: int | None, debug: bool, config: Cluster
         raise
     except Exception as error:
         here = error.__traceback__
-        click.echo(describe(error.with_traceback(here and here.tb_next)), err=True)
+        click.echo(safe_text(describe(error.with_traceback(here and here.tb_next))), err=True)
         if debug:
             # The debugger handles Ctrl-C itself.
             signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -146,6 +161,15 @@ def replay(name: str, task: str, limit: int | None, debug: bool, config: Cluster
             f"task {task} of job {name} raised this error after {count:,} pairs"
         ) from error
     click.echo(f"task {task} of job {name} returned {count:,} pairs without an error", err=True)
+
+
+def _check_own(record: Record, danger: str) -> None:
+    """Raise if a job is another person's."""
+    if job_view.owner(record) not in ("", keyfiles.person()):
+        raise RequestError(
+            f"job {record['name']} belongs to {record['owner']}, and {danger}; add --trust if you "
+            "accept that"
+        )
 
 
 def _shown(given: Any) -> str:
@@ -176,8 +200,8 @@ def _shown(given: Any) -> str:
 @click.option(
     "--replace",
     is_flag=True,
-    help="Replace the job of that name if there is one and it is not running, and its "
-    "output if that is in the same place.",
+    help="Replace the job of that name if there is one and it is not running. Its output stays "
+    "until the new job succeeds with the same --output.",
 )
 @click.option(
     "--fetch",
@@ -248,7 +272,8 @@ def _check(store: Store, master: Connection, job: NewJob, replace: bool) -> None
     old = next((msgspec.convert(record, records.JobRecord) for record in same_name), None)
     if old:
         replacement.check_replaceable(old, replace)
-    records.check_output(store, spec, old)
+    if not (old and old.replaces_output and old.output == spec.output):  # the master may restore it
+        records.check_output(store, spec, old)
 
 
 def _refuse(master: Connection, name: str) -> None:
@@ -279,8 +304,15 @@ def _fetch(config: ClusterConfig, master: Connection, name: str, target: Path) -
             command = f"dynamo get -r {record['output']} -o {target}"
             click.echo(f"`{command}` fetches its output when it has succeeded", err=True)
         return
-    with open_store(config) as store:
-        downloads = file_transfer.plan_downloads(store, record["output"], target)
-        FolderOutput(target).retract()
+    target.mkdir(parents=True, exist_ok=True)
+    # An older output stays until all of the new one is here.
+    with open_store(config) as store, tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
+        downloads = file_transfer.plan_downloads(store, record["output"], Path(new))
         file_transfer.download(store, downloads)
+        names = [download.target.relative_to(new) for download in downloads]
+        with ending.held_back():
+            FolderOutput(target).retract()
+            for file in sorted(names, key=lambda file: file == Path(SUCCESS)):
+                (target / file).parent.mkdir(parents=True, exist_ok=True)
+                (new / file).replace(target / file)
     click.echo(f"downloaded {show.number_of(len(downloads), 'file')} into {target}", err=True)

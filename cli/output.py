@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from dynamo import keyfiles
 from dynamo.cli.file_transfer import appearing
 from dynamo.cli.options import config_option, open_master, open_store
 from dynamo.config import ClusterConfig
@@ -16,6 +17,7 @@ from dynamo.files import Progress
 from mapreduce.data import formats, merging, outputs
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.bars import copy_bar
+from mapreduce.runners.output_decoder import OutputDecoder, decoder_for
 
 
 @click.command()
@@ -25,8 +27,13 @@ from mapreduce.runners.bars import copy_bar
               help="Merge all files into lines key TAB value, sorted by key.")  # fmt: skip
 @click.option("-o", "--output", "to", type=click.Path(path_type=Path), metavar="FILE",
               help="Write to a local file; it appears only when complete.")  # fmt: skip
+@click.option("--trust", is_flag=True,
+              help="With --merged, load any objects from the pickles of another person's job. "
+                   "They can run any code here.")  # fmt: skip
 @config_option
-def output(name: str, named: str, merged: bool, to: Path | None, config: ClusterConfig) -> None:
+def output(
+    name: str, named: str, merged: bool, to: Path | None, trust: bool, config: ClusterConfig
+) -> None:
     """Print the result of the job NAME: its output files, concatenated.
 
     Each file has the keys of one reducer, sorted. --merged merges the files: it prints lines `key
@@ -57,7 +64,9 @@ def output(name: str, named: str, merged: bool, to: Path | None, config: Cluster
 
             spec, _ = read_spec(store, name)
             check_mergeable(spec)
-            blocks = partial(_merged, folder, chosen, spec)
+            decoder = decoder_for(store, master.job_status(name), keyfiles.person(), trust)
+            decoder.check_names(chosen)
+            blocks = partial(_merged, folder, chosen, spec, decoder)
         if to is None:
             sys.stdout.buffer.writelines(blocks(lambda moved: None))
             sys.stdout.buffer.flush()
@@ -120,7 +129,7 @@ def check_mergeable(spec: JobSpec) -> None:
 
 
 def _merged(
-    folder: Any, parts: Mapping[str, int], spec: JobSpec, moved: Progress
+    folder: Any, parts: Mapping[str, int], spec: JobSpec, decoder: OutputDecoder, moved: Progress
 ) -> Iterator[bytes]:
     """Lines of all pairs, sorted by key."""
 
@@ -128,7 +137,7 @@ def _merged(
         return [merging.Sorted(part, partial(pairs, part, moved)) for part in parts]
 
     def pairs(part: str, moved: Progress) -> Iterator[tuple[Any, Any]]:
-        return formats.decode_output(spec.output_format, _read(folder, part, moved), part)
+        return decoder.pairs(part, _read(folder, part, moved))
 
     step = spec.steps[-1]
     if step.total_order or step.reducers == 1:

@@ -168,6 +168,12 @@ def chosen(path: str | os.PathLike[str] | None = None) -> KeyFile | None:
     return read(path) if path else None
 
 
+def person(path: str | os.PathLike[str] | None = None) -> str:
+    """The name in the `chosen` key file; "" if there is none."""
+    key = chosen(path)
+    return key.name if key else ""
+
+
 def of_cluster(folder: Path | None) -> str:
     """The key file for a client of a cluster that has its keys in `folder`: the one that DYNAMO_KEY
     names, or that of its servers. "" if the cluster has no keys."""

@@ -30,6 +30,10 @@ class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """0: the key is valid."""
     revoked_by: str = ""
 
+    @property
+    def can_write(self) -> bool:
+        return self.role.includes(Role.USER)
+
     def __str__(self) -> str:
         return f"the key of {self.name} ({self.role})"
 

@@ -5,6 +5,7 @@ DynamoError
 │   └── JobError        the user's error: the job can't run as it is
 │       ├── InputMissing    an input does not exist
 │       ├── OutputExists    the output exists already
+│       ├── OutputChanged   a pickled file is not what its job wrote
 │       ├── SourceError     the job's source file can't be used
 │       ├── ProgramFailed   an executable of the job failed
 │       └── BadRecord       an input does not have its format
@@ -27,6 +28,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from dynamo.errors import DynamoError, RequestError
+from mapreduce.terminal import safe_text
 
 TRACEBACK = "Traceback (most recent call last):"
 NO_MODULE = (
@@ -53,6 +55,17 @@ class OutputExists(JobError):
 
     def __init__(self, path: str) -> None:
         super().__init__(f"the output {path!r} exists already; remove it or name another")
+        self.path = path
+
+
+class OutputChanged(JobError):
+    """A pickled file, or a folder of them, is not what its job wrote."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(
+            f"{path!r} was changed after its job wrote it, and is not loaded because a pickle can "
+            "run any code; run that job again"
+        )
         self.path = path
 
 
@@ -136,7 +149,7 @@ class JobFailed(DynamoError):
     """A job has ended without output. `error` is the error of its last attempt."""
 
     def __init__(self, job: str, state: str, error: str) -> None:
-        super().__init__(f"job {job!r} {state}" + (f":\n{error}" if error else ""))
+        super().__init__(f"job {job!r} {state}" + (f":\n{safe_text(error)}" if error else ""))
         self.job = job
         self.state = state
         self.error = error

@@ -18,7 +18,9 @@ from mapreduce.cluster.dispatcher import Dispatcher
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
-from mapreduce.errors import JobError
+from mapreduce.data.locations import is_url
+from mapreduce.errors import JobError, TermOver
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.scheduling import events
@@ -47,9 +49,11 @@ class NoWorker(DynamoError):
 
 
 class ClientService:
-    """The calls of users, for the dispatcher of one term. Their roles are in `master`."""
+    """The calls of users, for the dispatcher of one term. Their roles are in `master`.
+    `sandboxed` says that all workers run tasks in a sandbox."""
 
-    def __init__(self, dispatcher: Dispatcher) -> None:
+    def __init__(self, dispatcher: Dispatcher, sandboxed: bool = False) -> None:
+        self._sandboxed = sandboxed
         self._dispatcher = dispatcher
         self._store = dispatcher.store
         self._term = dispatcher.term
@@ -67,6 +71,7 @@ class ClientService:
         """Store a job. Of the specification, name, inputs (a list of paths in the store) and output
         are needed. A job of one step may have the fields of its `StepSpec` there too. `code` is the
         text of the source file."""
+        self._check_paths(records.new(spec))
         with self._new(spec.name):
             spec = self._blocking(records.check, self._store, spec, code)
             self._dispatcher.decisions.confirm()
@@ -77,7 +82,8 @@ class ClientService:
     def replace_job(self, spec: JobSpec, code: bytes) -> JobRecord:
         """Store a job, as `new_job` does, in the place of the one of the same name, if there is
         one. If the new job is not valid, or the old one is running, the old one stays as it is. The
-        output of the old job is deleted if the new one writes to the same folder."""
+        output of the old job stays until the new one commits to the same folder."""
+        self._check_paths(records.new(spec))
         name = spec.name
         self._dispatcher.find(name)
         self._await_idle(name)
@@ -86,6 +92,7 @@ class ClientService:
         old = self._own(name)
         replacement.check_replaceable(old)
         with self._dispatcher.reserving(name):
+            self._blocking(records.recover_output, self._store, old)
             spec = self._blocking(records.check, self._store, spec, code, old)
             self._dispatcher.decisions.confirm()
             record = self._blocking(replacement.replace, self._store, old, spec, code, self._term)
@@ -95,6 +102,7 @@ class ClientService:
     def submit_job(self, spec: JobSpec, code: bytes) -> JobRecord:
         """Store a job, as `new_job` does, and start it. If it can't start, nothing is stored.
         Checks and planning run in parallel."""
+        self._check_paths(records.new(spec))
         self.await_workers([])
         self._check_workers()
         run_id = _run_id(spec.name)
@@ -115,7 +123,19 @@ class ClientService:
         """Reserve the name of a new job during the block."""
         if name in self._records or name in self._reserved:
             raise records.name_taken(name)
+        for other in self._records.values():
+            if other.run and store_keys.is_within(name, other.run):  # it could replace its code
+                raise JobError(f"{other.run!r} is a run of job {other.name!r}: choose another name")
         return self._dispatcher.reserving(name)
+
+    def _check_paths(self, record: JobRecord) -> None:
+        """Refuse URLs if tasks are sandboxed. The master has no sandbox: it would look at its own
+        files and its network for the caller, and its errors would tell what is there."""
+        if self._sandboxed and (urls := list(filter(is_url, (*record.inputs, record.output)))):
+            raise JobError(
+                f"tasks of this cluster run in a sandbox and can't reach the URL {urls[0]!r}: use "
+                "paths in the store, and copy files with `dynamo put` and `dynamo get`"
+            )
 
     @contextlib.contextmanager
     def _writing_to(self, spec: JobSpec) -> Iterator[None]:
@@ -149,13 +169,12 @@ class ClientService:
         self._await_idle(name)
         before = self._own(name)
         self._check_startable(before)
+        self._check_paths(before)
         self._check_output(before.output)
         run_id = _run_id(name)
         self._records[name] = records.started(before, run_id, self._term)
         try:
-            run, started = self._blocking(
-                runs.plan, self._store, name, run_id, before.run, self._term
-            )
+            run, started = self._blocking(runs.plan, self._store, before, run_id, self._term)
             if not self._dispatcher.save(name):
                 raise JobError(f"job {name!r} was removed meanwhile")
         except BaseException:
@@ -245,6 +264,8 @@ class ClientService:
             if alive and alive.issuperset(names):
                 break
             gevent.sleep(POLL_S)
+            if self._dispatcher.election.leader_info.term != self._term:
+                raise TermOver(self._term)  # the workers report to the next term
         return self.workers()
 
     def _await_idle(self, name: str) -> None:
@@ -320,7 +341,11 @@ class ClientService:
         """The path and files of a job's output."""
         record = self._known(name)
         if record.state is not JobState.SUCCEEDED:
-            raise JobError(f"job {name!r} has no output, it is {record.state.value}")
+            kept = f"; that of the job that it has replaced stays in {record.output!r}"
+            raise JobError(
+                f"job {name!r} has no output, it is {record.state.value}"
+                + (kept if record.replaces_output else "")
+            )
         return self._blocking(records.describe_output, self._store, record.output)
 
     def workers(self) -> list[WorkerStatus]:

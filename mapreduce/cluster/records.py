@@ -109,6 +109,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     revision: str = ""
     """In the keys of the specification and code of a job that has replaced another one. So the put
     of its record replaces all of the old job at once."""
+    replaces_output: bool = False
+    """True if the job has replaced one whose output stays in the folder until this one succeeds."""
 
 
 # Making records ----------------------------------------------------------------------------------
@@ -140,6 +142,7 @@ def started(record: JobRecord, run: str, term: int = 0) -> JobRecord:
         created_at=record.created_at,
         owner=record.owner,
         revision=record.revision,
+        replaces_output=record.replaces_output,
         steps=record.steps,
         started_at=time.time(),
         term=term,
@@ -156,6 +159,7 @@ def summed(run: Run, scheduler: Scheduler, status: JobStatus) -> dict[str, Any]:
     """The fields that depend on all results. With 100,000 tasks this takes 20 ms."""
     results: list[TaskResult] = scheduler.results(run.job)
     parts = [part for result in results for part in result.parts] if run.is_last else []
+    parts = [run.rewritten.get(part.name, part) for part in parts]
     names = run.names(results) if status.state is JobState.SUCCEEDED and run.is_last else []
     return {
         "counters": run.counters(results, status),
@@ -245,15 +249,29 @@ def check_output(store: Store, spec: JobSpec, old: JobRecord | None) -> None:
 
 
 def replaces_output(store: Store, spec: JobSpec, old: JobRecord) -> bool:
-    """True if the output folder of a new job holds the output of the job `old`, which it replaces,
-    and the new job does not read it."""
+    """True if the output folder of a new job holds the last output of the job `old`, which it
+    replaces, and the new job does not read it."""
     folder = spec.output.rstrip("/")
-    if old.state is not JobState.SUCCEEDED or old.output.rstrip("/") != folder:
+    if old.output.rstrip("/") != folder or any(may_read(one.path, folder) for one in spec.inputs):
         return False
-    if any(may_read(given.path, folder) for given in spec.inputs):
+    return has_output(store, old)
+
+
+def has_output(store: Store, record: JobRecord) -> bool:
+    """True if the job's folder has its complete output, or that of a job that it has replaced."""
+    if record.state is not JobState.SUCCEEDED and not record.replaces_output:
         return False
-    summary = outputs.open_output("store", spec.output, store).summary()
-    return summary is not None and summary.get("job") == old.name
+    summary = outputs.open_output("store", record.output, store).summary()
+    return summary is not None and summary.get("job") == record.name
+
+
+def recover_output(store: Store, record: JobRecord) -> None:
+    """Clean up after the latest run, which has ended, if it was to replace an output. What made its
+    commit fail may have kept the old output from being put back, too."""
+    if record.replaces_output and record.run:
+        # A URL may be gone for good. Its backup is in the folder itself, and outlasts the job.
+        with contextlib.suppress(JobError, OSError):
+            outputs.open_output("store", record.output, store).recover(record.run)
 
 
 def may_read(path: str, folder: str) -> bool:
@@ -405,6 +423,7 @@ def clean_up_everywhere(store: Store, run: str) -> None:
 def forget_steps(store: Store, run: str) -> None:
     """Delete the data between the steps. A failed run keeps it, for `mapreduce replay`."""
     store.multi_delete(store.list(store_keys.split_points(run)), durable=False)
+    store.multi_delete(store.list(store_keys.step_digests(run)))
     for path in files.paths_under(store, work_folder(run)):
         files.remove(store, path)
 
@@ -437,7 +456,8 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
 
     The record is deleted last, so that a removal that fails can be repeated.
     """
-    if with_output and record.state is JobState.SUCCEEDED:
+    recover_output(store, record)
+    if with_output and (record.state is JobState.SUCCEEDED or has_output(store, record)):
         outputs.open_output("store", record.output, store).retract()
     with contextlib.suppress(CorruptData):
         sidefiles.remove(store, read_spec(store, record.name)[0])

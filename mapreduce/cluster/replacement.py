@@ -1,12 +1,13 @@
 """Puts a new job in the place of an old one of the same name.
 
+The old output stays. If the new job has the same folder, its commit replaces the output.
+
 Everything here blocks on the store, so the master calls it in threads.
 """
 
 import contextlib
 import logging
 import secrets
-from typing import NamedTuple
 
 import msgspec
 
@@ -14,7 +15,6 @@ from dynamo.errors import CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import history, records
 from mapreduce.cluster.records import JobRecord
-from mapreduce.data import outputs
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
@@ -24,11 +24,10 @@ from mapreduce.usercode import sidefiles
 log = logging.getLogger("mapreduce.master")
 
 
-class Replaced(NamedTuple):
-    """The job that is being replaced, and whether its output goes too."""
+class Replaced(msgspec.Struct, frozen=True, array_like=True):
+    """The job that is being replaced."""
 
     record: JobRecord
-    had_output: bool
 
 
 def check_replaceable(old: JobRecord, replace: bool = True) -> None:
@@ -49,8 +48,9 @@ def replace(store: Store, old: JobRecord, spec: JobSpec, code: bytes, term: int 
     before, `old` stays as it was. If the master dies after it, the next leader calls `finish`.
     """
     record = records.new(spec, secrets.token_hex(4))
-    record = msgspec.structs.replace(record, term=term)
-    replaced = Replaced(old, records.replaces_output(store, spec, old))
+    replaces_output = records.replaces_output(store, spec, old)
+    record = msgspec.structs.replace(record, term=term, replaces_output=replaces_output)
+    replaced = Replaced(old)
     items = records.description(spec, code, record.revision)
     store.multi_put({**items, store_keys.replaced(spec.name): msgspec.json.encode(replaced)})
     if not records.save(store, record):
@@ -63,18 +63,16 @@ def finish(store: Store, record: JobRecord) -> None:
     """Delete what is left of the job that `record` has replaced. The new job has not run yet."""
     try:
         if stored := store.get(store_keys.replaced(record.name)).value:
-            old, had_output = msgspec.json.decode(stored, type=Replaced)
+            old = msgspec.json.decode(stored, type=Replaced).record
             if old.revision != record.revision:  # else the record that replaces it was not stored
-                _forget(store, old, had_output, record)
+                _forget(store, old, record)
     except (DynamoError, OSError) as error:
         log.warning("can't delete all of the replaced job %s: %s", record.name, error)
 
 
-def _forget(store: Store, old: JobRecord, had_output: bool, record: JobRecord) -> None:
+def _forget(store: Store, old: JobRecord, record: JobRecord) -> None:
     """Delete what is stored of `old`, except its last runs in the history, and side files that the
     new job has too."""
-    if had_output:
-        outputs.open_output("store", old.output, store).retract()
     spec, _ = records.read_description(store, record.name, record.revision)
     with contextlib.suppress(CorruptData):  # such a job can only be replaced or removed
         old_spec, _ = records.read_description(store, old.name, old.revision)

@@ -55,16 +55,16 @@ def save_new(store: Store, run: Run, code: bytes, record: records.JobRecord) -> 
         raise
 
 
-def plan(
-    store: Store, name: str, run_id: str, previous_run: str, term: int
-) -> tuple[Run, JobStarted]:
-    """Plan the splits of a run, check that its output can be written, and store its code. Raises
-    the errors of `mapreduce.errors` before it changes anything."""
-    spec, code = records.read_spec(store, name)
+def plan(store: Store, before: records.JobRecord, run_id: str, term: int) -> tuple[Run, JobStarted]:
+    """Plan the splits of a run, check that its output can be written, and store its code. `before`
+    is the job's record. Raises the errors of `mapreduce.errors` before it changes anything."""
+    spec, code = records.read_spec(store, before.name)
     run = Run(run_id, spec, "store", records.work_folder(run_id), code=code)
+    records.recover_output(store, before)
+    run.state = RunState(replaces_output=records.has_output(store, before))
     started = _planned(store, run)
     store.multi_put(_code_items(run, code))
-    records.forget_run(store, previous_run)
+    records.forget_run(store, before.run)
     save_subjob_state(store, run, term)
     return run, started
 
@@ -73,9 +73,10 @@ def _planned(store: Store, run: Run, *checks: Callable[[], None]) -> JobStarted:
     """Plan the first subjob of a run, check that the run's output can be written, and run further
     `checks`, all in parallel."""
     started: list[JobStarted] = []
+    output = outputs.open_output("store", run.spec.output, store)
     in_parallel(
         lambda: started.append(run.plan(store)),
-        outputs.open_output("store", run.spec.output, store).check_absent,
+        output.check_writable if run.state.replaces_output else output.check_absent,
         *checks,
     )
     return started[0]
@@ -172,6 +173,9 @@ def retract(store: Store, run: Run, reason: str) -> None:
     """Remove the visible output of a commit that failed for `reason`."""
     if not run.is_last:
         return  # the data between steps is removed with the run
+    if run.state.replaces_output:
+        _restore(store, run, reason)
+        return
     try:
         outputs.open_output("store", run.spec.output, store).retract()
     except (DynamoError, OSError) as error:
@@ -181,6 +185,22 @@ def retract(store: Store, run: Run, reason: str) -> None:
             "could not be committed",
             f"{reason}\nand a part of its output is visible and could not be removed: {error}\n"
             f"remove it with `dynamo delete -r {run.spec.output}`",
+        ) from error
+
+
+def _restore(store: Store, run: Run, reason: str) -> None:
+    """Put back the output that a failed commit was to replace."""
+    run.keep_parts = True  # the new output may be complete, and the old one deleted
+    try:
+        output = outputs.open_output("store", run.spec.output, store)
+        output.recover(run.id)
+        run.keep_parts = output.is_replaced_by(run.id)
+    except (DynamoError, OSError) as error:
+        raise JobFailed(
+            run.spec.name,
+            "could not be committed",
+            f"{reason}\nand the last good output could not be put back yet: {error}\n"
+            f"it is not lost: `mapreduce run_job {run.spec.name}` restores it first",
         ) from error
 
 
@@ -199,6 +219,7 @@ def is_traceable(run: Run, record: records.JobRecord, tasks: Iterable[PastTask])
         record.state is JobState.SUCCEEDED
         and len(run.all_phases) == 1
         and not record.takeovers
+        and not run.rewritten
         and not run.spec.skip_bad_records
         and all(attempt.state == "succeeded" for attempt in attempts)
     )
@@ -225,6 +246,7 @@ def sweep(store: Store, run: Run, record: records.JobRecord, has_pieces: bool = 
     """Delete the temporary data of a run that has ended."""
     if has_pieces:
         records.clean_up(store, run.id)
+    records.recover_output(store, record)
     delete_leftovers(store, run)
     if len(run.all_phases) > 1 and record.state is not JobState.FAILED:
         records.forget_steps(store, run.id)

@@ -21,7 +21,8 @@ from mapreduce.data import formats, inputs, outputs, sampling
 from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece
-from mapreduce.jobs import store_keys, summary
+from mapreduce.errors import OutputChanged
+from mapreduce.jobs import provenance, store_keys, summary
 from mapreduce.jobs.map_updates import MapOutputUpdates
 from mapreduce.jobs.specs import (
     INTERMEDIATE_FORMAT,
@@ -88,6 +89,10 @@ class RunState(msgspec.Struct, frozen=True, kw_only=True):
     """The first records that they skipped."""
     sampled: dict[str, Any] = {}
     """The summary of the sampling for the current step."""
+    input_sizes: dict[str, int] = {}
+    """The files that the step before has written: name -> size in bytes."""
+    replaces_output: bool = False
+    """True if the output folder has the output of an earlier job of the same name."""
 
 
 class Run:
@@ -113,6 +118,8 @@ class Run:
         """True once the output may be visible. Then its parts must not be deleted."""
         self.visible: tuple[Part, ...] = ()
         """The parts of the job's output, set when `commit` begins to publish them."""
+        self.rewritten: dict[str, Part] = {}
+        """Name -> the part that is published instead of a task's own (`mapreduce.jobs.schemas`)."""
         self.state = RunState()
         """The current subjob, and the results of earlier ones."""
         self.splits: list[Split] = []
@@ -190,11 +197,22 @@ class Run:
                 task_per_file=self.spec.task_per_file and step == 0,
                 combine_files=self.spec.combine_files or step > 0,
             )
+            self._check_input_sizes()
         self.splits = self._splits
         if is_sampling:
             self.splits = sampling.chosen(self._splits, self.spec.steps[step].reducers)
         self._pieces, self.updates = None, MapOutputUpdates()
         return self._started(store)
+
+    def _check_input_sizes(self) -> None:
+        """Raise if files between two steps were added, removed or cut. Tasks check the content."""
+        if not self.state.input_sizes:
+            return
+        planned: Counter[str] = Counter()
+        for part in (part for split in self._splits for part in split.slices):
+            planned[part.path.rpartition("/")[2]] += part.size_bytes
+        if planned != Counter(self.state.input_sizes):
+            raise OutputChanged(self._intermediate_folder(self.phase.step - 1))
 
     def _started(self, store: Store) -> JobStarted:
         return JobStarted(
@@ -263,6 +281,7 @@ class Run:
             output=self.output,
             output_format=self.output_format,
             attached_bytes=self._attached_bytes,
+            first_slice=next(iter(self.splits[0].slices), None) if self.splits else None,
         )
 
     @property
@@ -347,6 +366,11 @@ class Run:
             sampling=self.phase.sampling,
         )
 
+    def output_parts(self, results: Sequence[TaskResult]) -> list[Part]:
+        """The parts of the job's output, named ones included; none before the last subjob."""
+        parts = [*_parts(results), *self.state.named_parts] if self.is_last else []
+        return [self.rewritten.get(part.name, part) for part in parts]
+
     def names(self, results: Sequence[TaskResult]) -> list[str]:
         """The file names of the main output, in partition order."""
         if self._merged:
@@ -366,14 +390,36 @@ class Run:
         """Publish the output of the current subjob, for users or for the next step."""
         if self.phase.sampling:
             return
-        parts = _parts(results)
         if self._is_final:
-            parts += self.state.named_parts
+            parts = self.output_parts(results)
             self.visible = tuple(parts)
         else:
-            parts = [part for part in parts if outputs.is_main(part.name)]
+            parts = [part for part in _parts(results) if outputs.is_main(part.name)]
         sink = outputs.open_output(self._files, self.output, store, self.id)
-        sink.commit(parts, step_summaries, self._merged)
+        self._save_digests(store, parts)
+        if self._is_final and self.state.replaces_output:
+            sink.replace(self.id, parts, step_summaries, self._merged)
+        else:
+            sink.commit(parts, step_summaries, self._merged)
+
+    def digests(self, parts: Sequence[Part]) -> dict[str, bytes]:
+        """The digests of the pickled files that the commit of `parts` creates, by name."""
+        merged = self._merged
+        of_files: dict[str, list[bytes | None]] = {}
+        for part in parts:
+            name = merged if merged and outputs.is_main(part.name) else part.name
+            of_files.setdefault(name, []).append(part.digests)
+        return {
+            name: b"".join(filter(None, digests))
+            for name, digests in of_files.items()
+            if None not in digests
+        }
+
+    def _save_digests(self, store: Store, parts: Sequence[Part]) -> None:
+        if self._files == "store":
+            between = store_keys.step_digests(self.id, self.phase.step)
+            prefix = store_keys.output_digests(self.id) if self._is_final else between
+            provenance.save_digests(store, prefix, self.digests(parts))
 
     def advance(self, status: JobStatus, results: Sequence[TaskResult]) -> None:
         """Continue with the next subjob, as the current one has succeeded."""
@@ -383,12 +429,15 @@ class Run:
             self.state = replace(state, phase=state.phase + 1, sampled=sampled)
             return
         named = (part for part in _parts(results) if not outputs.is_main(part.name))
+        main = (part for part in _parts(results) if outputs.is_main(part.name))
         self.state = RunState(
             phase=state.phase + 1,
             steps=tuple(self.step_summaries(status)),
             named_parts=(*state.named_parts, *named),
             counters=self.counters(results, status),
             skipped=tuple(self.skipped(results)),
+            input_sizes={part.name: part.size_bytes for part in main},
+            replaces_output=state.replaces_output,
         )
 
     def discard(self, store: Store, attempt: AttemptId, result: TaskResult) -> None:

@@ -10,6 +10,10 @@
     job:NAME:history:RUN:tasks:STEP:PART
                                      the times of its tasks, in parts; STEP may be "2.sample"
     job:RUN:borders:STEP             the split points of a total order
+    job:RUN.digests:output:FILE, job:RUN.digests:step:STEP:FILE
+                                     the digests of a pickled file: see `mapreduce.jobs.provenance`
+    job:RUN.backup:FILE              the output that the run replaces, during its commit: see
+                                     `mapreduce.data.outputs.store_backup`
     job:SUBJOB:begun:TERM            the state of the run when the subjob began: `RunState` as
                                      msgpack
     job:SUBJOB:plan:TERM:SEQ         the splits of its map tasks as msgpack, in parts; the highest
@@ -114,6 +118,25 @@ def subjob(run: str, step: int, sampling: bool = False) -> str:
 def split_points(run: str, step: int | None = None) -> str:
     """The key of the split points between the partitions of a total order."""
     return f"{JOBS}{run}:borders:" + ("" if step is None else f"{step + 1}")
+
+
+def output_digests(run: str) -> str:
+    """The prefix of the digests of the pickled files in a run's output."""
+    return f"{run_keys(run)}digests:output:"
+
+
+def step_digests(run: str, step: int | None = None) -> str:
+    """The prefix of the digests of the files that a step writes for the next one."""
+    return f"{run_keys(run)}digests:step:" + ("" if step is None else f"{step + 1}:")
+
+
+def is_within(name: str, run: str) -> bool:
+    """True if a job called `name` would have keys that belong to `run`.
+
+    >>> [is_within(name, "wc-1a2b") for name in ("wc-1a2b", "wc-1a2b.1", "wc-1a2b3")]
+    [True, True, False]
+    """
+    return f"{name}.".startswith(f"{run}.")
 
 
 def subjob_state(subjob: str, *term: int) -> str:

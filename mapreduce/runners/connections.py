@@ -28,6 +28,7 @@ class Connections:
         if not self.config.masters:
             raise ConfigError(f"{self.config.path}: no [master NAME], and so no jobs; add one")
         key = keyfiles.of_cluster(self.config.keys) if key is None else key
+        self.person = keyfiles.person(key)
         self.master = Connection(self.config.master_addresses.values(), key=key)
         addresses = list(self.config.node_addresses.values())
         self.store = Client(addresses, timeout_s=self.config.timeout_s, key=key)

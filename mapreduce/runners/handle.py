@@ -20,6 +20,7 @@ from mapreduce.jobs.summary import summarise
 from mapreduce.runners import bars, logs, notebook, polling
 from mapreduce.runners.connections import Connections
 from mapreduce.runners.logs import Log
+from mapreduce.runners.output_decoder import decoder_for
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus
@@ -132,21 +133,30 @@ class JobHandle:
         its output. A running job can't be removed."""
         self._master.remove_job(self.name, output)
 
-    def results(self) -> RunResult:
+    def results(self, *, trust: bool = False) -> RunResult:
         """Wait for the end of the job and return its output. Raises `JobFailed` with the remote
-        traceback if it has not succeeded."""
+        traceback if it has not succeeded.
+
+        Pickled pairs of another person's job load only if they are plain data. `trust` loads any
+        objects, and so lets that person run code in this process. Pickled files that the job did
+        not write never load: reading them raises `OutputChanged`.
+        """
         record = self._awaited(math.inf, lambda record: None)
         if record["state"] != JobState.SUCCEEDED:
             raise JobFailed(self.name, record["state"], record["error"])
         output = outputs.open_output("store", record["output"], self._store)
+        parts = record.get("output_parts") or list(filter(outputs.holds_output, output.names()))
+        decoder = decoder_for(self._store, record, self._to.person, trust)
+        decoder.check_names(parts)
         return RunResult(
             record["output"],
             record["output_format"],
             _summary(record),
-            record.get("output_parts") or list(filter(outputs.holds_output, output.names())),
+            parts,
             functools.partial(_read, self._to, record["output"]),
             # The record counts the pairs of named outputs too.
             None if record["counters"].get("named_output_records") else record["output_records"],
+            decoder,
         )
 
     def logs(self, task: str | None = None) -> list[Log]:

@@ -12,6 +12,7 @@ from mapreduce.errors import JobError
 from mapreduce.jobs import checks, store_keys
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec, TaskResult
+from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import RunResult
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.usercode import modules, sidefiles
@@ -61,6 +62,7 @@ class LocalRun:
 
     def result(self) -> RunResult:
         """The result of the job, which has succeeded."""
+        digests = self._run.digests(self._run.visible)
         return RunResult(
             self.spec.output,
             self.spec.output_format,
@@ -68,6 +70,7 @@ class LocalRun:
             self._parts,
             self._output.read,
             self._records,
+            OutputDecoder(self.spec.output, self.spec.output_format, digests),
         )
 
     def _commit(self, status: JobStatus, results: Sequence[TaskResult]) -> str:

@@ -2,6 +2,7 @@
 
 import importlib
 import itertools
+import numbers
 import shutil
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -9,9 +10,10 @@ from pathlib import Path
 from typing import Any, overload
 
 from mapreduce.api import Pair
-from mapreduce.data import formats
 from mapreduce.errors import JobError
+from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.scheduling.status import JobStatus
+from mapreduce.terminal import safe_name
 
 ROWS_SHOWN = 10
 ROW_CHARACTERS = 200
@@ -40,6 +42,7 @@ class RunResult:
         parts: Sequence[str],
         read_part: Callable[[str], Iterable[bytes]],
         records: int | None = None,
+        decoder: OutputDecoder | None = None,
     ) -> None:
         self.output = output
         """The output folder."""
@@ -49,6 +52,7 @@ class RunResult:
         """The names of the output's parts, in order of partition."""
         self.output_format = output_format
         self._read_part = read_part
+        self._decoder = decoder or OutputDecoder(output, output_format)
         self._records = records
         """The number of pairs, or None if they have to be counted."""
 
@@ -66,11 +70,19 @@ class RunResult:
             raise JobError(
                 "to_pandas needs pandas, which is not installed: pip install pandas"
             ) from None
-        return pandas.DataFrame(list(self), columns=["key", "value"])
+        pairs = list(self)
+        frame = pandas.DataFrame(pairs, columns=["key", "value"])
+        for name, column in zip(frame.columns, zip(*pairs)):
+            # Beside None or a float, pandas converts integers to floats, which have 53 bits.
+            if frame[name].dtype.kind in "fc" and any(
+                isinstance(item, numbers.Integral) and abs(int(item)) > 2**53 for item in column
+            ):
+                frame[name] = pandas.Series(column, dtype=object)
+        return frame
 
     def __iter__(self) -> Iterator[Pair]:
         for name in self.parts:
-            yield from formats.decode_output(self.output_format, self._read_part(name), name)
+            yield from self._decoder.pairs(name, self._read_part(name))
 
     def __len__(self) -> int:
         if self._records is None:
@@ -98,6 +110,7 @@ class RunResult:
     def __repr__(self) -> str:
         """The job, and the first pairs if they can be read."""
         title = f"<RunResult {self.summary['job']} {self.summary['state']} in {self.output}>"
+        title = safe_name(title)
         try:
             rows = [_shortened(repr(pair)) for pair in itertools.islice(self, ROWS_SHOWN)]
             more = len(self) - len(rows)

@@ -5,8 +5,12 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+import msgspec
+
 from mapreduce.api import Pair
 from mapreduce.data import formats, outputs
+from mapreduce.data.digests import Hasher
+from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.outputs import Output, Part, PartWriter
 from mapreduce.data.shuffle import LinePairs, Lines
 from mapreduce.errors import BadPair, BadRecord, JobError
@@ -85,6 +89,8 @@ class AttemptOutput:
     ) -> "_PartStream":
         is_first = self._attempt.task.index == 0 or not self._subjob.spec.merged
         writer = folder.open(name, str(self._attempt))
+        if isinstance(written, WritePickle):
+            writer = _HashingWriter(writer)
         stream = _PartStream(key, writer, functools.partial(written.encoder, is_first))
         self._streams[key] = stream
         return stream
@@ -96,6 +102,24 @@ def _checked_first(pairs: Iterator[Pair]) -> Iterator[Pair]:
     for pair in pairs:
         return itertools.chain((calling.checked(pair),), pairs)
     return pairs
+
+
+class _HashingWriter:
+    """A `PartWriter` whose part has digests."""
+
+    def __init__(self, writer: PartWriter) -> None:
+        self._writer = writer
+        self._hasher = Hasher()
+
+    def write(self, data: bytes, records: int) -> None:
+        self._hasher.add(data)
+        self._writer.write(data, records)
+
+    def close(self) -> Part:
+        return msgspec.structs.replace(self._writer.close(), digests=self._hasher.finish())
+
+    def abort(self) -> None:
+        self._writer.abort()
 
 
 class _PartStream:

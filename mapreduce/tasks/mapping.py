@@ -7,9 +7,10 @@ from mapreduce.api import Mapper, Pair
 from mapreduce.data import inputs
 from mapreduce.data.formats import Batch, table_reader
 from mapreduce.data.inputs import InputSpec, Reader, Split
-from mapreduce.data.inputs.reader import Fetched
+from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.jobs.progress import ProgressReader
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT
+from mapreduce.tasks import pickled_input
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.usercode import calling
 from mapreduce.usercode.streaming import ExecutableTask
@@ -49,14 +50,19 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
     whole = task.task_spec.split
     fetches = whole is not None and split is not whole and whole.slices[0].source == "store"
     read_split = whole if whole is not None and fetches else split
-    progress = ProgressReader(inputs.open_reader(task.environment.store), read_split.size_bytes)
+    sources = Sources(task.environment.store)
+    # With the option `trust` the format has another name, and the user has decided.
+    is_pickle = input_format == INTERMEDIATE_FORMAT
+    untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
+    progress = ProgressReader(AnyReader(sources), read_split.size_bytes)
     task.context.measured = progress.progress
     progress.prepare(split.slices)
     reader: Reader = Fetched(progress, read_split.slices) if fetches else progress
-    read_format = None
+    last_name = ""
     for part in split.slices:
-        if read_format is None:  # all slices are of one input, which has one format
-            read_format = inputs.reading(part, input_format)
+        name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
+        if name != last_name:  # a split may have thousands of small files
+            read_format, last_name = inputs.reading(part, name), name
             read_file = table_reader(read_format) if as_tables else read_format.read
         for file, its_reader in inputs.files_of(part, reader, read_format):
             task.context.input = file.path

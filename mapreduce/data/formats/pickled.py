@@ -13,13 +13,15 @@ contain files of this format.
 import pickle
 import struct
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Pair
+from mapreduce.data import codecs
+from mapreduce.data.formats import plain_pickles
 from mapreduce.data.formats.contract import Batch, BlockFormat, ReadFormat, shown
-from mapreduce.data.formats.ranges import bytes_from, stop_of
+from mapreduce.data.formats.ranges import BlocksReader, bytes_from, stop_of, whole_file
 from mapreduce.data.formats.textfile import place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
@@ -32,7 +34,11 @@ _HEAD = struct.Struct(">8sIQ")
 
 @dataclass(frozen=True, kw_only=True)
 class ReadPickle(ReadFormat):
-    """The pairs that were written. Read only trusted files: a pickle can run any code."""
+    """The pairs that were written."""
+
+    trust: bool | None = None
+    """True: load any objects, which can run any code. False: only plain data. None is like True,
+    except where `mapreduce.tasks.pickled_input` decides."""
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         window = _Window(part, reader)
@@ -40,7 +46,7 @@ class ReadPickle(ReadFormat):
         if part.start > 0 and not window.find(MAGIC, stop_of(part)):
             return
         while window.position < stop_of(part) and window.fill(1):
-            yield Batch(_pairs(window, part))
+            yield Batch(_pairs(window, part, self.trust is not False))
         # The next frame belongs to the next slice, which could not detect a corrupt magic.
         if window.fill(1) and (not window.fill(len(MAGIC)) or not window.begins(MAGIC)):
             raise _corrupt(part, window.position)
@@ -62,8 +68,14 @@ class WritePickle(BlockFormat):
     def reads_back(self) -> ReadFormat:
         return ReadPickle()
 
+    def decode(self, blocks: Iterable[bytes], name: str, *, trust: bool = True) -> Iterator[Pair]:
+        if self.compress != "no":
+            blocks = codecs.decompress(self.compress, blocks, name)
+        for batch in ReadPickle(trust=trust).read(whole_file(name), BlocksReader(iter(blocks))):
+            yield from batch.pairs
 
-def _pairs(window: "_Window", part: Slice) -> list[Any]:
+
+def _pairs(window: "_Window", part: Slice, trust: bool) -> list[Any]:
     """The pairs of the frame at the beginning of the window. Moves the window past the frame."""
     start = window.position
     if not window.fill(_HEAD.size):
@@ -74,8 +86,15 @@ def _pairs(window: "_Window", part: Slice) -> list[Any]:
     body = window.take(size)
     if zlib.crc32(body) != checksum:
         raise _corrupt(part, start)
+    loads = pickle.loads if trust else plain_pickles.loads
     try:
-        pairs: list[Any] = pickle.loads(body.replace(ESCAPED, MARK) if MARK in body else body)
+        pairs: list[Any] = loads(body.replace(ESCAPED, MARK) if MARK in body else body)
+    except plain_pickles.NotPlain as needed:
+        raise BadRecord(
+            f"{place(part, start)}: these pairs need {shown(str(needed))}, but pickles that may be "
+            "another person's load only as plain data. To let them run any code here, use "
+            "results(trust=True), `mapreduce output --trust`, or the input format pickle:trust=yes"
+        ) from None
     except Exception as error:
         raise BadRecord(
             f"{place(part, start)}: these pickled pairs can't be loaded here: "

@@ -78,5 +78,5 @@ def test_only_the_output_of_the_replaced_job_may_exist(store: Unsteady) -> None:
         with pytest.raises(OutputExists):
             records.check_output(store, job_spec(inputs=(reads,)), old)
     records.check_output(store, NEW, old)
-    replacement.replace(store, old, NEW, CODE)
-    assert list(store.list("/")) == []
+    assert replacement.replace(store, old, NEW, CODE).replaces_output
+    assert list(store.list("/")) == ["/out/wc/_SUCCESS"]

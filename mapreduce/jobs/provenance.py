@@ -1,0 +1,60 @@
+"""Who wrote a pickled file of a cluster.
+
+A pickle can run any code in its reader, and every user can change every file. So the master stores
+the digests (`mapreduce.data.digests`) of the pickled files of a run, at keys that only servers can
+write. docs/security.md has the rules for readers.
+"""
+
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from dynamo import files, people
+from dynamo.errors import UNDECODABLE, CorruptData, FileMissing, RequestError
+from dynamo.store import Store
+from mapreduce.data.locations import SUCCESS
+from mapreduce.jobs import store_keys
+from mapreduce.scheduling.events import JobState
+
+
+def save_digests(store: Store, prefix: str, digests: Mapping[str, bytes]) -> None:
+    """Store the digests of files, by name. `prefix` is from `store_keys`."""
+    if digests:
+        store.multi_put({prefix + name: value for name, value in digests.items()})
+
+
+def read_digests(store: Store, prefix: str, names: Iterable[str] = ()) -> dict[str, bytes]:
+    """The digests of those of the files `names` that have any; without names, of all files."""
+    readings = store.multi_get([prefix + name for name in names] or list(store.list(prefix)))
+    return {key.removeprefix(prefix): one.values[0] for key, one in readings.items() if one.values}
+
+
+def has_other_writers(store: Store, person: str) -> bool:
+    """True if someone else than `person` and the servers has, or has had, a key that can write."""
+    return any(one.name != person and one.can_write for one in people.everyone(store))
+
+
+class _Summary(msgspec.Struct):
+    job: str
+
+
+class _Record(msgspec.Struct):
+    state: JobState
+    output: str
+    run: str = ""
+    owner: str = ""
+
+
+def own_run(store: Store, folder: str, person: str) -> str:
+    """The run of a job of `person` whose output the folder claims to be; "" if there is none. Only
+    the run's digests can confirm the claim."""
+    try:
+        success = b"".join(files.read(store, f"{folder}/{SUCCESS}"))
+        stored = store.get(store_keys.status(msgspec.json.decode(success, type=_Summary).job))
+        record = msgspec.json.decode(stored.value or b"", type=_Record)
+    except (FileMissing, CorruptData, RequestError, *UNDECODABLE):
+        return ""
+    if record.owner != person or record.output.rstrip("/") != folder:
+        return ""
+    # The stored record says "running" for a moment after the commit.
+    return record.run if record.state is not JobState.FAILED else ""

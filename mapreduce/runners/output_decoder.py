@@ -1,0 +1,52 @@
+"""Decodes the files of a job's output for a reader. Pickles are checked first."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from dynamo.store import Store
+from mapreduce.api import Pair
+from mapreduce.data import formats, outputs
+from mapreduce.data.digests import Verifier
+from mapreduce.data.formats.pickled import WritePickle
+from mapreduce.errors import OutputChanged
+from mapreduce.jobs import provenance, store_keys
+
+
+class OutputDecoder(NamedTuple):
+    """The decoder for the main output in `folder`."""
+
+    folder: str
+    output_format: str
+    digests: Mapping[str, bytes] = {}
+    """Those of the pickled files, by name. Empty for jobs of releases that stored none."""
+    trust: bool = True
+    """False: pickles may contain only plain data."""
+
+    def pairs(self, name: str, content: Iterable[bytes]) -> Iterator[Pair]:
+        """The pairs of one file. Raises `OutputChanged` for a pickle that the job did not write."""
+        written = formats.writing(self.output_format)
+        if not isinstance(written, WritePickle):
+            return written.decode(content, name)
+        if name in self.digests:
+            content = Verifier(f"{self.folder}/{name}", self.digests[name]).whole(content)
+        elif self.digests:
+            raise OutputChanged(f"{self.folder}/{name}")
+        return written.decode(content, name, trust=self.trust)
+
+    def check_names(self, names: Iterable[str]) -> None:
+        """Raise `OutputChanged` if pickled files were added or removed."""
+        if self.digests and set(names) != set(filter(outputs.holds_output, self.digests)):
+            raise OutputChanged(self.folder)
+
+
+def decoder_for(store: Store, record: Mapping[str, Any], reader: str, trust: bool) -> OutputDecoder:
+    """The decoder for a job that has succeeded on a cluster. `reader` is the name of the key that
+    reads; with `trust` they accept any objects from another person."""
+    decoder = OutputDecoder(record["output"], record["output_format"])
+    if not isinstance(formats.writing(decoder.output_format), WritePickle):
+        return decoder
+    prefix = store_keys.output_digests(record["run"])
+    digests = provenance.read_digests(store, prefix, record.get("output_parts", ()))
+    is_own = bool(digests) and record["owner"] == reader
+    trust = trust or is_own or not provenance.has_other_writers(store, reader)
+    return decoder._replace(digests=digests, trust=trust)
