@@ -19,8 +19,6 @@ needs_spark = pytest.mark.skipif(
     not (importlib.util.find_spec("pyspark") and _has_java),
     reason="Spark needs PySpark (the extra `spark`) and Java",
 )
-WITHOUT_ARCHIVE = {"XDG_CACHE_HOME": os.devnull}
-"""Variables for a job after which no process writes an archive of Java's classes."""
 
 
 def stop_java() -> None:

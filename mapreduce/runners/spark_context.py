@@ -14,7 +14,6 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import mapreduce.runners.spark_classes as spark_classes
 from mapreduce.errors import JobError
 from mapreduce.jobs.specs import JobSpec
 
@@ -67,37 +66,32 @@ def opened(spec: JobSpec, master: str | None, settings: Settings) -> "Iterator[S
         check_agrees(spec, running.getConf())
         yield running
         return
-    with _java_options(spec, master, settings):
-        with _interrupts_kept(), warnings.catch_warnings():
-            warnings.simplefilter("ignore", FutureWarning)  # PySpark's, about the version of pandas
-            context = _started(spec, master, settings)
-        try:
-            check_agrees(spec, context.getConf())
-            yield context
-        finally:
-            _stop(context)
+    with _java_options(), _interrupts_kept(), warnings.catch_warnings():
+        warnings.simplefilter("ignore", FutureWarning)  # PySpark's, about the version of pandas
+        context = _started(spec, master, settings)
+    try:
+        check_agrees(spec, context.getConf())
+        yield context
+    finally:
+        _stop(context)
 
 
 def _check_installed() -> None:
     if importlib.util.find_spec("pyspark") is None:
-        raise JobError("the runner spark needs PySpark: pip install 'dynamo-mapreduce[spark]'")
+        raise JobError("the runner spark needs PySpark: pip install pyspark")
 
 
 @contextlib.contextmanager
-def _java_options(spec: JobSpec, master: str | None, settings: Settings) -> Iterator[None]:
+def _java_options() -> Iterator[None]:
     """Give options to the Java that starts in the block, unless the user has configured it."""
     if os.environ.keys() & {"SPARK_HOME", "SPARK_CONF_DIR", "SPARK_SUBMIT_OPTS"}:
         yield
         return
-    with contextlib.ExitStack() as stack:
-        is_local = (master or settings.get("spark.master", "local")).startswith("local")
-        is_usual = not any(name.startswith("spark.driver.") for name in settings)
-        has_shuffle = any(step.reducers for step in spec.steps)
-        archive = spark_classes.java_options(lists=is_local and is_usual and has_shuffle)
-        options = [_LOGGING, _QUICK_COMPILER, *stack.enter_context(archive)]
-        os.environ["SPARK_SUBMIT_OPTS"] = shlex.join(options)
-        stack.callback(os.environ.pop, "SPARK_SUBMIT_OPTS", None)
+    os.environ["SPARK_SUBMIT_OPTS"] = shlex.join([_LOGGING, _QUICK_COMPILER])
+    try:
         yield
+    finally:
+        del os.environ["SPARK_SUBMIT_OPTS"]
 
 
 def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkContext":

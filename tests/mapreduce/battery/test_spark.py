@@ -10,7 +10,7 @@ from mapreduce import Executable, Job
 from tests.mapreduce.battery.jobs import BATTERY
 from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
-from tests.spark import WITHOUT_ARCHIVE, needs_spark, stop_java
+from tests.spark import needs_spark, stop_java
 
 pytestmark = [pytest.mark.slow, needs_spark]
 
@@ -20,11 +20,8 @@ def spark() -> Iterator[None]:
     """One context for all jobs, as in a notebook."""
     from mapreduce.runners import spark_context
 
-    with pytest.MonkeyPatch.context() as patch:
-        for name, value in WITHOUT_ARCHIVE.items():
-            patch.setenv(name, value)
-        with spark_context.opened(spark_context.DEFAULTS, "local[2]", {}):
-            yield
+    with spark_context.opened(spark_context.DEFAULTS, "local[2]", {}):
+        yield
     stop_java()
 
 

@@ -71,7 +71,7 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     spec = JobSpec(name="wc", inputs=(), output="out")
     with (
-        pytest.raises(JobError, match=r"pip install 'dynamo-mapreduce\[spark\]'"),
+        pytest.raises(JobError, match="pip install pyspark"),
         spark_context.opened(spec, None, {}),
     ):
         pass
@@ -128,15 +128,11 @@ class MyReducer(Reducer):
 def run_command(folder: Path, *words: str | Path) -> str:
     """Run a command in `folder`, which also has its temporary files. Returns its stderr."""
     (folder / "tmp").mkdir()
-    environment = (
-        os.environ
-        | spark.WITHOUT_ARCHIVE
-        | {
-            "PATH": f"{COMMAND.parent}:{os.environ['PATH']}",  # as in an activated environment
-            "SPARK_LOCAL_IP": "127.0.0.1",
-            "TMPDIR": str(folder / "tmp"),
-        }
-    )
+    environment = os.environ | {
+        "PATH": f"{COMMAND.parent}:{os.environ['PATH']}",  # as in an activated environment
+        "SPARK_LOCAL_IP": "127.0.0.1",
+        "TMPDIR": str(folder / "tmp"),
+    }
     done = subprocess.run(
         [str(word) for word in words], cwd=folder, env=environment, capture_output=True, text=True
     )
@@ -231,7 +227,7 @@ def test_an_interrupted_job_leaves_nothing(tmp_path: Path) -> None:
         (tmp_path / folder).mkdir()
     command = [COMMAND, "run", "faulty.py", "given", "-o", "out", "--named-output", "lines=text",
                "--set", "marks=marks", "--runner", "spark"]  # fmt: skip
-    environment = os.environ | spark.WITHOUT_ARCHIVE | {"TMPDIR": str(tmp_path / "tmp")}
+    environment = os.environ | {"TMPDIR": str(tmp_path / "tmp")}
     with subprocess.Popen(
         list(map(str, command)), cwd=tmp_path, env=environment, start_new_session=True
     ) as running:
