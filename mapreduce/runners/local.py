@@ -1,11 +1,11 @@
 """Runs a job on this machine, with tasks in separate processes and pieces in a temporary folder."""
 
 import functools
-import os
 import tempfile
 from pathlib import Path
 from queue import Empty, SimpleQueue
 
+from dynamo.cpus import usable_cpus
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.processes.executor import Executor, Outcome
@@ -26,7 +26,7 @@ def run(
     processes: int | None = None,
     progress: Progress | None = None,
 ) -> RunResult:
-    """Run a job over local files in `processes` processes, by default one for each core.
+    """Run a job over local files in `processes` processes, by default one for each usable CPU.
 
     What tasks print appears on stderr. Failed tasks are retried. Raises `JobFailed` with the
     traceback of user code.
@@ -40,7 +40,7 @@ def run(
         done: SimpleQueue[Outcome] = SimpleQueue()
         open_store = functools.partial(PackStore, pieces)
         with LocalDriver(spec, code, PackStore(pieces), Path(folder), progress=progress) as driver:
-            slots = driver.slots(processes or os.cpu_count() or 1)
+            slots = driver.slots(processes or usable_cpus())
             with Executor(slots, open_store, done.put, files="local") as executor:
                 _run_tasks(driver, executor, done, slots)
     return driver.result()

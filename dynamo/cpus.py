@@ -1,0 +1,60 @@
+"""How many CPUs this process may use. In a container or a batch job, the machine has more.
+
+Sources: sched_getaffinity(2), cgroups(7), and proc(5) for the format of mountinfo.
+"""
+
+import math
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+_QUOTA_FILES = {"cgroup": ("cpu.cfs_quota_us", "cpu.cfs_period_us"), "cgroup2": ("cpu.max",)}
+"""Type of file system -> the files that contain the quota and its period, in microseconds."""
+
+
+def usable_cpus() -> int:
+    """The number of CPUs in this process's affinity mask, or its cgroup quota if that is lower."""
+    has_affinity = hasattr(os, "sched_getaffinity")  # macOS has none
+    allowed = len(os.sched_getaffinity(0)) if has_affinity else os.cpu_count() or 1
+    return math.ceil(min(allowed, cgroup_quota(Path("/proc/self"))))
+
+
+def cgroup_quota(process: Path) -> float:
+    """The lowest quota of a process's cgroup and its ancestors, in CPUs; infinity without one.
+
+    `process` is the folder of the process in /proc.
+    """
+    try:
+        return min((_quota(kind, folder) for kind, folder in _folders(process)), default=math.inf)
+    except OSError:  # not Linux
+        return math.inf
+
+
+def _folders(process: Path) -> Iterator[tuple[str, Path]]:
+    """The type and the folder of each cgroup that may limit the CPU time of a process."""
+    groups = dict(_groups(process))
+    for line in (process / "mountinfo").read_text(errors="replace").splitlines():
+        mount, _, file_system = line.partition(" - ")
+        kind = file_system.partition(" ")[0]
+        if kind in groups:
+            root, mount_point = mount.split()[3:5]  # a container mounts only its own subtree
+            for group in (groups[kind], *groups[kind].parents):
+                if group.is_relative_to(root):
+                    yield kind, mount_point / group.relative_to(root)
+
+
+def _groups(process: Path) -> Iterator[tuple[str, Path]]:
+    for line in (process / "cgroup").read_text(errors="replace").splitlines():
+        _, controllers, group = line.split(":", 2)
+        if not controllers:
+            yield "cgroup2", Path(group)
+        elif "cpu" in controllers.split(","):
+            yield "cgroup", Path(group)
+
+
+def _quota(kind: str, folder: Path) -> float:
+    try:
+        quota, period = " ".join((folder / name).read_text() for name in _QUOTA_FILES[kind]).split()
+    except OSError:  # this cgroup has no CPU controller
+        return math.inf
+    return math.inf if quota in ("max", "-1") else int(quota) / int(period)

@@ -1,0 +1,45 @@
+"""The number of usable CPUs follows the affinity mask and the quota of cgroups."""
+
+import math
+import os
+
+import pytest
+
+from dynamo import cpus
+
+
+def version_1(folder, quota):
+    return {f"{folder}/cpu.cfs_quota_us": quota, f"{folder}/cpu.cfs_period_us": "1000"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "groups", "root", "files", "expected"),
+    [
+        ("cgroup2", "0::/", "/", {"cpu.max": "1500 1000"}, 1.5),
+        ("cgroup2", "0::/a", "/", {"a/cpu.max": "max 1000", "b/cpu.max": "1 1000"}, math.inf),
+        ("cgroup2", "0::/a/b", "/", {"a/cpu.max": "2000 1000", "a/b/cpu.max": "8000 1000"}, 2),
+        ("cgroup", "3:cpu,cpuacct:/a\n2:cpuset:/b\n0::/", "/", version_1("a", "3000"), 3),
+        ("cgroup", "1:cpu:/docker/7", "/docker/7", version_1(".", "500"), 0.5),
+        ("cgroup", "1:cpu:/", "/", version_1(".", "-1"), math.inf),
+    ],
+)
+def test_the_lowest_quota_above_a_process_counts(kind, groups, root, files, expected, tmp_path):
+    (tmp_path / "cgroup").write_text(f"{groups}\n")
+    (tmp_path / "mountinfo").write_text(
+        f"1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 {root} {tmp_path} rw shared:4 - {kind} x rw\n"
+    )
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert cpus.cgroup_quota(tmp_path) == expected
+
+
+def test_without_cgroups_there_is_no_quota(tmp_path):
+    assert cpus.cgroup_quota(tmp_path) == math.inf
+
+
+@pytest.mark.parametrize(("quota", "expected"), [(math.inf, 5), (9, 5), (2.5, 3), (0.1, 1)])
+def test_the_lower_of_affinity_and_quota_is_rounded_up(quota, expected, monkeypatch):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: set(range(5)), raising=False)
+    monkeypatch.setattr(cpus, "cgroup_quota", lambda process: quota)
+    assert cpus.usable_cpus() == expected
