@@ -31,6 +31,8 @@ class AttemptEnvironment(NamedTuple):
     side_files: SideFiles
     next_update: Callable[[], MapOutputUpdate] | None = None
     """Blocks until the next map output update for an early reduce arrives, and returns it."""
+    folder: str = ""
+    """Local inputs and outputs are relative to this folder, as user code may call `chdir`."""
 
 
 class AttemptContext(NamedTuple):
