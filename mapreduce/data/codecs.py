@@ -13,6 +13,7 @@ equal content gives equal bytes.
 """
 
 import bz2
+import itertools
 import lzma
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -56,6 +57,8 @@ _MAGIC = {
     b"\x04\x22\x4d\x18": ".lz4",
     b"PK\x03\x04": ".zip",
 }
+PARQUET_MAGIC = b"PAR1\x15"
+"""Begins a Parquet file: "PAR1", and the first byte of a Thrift header, which no text has."""
 _USTAR = 257
 """The offset of the magic bytes "ustar" in a tar archive."""
 
@@ -64,6 +67,8 @@ INPUT_BYTES = 1 << 10
 turns four bytes into 128 KiB. Larger inputs would hardly be faster."""
 OUTPUT_BYTES = 1 << 20
 """The minimum size of decompressed blocks, except the last."""
+ZSTD_WINDOW_BYTES = 1 << 31
+"""The largest window that zstd writes (`--long=31`). Its library accepts 128 MiB by default."""
 
 _CORRUPT = (zlib.error, OSError, EOFError, lzma.LZMAError, zstandard.ZstdError, RuntimeError)
 """The errors that decompressors raise for corrupt data and for other formats."""
@@ -117,7 +122,12 @@ def decompressed(path: str, blocks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def decompress(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes]:
-    """Decompress `blocks`; errors call the file `name`."""
+    """Decompress `blocks`; errors call the file `name`. A Parquet file is returned unchanged: the
+    suffix of x.parquet.gz often names the codec inside it."""
+    first, blocks = peek(iter(blocks), len(PARQUET_MAGIC))
+    if first.startswith(PARQUET_MAGIC):
+        yield from blocks
+        return
     ready: list[bytes] = []
     size_bytes = 0
     for data in _content(codec, blocks, name):
@@ -128,6 +138,14 @@ def decompress(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[byt
             ready, size_bytes = [], 0
     if size_bytes:
         yield b"".join(ready)
+
+
+def peek(blocks: Iterator[bytes], count: int) -> tuple[bytes, Iterator[bytes]]:
+    """The first bytes, at least `count` if there are that many, and all blocks."""
+    first = b""
+    while len(first) < count and (block := next(blocks, None)) is not None:
+        first += block
+    return first, itertools.chain([first] if first else [], blocks)
 
 
 def _content(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes]:
@@ -142,10 +160,7 @@ def _content(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes
             try:
                 yield from _output(member, data)
             except _CORRUPT as error:
-                raise BadRecord(
-                    f"{name!r} is damaged, or not compressed with {codec}: {error} "
-                    f"(near byte {position - len(data):,} of the compressed file)"
-                ) from None
+                raise _unreadable(codec, name, position - len(data), error) from None
             data = member.unused_data or b""
             if not member.eof:
                 break
@@ -155,6 +170,18 @@ def _content(codec: Codec, blocks: Iterable[bytes], name: str) -> Iterator[bytes
             f"{name!r} is cut off: its last {codec} stream does not end within the "
             f"{position:,} bytes of the file; copy it again"
         )
+
+
+def _unreadable(codec: Codec, name: str, position: int, error: Exception) -> BadRecord:
+    if codec == "zstd" and "memory" in str(error):  # its library has one class for all errors
+        return BadRecord(
+            f"the zstd window of {name!r} is larger than the task's memory, or than the limit of "
+            f"{ZSTD_WINDOW_BYTES >> 30} GiB ({error}): compress the file without --long"
+        )
+    return BadRecord(
+        f"{name!r} is damaged, or not compressed with {codec}: {error} "
+        f"(near byte {position:,} of the compressed file)"
+    )
 
 
 def _output(member: Any, data: bytes) -> Iterator[bytes]:
@@ -178,7 +205,7 @@ _DECOMPRESSORS: Mapping[Codec, Callable[[], Any]] = {
     "gzip": lambda: zlib.decompressobj(wbits=16 + zlib.MAX_WBITS),
     "bzip2": bz2.BZ2Decompressor,
     "xz": lambda: lzma.LZMADecompressor(lzma.FORMAT_XZ),
-    "zstd": lambda: zstandard.ZstdDecompressor().decompressobj(),
+    "zstd": lambda: zstandard.ZstdDecompressor(max_window_size=ZSTD_WINDOW_BYTES).decompressobj(),
     "lz4": lz4.frame.LZ4FrameDecompressor,
 }
 

@@ -9,6 +9,7 @@ SCHEME://...                  an fsspec URL; also a chained one, SCHEME://...::S
 
 import os
 import re
+from pathlib import Path
 from typing import Literal
 
 from mapreduce.data.slices import Source
@@ -91,3 +92,17 @@ def links(url: str) -> list[str]:
     (['zip://a.txt', 'file:///b.zip'], ['file:///std::map.txt'])
     """
     return [url] if _UNCHAINED.match(url) else url.split("::")
+
+
+def anchored(path: str, folder: str) -> str:
+    """A local path or a URL, with its relative local file, if any, located in `folder`.
+
+    >>> [anchored(path, "/ann") for path in ("out", "/out", "s3://out", "zip://a::file://b.zip")]
+    ['/ann/out', '/out', 's3://out', 'zip://a::file:///ann/b.zip']
+    """
+    *inner, outermost = links(path) if is_url(path) else [path]
+    local = outermost.removeprefix("file://")
+    if is_url(local) or (inner and local.startswith("~")):  # fsspec expands ~
+        return path
+    scheme = outermost.removesuffix(local)
+    return "::".join([*inner, scheme + str(Path(folder, local))])

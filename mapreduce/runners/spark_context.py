@@ -78,7 +78,7 @@ def opened(spec: JobSpec, master: str | None, settings: Settings) -> "Iterator[S
 
 def _check_installed() -> None:
     if importlib.util.find_spec("pyspark") is None:
-        raise JobError("the runner spark needs PySpark: pip install pyspark")
+        raise JobError("the runner spark needs PySpark: pip install 'pyspark>=4.0,<4.4'")
 
 
 @contextlib.contextmanager

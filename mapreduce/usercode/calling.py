@@ -11,7 +11,6 @@ import functools
 import inspect
 import itertools
 import operator
-import sys
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import Any
@@ -207,7 +206,7 @@ def _as_iterable_method(
         elif not hasattr(pairs, "__iter__"):
             pairs = _of_table(pairs)
         elif type(pairs) not in SAFE_TYPES:
-            pairs = guarded(pairs)
+            pairs = _of_table(pairs) if _is_table(pairs) else guarded(pairs)
         if emitted:
             pairs = itertools.chain(_drained(context), pairs)
         return pairs
@@ -216,10 +215,14 @@ def _as_iterable_method(
     return call
 
 
+def _is_table(returned: Any) -> bool:
+    """True for a table or a record batch of pyarrow, and a data frame of pandas or Polars."""
+    return hasattr(returned, "__arrow_c_stream__") and hasattr(returned, "columns")
+
+
 def _of_table(returned: Any) -> Iterable[Pair]:
-    """The pairs of a `pyarrow.Table`. Raises `BadPair` for any other object."""
-    pyarrow: Any = sys.modules.get("pyarrow")
-    if pyarrow is None or not isinstance(returned, pyarrow.Table):
+    """The pairs of a table. Raises `BadPair` for any other object."""
+    if not _is_table(returned):
         raise BadPair(f"{_shown(returned)} is not a list of pairs: return pairs, or None")
     from mapreduce.data.formats.tables import TablePairs
 

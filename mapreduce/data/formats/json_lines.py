@@ -30,6 +30,7 @@ from mapreduce.data.formats.contract import (
     shown,
 )
 from mapreduce.data.formats.encodings import UTF8
+from mapreduce.data.formats.json_depth import is_deeper
 from mapreduce.data.formats.textfile import LineFormat, TextBlock, decoded, place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
@@ -68,10 +69,17 @@ class ReadJsonLines(LineFormat):
     """(position, value)."""
 
     pairs: bool = False
+    max_depth: int = 256
+    """The most arrays and objects inside each other. Python can't pickle about twice as many."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.max_depth < 1:
+            raise ValueError(f"max_depth is at least 1, not {self.max_depth}")
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         for block in self.blocks(part, reader):
-            values, positions = _values(block)
+            values, positions = _values(block, self.max_depth)
             if self.pairs:
                 yield Batch(_as_pairs(part, values, positions))
             else:
@@ -83,21 +91,34 @@ class ReadJsonLines(LineFormat):
 
         tables = ObjectTables(part)
         for block in self.blocks(part, reader):
-            values, positions = _values(block)
+            values, positions = _values(block, self.max_depth)
             if values:
                 yield tables.table(values, positions)
 
 
-def _values(block: TextBlock) -> tuple[list[Any], list[int]]:
+def _values(block: TextBlock, max_depth: int) -> tuple[list[Any], list[int]]:
     """The values of the lines in a block, and their positions."""
     lines = block.utf8().split(b"\n")
     if not lines[-1]:
         lines.pop()
     positions = list(itertools.islice(block.positions(), len(lines)))
+    _check_depth(block.part, lines, positions, max_depth)
     try:
         return list(map(_DECODER.decode, lines)), positions
     except (ValueError, RecursionError):  # or a blank line, or NaN
         return _one_by_one(block, lines, positions)
+
+
+def _check_depth(part: Slice, lines: list[bytes], positions: list[int], max_depth: int) -> None:
+    short_bytes = 2 * max_depth  # each level takes two brackets
+    if max(map(len, lines), default=0) <= short_bytes:
+        return
+    for line, position in zip(lines, positions):
+        if len(line) > short_bytes and is_deeper(line, max_depth):
+            raise BadRecord(
+                f"{place(part, position)}: the JSON value is nested deeper than the limit of "
+                f"{max_depth} levels: correct the line, or raise the option max_depth"
+            )
 
 
 def _one_by_one(

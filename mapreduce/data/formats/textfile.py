@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from mapreduce.data.codecs import codec_of, packed_as
+from mapreduce.data.codecs import PARQUET_MAGIC, codec_of, packed_as, peek
 from mapreduce.data.formats import encodings
 from mapreduce.data.formats.contract import Errors, ReadFormat
 from mapreduce.data.formats.encodings import UTF8
@@ -48,17 +48,24 @@ class TextFormat(ReadFormat):
         """True if lines end with CR alone."""
         return False
 
+    @property
+    def max_line_bytes(self) -> int:
+        """The most bytes before a newline."""
+        return sys.maxsize
+
     def blocks(self, part: Slice, reader: Reader) -> Iterator["TextBlock"]:
         """The complete lines that begin in a slice, in large blocks.
 
-        Raises `BadRecord` if the file must be converted to UTF-8 first and has invalid bytes.
+        Raises `BadRecord` for a line that is too long, and if the file must be converted to UTF-8
+        first and has invalid bytes.
         """
         opened = _opened(part, reader, encodings.canonical_name(self.encoding), self.errors)
         if self.ends_with_cr:
             opened = opened._replace(
                 blocks=_with_newlines(opened.blocks), reader=_CrReader(opened.reader)
             )
-        for position, data in _without_mark(_line_blocks(opened), opened.mark_bytes):
+        line_blocks = _line_blocks(opened, self.max_line_bytes)
+        for position, data in _without_mark(line_blocks, opened.mark_bytes):
             yield TextBlock(part, position, data, opened.encoding, self.errors)
 
 
@@ -67,6 +74,17 @@ class LineFormat(TextFormat):
     """Base of text formats whose records consist of lines."""
 
     ends: Literal["lf", "cr"] = "lf"
+    max_line_mib: int = 256
+    """A file without newlines would otherwise fill the memory."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.max_line_mib < 1:
+            raise ValueError(f"max_line_mib is at least 1, not {self.max_line_mib}")
+
+    @property
+    def max_line_bytes(self) -> int:
+        return self.max_line_mib << 20
 
     @property
     def ends_with_cr(self) -> bool:
@@ -153,6 +171,7 @@ def ends_with_cr(part: Slice) -> BadRecord:
 
 # Opening -----------------------------------------------------------------------------------------
 
+_BEGINNING_BYTES = max(encodings.MARK_BYTES, len(PARQUET_MAGIC))
 NO_ZERO_BYTES = 16 << 10
 """A slice with at least this many bytes and no zero byte is not in UTF-16 or UTF-32, which have a
 zero byte in each space, digit and newline. It needs no extra read of the mark at the beginning of
@@ -173,21 +192,15 @@ class _Opened(NamedTuple):
 def _opened(part: Slice, reader: Reader, encoding: str, errors: Errors) -> _Opened:
     # The byte before the slice shows whether a line begins exactly at its start.
     start = part.start if part.starts_record else part.start - 1
-    first, blocks = _peek(reader.read(part, start, part.stop))
+    first, blocks = peek(reader.read(part, start, part.stop), _BEGINNING_BYTES)
     mark_bytes = 0
     if part.start == 0:
-        if part.splittable and part.stop < encodings.MARK_BYTES:
-            first += b"".join(reader.read(part, part.stop, encodings.MARK_BYTES))
-        if end := packed_as(first):
-            excel = " (save an Excel table as CSV)" if end == ".zip" else ""
-            raise BadRecord(
-                f"{part.path!r} is not text but has the content of a {end} file: rename it so that "
-                f"its name ends with {end}, and it will be unpacked{excel}"
-            )
-        detected, mark_bytes = encodings.detect_mark(first)
+        if part.splittable and part.stop < _BEGINNING_BYTES:
+            first += b"".join(reader.read(part, part.stop, _BEGINNING_BYTES))
+        detected, mark_bytes = _detect_mark(part, first)
         encoding = detected or encoding
     elif encoding != UTF8 or b"\0" in first or len(first) < NO_ZERO_BYTES:
-        detected, _ = encodings.detect_mark(b"".join(reader.read(part, 0, encodings.MARK_BYTES)))
+        detected, _ = _detect_mark(part, b"".join(reader.read(part, 0, _BEGINNING_BYTES)))
         encoding = detected or encoding
     if encodings.has_plain_newlines(encoding):
         return _Opened(part, reader, start, blocks, encoding, mark_bytes)
@@ -199,12 +212,20 @@ def _opened(part: Slice, reader: Reader, encoding: str, errors: Errors) -> _Open
     return _Opened(whole_file(part.path), reader, 0, content)
 
 
-def _peek(blocks: Iterator[bytes]) -> tuple[bytes, Iterator[bytes]]:
-    """The first bytes, at least `MARK_BYTES` if the slice has that many, and all blocks."""
-    first = b""
-    while len(first) < encodings.MARK_BYTES and (block := next(blocks, b"")):
-        first += block
-    return first, itertools.chain([first] if first else [], blocks)
+def _detect_mark(part: Slice, beginning: bytes) -> tuple[str | None, int]:
+    """As `encodings.detect_mark`. Raises `BadRecord` for the beginning of a binary format."""
+    if beginning.startswith(PARQUET_MAGIC):
+        raise BadRecord(
+            f"{part.path!r} is not text but a Parquet file: read it with the input format parquet "
+            "(--input-format parquet)"
+        )
+    if end := packed_as(beginning):
+        excel = " (save an Excel table as CSV)" if end == ".zip" else ""
+        raise BadRecord(
+            f"{part.path!r} is not text but has the content of a {end} file: rename it so that "
+            f"its name ends with {end}, and it will be unpacked{excel}"
+        )
+    return encodings.detect_mark(beginning)
 
 
 def _without_mark(
@@ -239,14 +260,15 @@ def _with_newlines(blocks: Iterator[bytes]) -> Iterator[bytes]:
 # Lines -------------------------------------------------------------------------------------------
 
 
-def _line_blocks(opened: _Opened) -> Iterator[tuple[int, bytes]]:
+def _line_blocks(opened: _Opened, max_line_bytes: int) -> Iterator[tuple[int, bytes]]:
     """The complete lines that begin in a slice, in large blocks, each with its position in the
     file. Every block ends with a newline, except the last one of a file."""
     part, position, blocks = opened.part, opened.start, opened.blocks
     if not part.starts_record:
         position, blocks = _skip_line(position, blocks)
     unfinished: list[bytes] = []
-    for block in blocks:
+    length = _LineLength(part, position, max_line_bytes)
+    for block in map(length.checked, blocks):
         cut = block.rfind(b"\n") + 1
         if cut:
             lines = b"".join([*unfinished, block[:cut]])
@@ -256,7 +278,32 @@ def _line_blocks(opened: _Opened) -> Iterator[tuple[int, bytes]]:
         if cut < len(block):
             unfinished.append(block[cut:])
     if unfinished:
-        yield position, b"".join([*unfinished, *_end_of_line(part, opened.reader)])
+        unfinished += map(length.checked, _end_of_line(part, opened.reader))
+        yield position, b"".join(unfinished)
+
+
+class _LineLength:
+    """Refuses a line as soon as it is too long. The first block begins a line, at `position`."""
+
+    def __init__(self, part: Slice, position: int, max_bytes: int) -> None:
+        self._part = part
+        self._max_bytes = max_bytes
+        self._block_start = self._line_start = position
+
+    def checked(self, block: bytes) -> bytes:
+        """Return the next block of the file, or raise `BadRecord`."""
+        start = self._line_start - self._block_start  # negative if the line began earlier
+        while cut := block.rfind(b"\n", max(start, 0), start + self._max_bytes + 1) + 1:
+            start = cut
+        self._line_start = self._block_start + start
+        self._block_start += len(block)
+        if len(block) - start > self._max_bytes:
+            raise BadRecord(
+                f"{place(self._part, self._line_start)}: the line is longer than the limit of "
+                f"{self._max_bytes >> 20} MiB: check the input format, or raise its option "
+                "max_line_mib"
+            )
+        return block
 
 
 def _skip_line(position: int, blocks: Iterator[bytes]) -> tuple[int, Iterator[bytes]]:

@@ -20,6 +20,8 @@ from fnmatch import fnmatchcase
 from mapreduce.errors import InputMissing
 
 WILDCARDS = "*?["
+Fits = Callable[[str, str], bool]
+"""Returns True if a name matches one part of a glob."""
 _HIDDEN = re.compile(r"(^|/)(\.|_(?!_\w+__\.py$|[^/]*=))")
 
 
@@ -68,7 +70,7 @@ def select(
     names = sorted(names)
     parts = (pattern or "**").split("/")
     if pattern:
-        selected = [name for name in names if _matches(name.split("/"), parts, _fits)]
+        selected = [name for name in names if _matches(name.split("/"), parts, fits_unless_hidden)]
     else:
         selected = [name for name in names if not is_hidden(name)]
     if selected:
@@ -82,9 +84,18 @@ def select(
     raise InputMissing(path, remedy)
 
 
-def _matches(
-    names: Sequence[str], pattern: Sequence[str], fits: Callable[[str, str], bool]
-) -> bool:
+def may_name(pattern: str, name: str) -> bool:
+    """True if a glob matches `name`, or could match a file below it.
+
+    >>> may_name("*/*.txt", "may"), may_name("*.txt", "may"), may_name("", "may")
+    (True, False, True)
+    """
+    parts = (pattern or "**").split("/")
+    beginnings = (parts[: count + 1] for count in range(len(parts)))
+    return any(_matches(name.split("/"), each, fits_unless_hidden) for each in beginnings)
+
+
+def _matches(names: Sequence[str], pattern: Sequence[str], fits: Fits) -> bool:
     """True if the parts of a path match those of a glob. ** matches any number of folders."""
     if not names or not pattern:
         return not names and not pattern
@@ -97,11 +108,11 @@ def _matches(
     return fits(names[0], "*") and (ends or _matches(names[1:], pattern, fits))
 
 
-def _fits(name: str, part: str) -> bool:
+def fits_unless_hidden(name: str, part: str) -> bool:
     """True if a name matches a part of a glob. For a hidden name, that must contain its first
     character.
 
-    >>> [_fits("_logs", part) for part in ("_*", "[._]*", "*", "?logs", "[!a]*")]
+    >>> [fits_unless_hidden("_logs", part) for part in ("_*", "[._]*", "*", "?logs", "[!a]*")]
     [True, True, False, False, False]
     """
     if not fnmatchcase(name, part):

@@ -1,7 +1,6 @@
 """Reads the slices of all sources."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from pathlib import Path
 
 import msgspec
 
@@ -10,14 +9,19 @@ from mapreduce.data import formats
 from mapreduce.data.codecs import Archive, archive_of, codec_of, decompress, decompressed
 from mapreduce.data.formats import ReadFormat
 from mapreduce.data.formats.ranges import BlocksReader
+from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import InputSource
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice, Source
+from mapreduce.errors import BadRecord
+
+ARCHIVE_DEPTH = 16
+"""The most archives inside each other. An archive can even contain itself."""
 
 
-def open_reader(store: Store) -> "AnyReader":
-    """A reader for slices of all sources."""
-    return AnyReader(Sources(store))
+def open_reader(store: Store, folder: str = "") -> "AnyReader":
+    """A reader for slices of all sources. Local paths are relative to `folder`."""
+    return AnyReader(Sources(store, folder))
 
 
 def reading(part: Slice, name: str) -> ReadFormat:
@@ -30,29 +34,34 @@ def reading(part: Slice, name: str) -> ReadFormat:
 
 
 def files_of(
-    part: Slice, reader: Reader, read_format: ReadFormat
+    part: Slice, reader: Reader, read_format: ReadFormat, folder: str = ""
 ) -> Iterator[tuple[Slice, Reader]]:
     """The slice itself, or for an archive a slice for each file in it. Read these in order, each
-    before the next. Their paths begin with that of the archive."""
+    before the next. Their paths begin with that of the archive. `folder` is that of the reader."""
     kind = archive_of(file_name(part.path))
     if kind is None or getattr(read_format, "keeps_archives", False):
         return iter([(part, reader)])
     if kind == "zip" and part.source == "local":
-        return _files_in(kind, part, Path(part.path).open("rb"))
+        return _files_in(kind, part, open_unchanged(part, folder))
     return _files_in(kind, part, reader.read(part, 0, part.stop))
 
 
 def _files_in(
-    kind: Archive, part: Slice, content: Iterable[bytes]
+    kind: Archive, part: Slice, content: Iterable[bytes], depth: int = 1
 ) -> Iterator[tuple[Slice, Reader]]:
     from mapreduce.data.inputs.archives import unpacked
 
+    if depth > ARCHIVE_DEPTH:
+        raise BadRecord(
+            f"{part.path!r} is nested too deeply: the limit is {ARCHIVE_DEPTH} archives inside "
+            "each other; unpack the outer ones"
+        )
     for name, blocks in unpacked(kind, part.path, content):
         path = f"{part.path}/{name}"
         member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)
         blocks = decompressed(name, blocks)
         if inner := archive_of(name):
-            yield from _files_in(inner, member, blocks)
+            yield from _files_in(inner, member, blocks, depth + 1)
         else:
             yield member, BlocksReader(blocks)
 
@@ -60,15 +69,16 @@ def _files_in(
 class Sources(dict[Source, InputSource]):
     """The sources of input, each opened at its first use."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, folder: str = "") -> None:
         self._store = store
+        self._folder = folder
 
     def __missing__(self, source: Source) -> InputSource:
-        opened = self[source] = _open_source(source, self._store)
+        opened = self[source] = _open_source(source, self._store, self._folder)
         return opened
 
 
-def _open_source(source: Source, store: Store) -> InputSource:
+def _open_source(source: Source, store: Store, folder: str) -> InputSource:
     # Imported at first use, because importing fsspec takes longer than a small task.
     match source:
         case "store":
@@ -80,9 +90,7 @@ def _open_source(source: Source, store: Store) -> InputSource:
 
             return KeySource(store)
         case "local":
-            from mapreduce.data.inputs.local_files import LocalSource
-
-            return LocalSource()
+            return LocalSource(folder)
         case "range":
             from mapreduce.data.inputs.numbers import RangeSource
 
@@ -90,7 +98,7 @@ def _open_source(source: Source, store: Store) -> InputSource:
         case "url":
             from mapreduce.data.inputs.url import UrlSource
 
-            return UrlSource()
+            return UrlSource(folder)
 
 
 class AnyReader:

@@ -30,6 +30,8 @@ class InputFile(NamedTuple):
     version: str
     extents: tuple[Extent, ...]
     in_ranges: bool = True
+    real_path: str = ""
+    """The path with linked folders resolved, if the source has links."""
 
     @property
     def size_bytes(self) -> int:
@@ -50,7 +52,8 @@ class InputSource(Protocol):
         changed or removed after planning."""
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """As in `Reader`, but without decompression."""
+        """As in `Reader`, but without decompression. Raises `JobError` rather than complete a read
+        with bytes of another version of the file."""
 
 
 def check_version(part: Slice, version: str) -> None:
@@ -61,5 +64,6 @@ def check_version(part: Slice, version: str) -> None:
 
 def changed(part: Slice) -> JobError:
     return JobError(
-        f"the input {part.path!r} was changed or removed while the job ran; run it again"
+        f"the input {part.path!r} was changed or removed while the job ran; run it again, on a "
+        "copy if another program keeps writing to the file"
     )

@@ -116,7 +116,7 @@ def _slices(
         read_format = formats.reading(spec.format)
         has_index = getattr(read_format, "has_index", False)
         for file in sources[source].find(spec.path, sizes.split_bytes):
-            identity = (file.path, source, spec.format, spec.mapper)
+            identity = (file.real_path or file.path, source, spec.format, spec.mapper)
             if identity in seen:
                 continue
             seen.add(identity)

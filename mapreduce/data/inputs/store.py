@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from dynamo import files
-from dynamo.errors import FileMissing
+from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Reading, Store
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
@@ -36,7 +36,7 @@ class StoreSource:
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         try:
-            self._manifests = files.stat_many(self._store, {part.path for part in slices})
+            self._manifests |= files.stat_many(self._store, {part.path for part in slices})
         except FileMissing as error:
             gone = next(part for part in slices if part.path == error.path)
             raise changed(gone) from error
@@ -44,7 +44,11 @@ class StoreSource:
             check_version(part, _version(self._manifests[part.path]))
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        return files.read_range(self._store, self._manifests[part.path], start, stop)
+        try:
+            yield from files.read_range(self._store, self._manifests[part.path], start, stop)
+        except DynamoError:
+            self.prepare([part])  # chunks never change, but those of a replaced file are deleted
+            raise
 
     def _input_file(self, path: str, manifest: files.Manifest) -> InputFile:
         return InputFile(path, _version(manifest), tuple(self._extents(manifest)))

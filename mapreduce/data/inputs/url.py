@@ -2,14 +2,17 @@
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
+from dynamo.errors import DynamoError
 from mapreduce.data import remote
 from mapreduce.data.codecs import SUFFIXES, Codec, codec_of, decompress
-from mapreduce.data.inputs.naming import WILDCARDS, select, split_glob
+from mapreduce.data.inputs.local_walk import files_below, real_path
+from mapreduce.data.inputs.naming import WILDCARDS, may_name, select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
-from mapreduce.data.locations import file_name, links
+from mapreduce.data.locations import anchored, file_name, links
 from mapreduce.data.remote import FileSystem
 from mapreduce.data.slices import Slice
 from mapreduce.errors import InputMissing, JobError
@@ -30,11 +33,14 @@ class UrlSource:
     """Files at URLs. An input is a file, a folder or a glob.
 
     The URL of a folder on a web server ends with a slash, because there a folder can be read like a
-    file.
+    file. The path of a local archive is relative to `folder`.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, folder: str) -> None:
+        self._folder = folder
         self._files: dict[str, File] = {}
+        self._versions: dict[str, str] = {}
+        """The version of each outermost file (an archive, or the file itself) at `prepare`."""
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
         with remote.job_errors(path, "looked up", "the input "):
@@ -53,23 +59,38 @@ class UrlSource:
         )
 
     def prepare(self, slices: Sequence[Slice]) -> None:
-        self._files = {}
-        archives: set[str] = set()
+        self._files, self._versions = {}, {}
         for part in slices:
-            archive = "::".join(links(part.path)[1:])
-            with remote.job_errors(part.path, "read"):
-                try:
-                    fs, inside = remote.opened(part.path, refresh=archive not in archives)
-                    info = fs.info(inside)
-                except FileNotFoundError as error:
-                    raise _gone(part, error) from error
-            archives.add(archive)
-            check_version(part, remote.version_of(info))
-            self._files[part.path] = File(fs, inside, info.get("size"))
+            url = anchored(part.path, self._folder)
+            outermost = links(url)[-1]
+            is_new = outermost not in self._versions
+            self._files[part.path], version = _look_up(part, url, refresh=is_new)
+            check_version(part, version)
+            if is_new:
+                self._versions[outermost] = (
+                    version if url == outermost else _version(part, outermost)
+                )
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        with remote.job_errors(part.path, "read", ""):
-            yield from self._read(part, start, stop)
+        # The last block waits for the check, as formats stop reading once they have all bytes.
+        last = b""
+        try:
+            with remote.job_errors(part.path, "read", ""):
+                for block in self._read(part, start, stop):
+                    if last:
+                        yield last
+                    last = block
+        except DynamoError:
+            self._check_unchanged(part)  # a change explains the error
+            raise
+        self._check_unchanged(part)
+        if last:
+            yield last
+
+    def _check_unchanged(self, part: Slice) -> None:
+        outermost = links(anchored(part.path, self._folder))[-1]
+        if _version(part, outermost) != self._versions[outermost]:
+            raise changed(part)
 
     def _read(
         self, part: Slice, start: int, stop: int, *, is_resumed: bool = False
@@ -98,6 +119,21 @@ class UrlSource:
         if position < end < math.inf:
             missing = end - position
             raise JobError(f"{part.path!r} was cut off: the last {missing:,} bytes did not arrive")
+
+
+def _look_up(part: Slice, url: str, *, refresh: bool) -> tuple[File, str]:
+    """The file at `url`, which has the bytes of `part`, and its version."""
+    with remote.job_errors(part.path, "read"):
+        try:
+            fs, inside = remote.opened(url, refresh=refresh)
+            info = fs.info(inside)
+        except FileNotFoundError as error:
+            raise _gone(part, error) from error
+    return File(fs, inside, info.get("size")), remote.version_of(info)
+
+
+def _version(part: Slice, url: str) -> str:
+    return _look_up(part, url, refresh=True)[1]
 
 
 def _transfer_codec(stream: Any, path: str) -> Codec | None:
@@ -139,6 +175,9 @@ def _infos(fs: FileSystem, inside: str, url: str) -> dict[str, dict[str, Any]]:
         redirects_to_folder = is_http and info.get("url", "").endswith("/")
         if info["type"] != "directory" and not redirects_to_folder:
             return {inside: info}
+    if remote.is_local(fs):  # fsspec follows no links
+        paths = map(str, files_below(url, Path(folder or "/"), pattern))
+        return {path: fs.info(path) for path in paths}
     below = _files_below(fs, folder, pattern)
     if below and all(path.endswith("/") for path in below):
         return {}  # object stores represent an empty folder in this way
@@ -165,8 +204,15 @@ def _files_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, dict[st
     root = folder.rstrip("/") + "/" if remote.is_http(fs) else folder
     # `find` would silently skip a folder that can't be listed.
     walk = fs.walk(root, maxdepth=depth, detail=True, on_error="raise")
-    files = (info for _, _, infos in walk for info in infos.values() if info["type"] == "file")
-    return {info["name"]: info for info in files}
+    entries = {info["name"]: info for _, _, infos in walk for info in infos.values()}
+    for path, info in entries.items():
+        is_link = info["type"] == "link" or (info["type"] == "other" and info.get("islink"))
+        if is_link and may_name(pattern, _name_below(folder, path)):
+            raise JobError(
+                f"{path!r} is a link, which this file system does not follow: name its target and "
+                "the other files as inputs"
+            )
+    return {path: info for path, info in entries.items() if info["type"] == "file"}
 
 
 def _name_below(folder: str, path: str) -> str:
@@ -187,7 +233,8 @@ def _input_file(url: str, file: File, info: dict[str, Any], split_bytes: int) ->
     in_ranges = (
         file.size_bytes > split_bytes and not remote.is_archive(file.fs) and _serves_ranges(file)
     )
-    return InputFile(url, version, (Extent(0, file.size_bytes),), in_ranges)
+    real = real_path(Path(file.path)) if remote.is_local(file.fs) else ""
+    return InputFile(url, version, (Extent(0, file.size_bytes),), in_ranges, real)
 
 
 def _can_resume(file: File) -> bool:

@@ -71,7 +71,7 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     spec = JobSpec(name="wc", inputs=(), output="out")
     with (
-        pytest.raises(JobError, match="pip install pyspark"),
+        pytest.raises(JobError, match="pip install 'pyspark"),
         spark_context.opened(spec, None, {}),
     ):
         pass

@@ -32,7 +32,7 @@ def test_what_only_some_programs_write_is_read_too() -> None:
     [
         ('{"é": oops}', "byte 6: not a JSON value: Expecting value at byte 13; the line is .*oops"),
         ("1 2", "byte 6: not a JSON value: Extra data at byte 8"),
-        ("[" * 100_000, "byte 6: not a JSON value: "),
+        ("[" * 100_000, "byte 6: the JSON value is nested deeper"),
         ("1" * 5000, "byte 6: not a JSON value: "),
     ],
 )

@@ -1,0 +1,20 @@
+"""Measures how deeply JSON is nested, without parsing it: parsers recurse, and so does pickle."""
+
+import itertools
+
+_NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
+_STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
+
+
+def is_deeper(text: bytes, limit: int) -> bool:
+    """True if a JSON text has more than `limit` arrays and objects inside each other.
+
+    >>> is_deeper(b'{"a": [[]]}', 2), is_deeper(b'[["[[["], {}]', 2)
+    (True, False)
+    """
+    if text.count(b"[") + text.count(b"{") <= limit:
+        return False
+    without_escapes = text.replace(b"\\\\", b"").replace(b'\\"', b"")
+    structure = without_escapes.translate(None, _NOT_STRUCTURE).replace(b'""', b"")
+    outside_strings = b"".join(structure.split(b'"')[::2])
+    return limit + 1 in itertools.accumulate(map(_STEPS.__getitem__, outside_strings))

@@ -1,0 +1,98 @@
+"""Finds the local files that a folder or a glob names.
+
+Links to folders are followed. Each folder is read once, by the path with the fewest links, so that
+neither a cycle nor a link such as `latest -> 2024-05` repeats records.
+"""
+
+import os
+from collections import deque
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_unless_hidden, select
+from mapreduce.errors import JobError
+
+_Parts = tuple[str, ...]
+"""The parts of a glob that have not been matched yet."""
+
+
+def files_below(given: str, root: Path, pattern: str) -> list[Path]:
+    """The files below `root` that match `pattern`, sorted; for "" all that are not hidden.
+
+    `given` is the input, for errors. Raises `InputMissing` if there are none, and `JobError` for a
+    folder or a link that can't be read.
+    """
+    parts = tuple((pattern or "**").split("/"))
+    if parts[-1] == "**":
+        parts += ("*",)
+    # The second walk finds only hidden files, which the error of `select` mentions.
+    names = _walk(root, parts, fits_unless_hidden) or _walk(root, parts, fnmatchcase)
+    return [root / name for name in select(given, names, pattern)]
+
+
+def real_path(file: Path) -> str:
+    """The same for all paths that lead to a file through linked folders."""
+    return f"{os.path.realpath(file.parent)}/{file.name}"
+
+
+def _walk(root: Path, pattern: _Parts, fits: Fits) -> list[str]:
+    """The paths of the matching files, relative to `root`."""
+    files: list[str] = []
+    seen: set[tuple[str, _Parts]] = set()
+    waiting = deque([("", pattern)])
+    while waiting:
+        prefix, parts = waiting.popleft()
+        folder = root / prefix
+        if (visit := (os.path.realpath(folder), parts)) in seen:
+            continue
+        seen.add(visit)
+        first, rest = parts[0], parts[1:]
+        if first == "**":
+            waiting.appendleft((prefix, rest))  # it also matches no folder
+            first, rest = "*", parts
+        for name in _matching(folder, first, fits):
+            path = folder / name
+            if is_link := path.is_symlink():
+                _check_link(path, root, is_recursive="**" in rest)
+            if not rest and path.is_file():
+                files.append(prefix + name)
+            elif rest and path.is_dir():
+                enqueue = waiting.append if is_link else waiting.appendleft
+                enqueue((f"{prefix}{name}/", rest))
+    return files
+
+
+def _matching(folder: Path, part: str, fits: Fits) -> Iterator[str]:
+    """The names in a folder that one part of a glob may mean."""
+    try:
+        if set(part).isdisjoint(WILDCARDS):
+            (folder / part).lstat()
+            yield part
+        else:
+            yield from sorted(path.name for path in folder.iterdir() if fits(path.name, part))
+    except (FileNotFoundError, NotADirectoryError):
+        return
+    except OSError as error:
+        raise JobError(
+            f"the folder {str(folder)!r} can't be read ({error.strerror}): change its "
+            "permissions, or name only the other files"
+        ) from error
+
+
+def _check_link(link: Path, root: Path, *, is_recursive: bool) -> None:
+    """Refuse a broken link, whose disk may not be mounted, and one that would add everything around
+    the input to it."""
+    try:
+        link.stat()
+    except OSError as error:
+        raise _bad_link(link, f"can't be read ({error.strerror})") from error
+    if is_recursive and link.is_dir() and link.resolve() in root.resolve().parents:
+        raise _bad_link(link, "contains the input itself")
+
+
+def _bad_link(link: Path, reason: str) -> JobError:
+    return JobError(
+        f"the link {str(link)!r} leads to {str(link.readlink())!r}, which {reason}: correct or "
+        "remove the link, or name only the other files"
+    )

@@ -1,0 +1,59 @@
+"""Links below an input are followed or reported, and repeat no folder."""
+
+import pytest
+
+from dynamo.store import MemoryStore
+from mapreduce.data import inputs
+from mapreduce.errors import JobError
+
+FORMS = ["{}", "{}/**", "{}/*/*.txt", "{}/**/*.txt", "file://{}", "file://{}/**/*.txt"]
+
+
+@pytest.fixture
+def logs(tmp_path):
+    for folder in ("logs/may", "elsewhere"):
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / folder / "1.txt").write_text("line\n")
+    (tmp_path / "logs/june").symlink_to(tmp_path / "elsewhere")
+    return tmp_path / "logs"
+
+
+def found(*paths):
+    specs = [inputs.InputSpec(path) for path in paths]
+    splits = inputs.plan("local", specs, MemoryStore(), split_bytes=100)
+    return [part.path.partition("/logs/")[2] for split in splits for part in split.slices]
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_linked_folders_and_files_are_read(logs, form):
+    (logs.parent / "single").write_text("line\n")
+    (logs / "may/2.txt").symlink_to("../../single")
+    assert found(form.format(logs)) == ["june/1.txt", "may/1.txt", "may/2.txt"]
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_aliases_and_cycles_repeat_nothing(logs, form):
+    (logs / "latest").symlink_to("may")
+    (logs / "may/all").symlink_to("..")
+    (logs / "june/back").symlink_to(logs)
+    assert found(form.format(logs)) == ["june/1.txt", "may/1.txt"]
+
+
+@pytest.mark.parametrize("scheme", ["", "file://"])
+def test_a_linked_folder_that_is_also_an_input_is_read_once(logs, scheme):
+    both = f"{scheme}{logs}", f"{scheme}{logs.parent}/elsewhere"
+    assert found(*both) == ["june/1.txt", "may/1.txt"]
+
+
+@pytest.mark.parametrize("target", ["../unmounted", "july", ".."])
+def test_a_link_that_cannot_be_followed_is_refused_unless_it_is_hidden(logs, target):
+    (logs / ".july").symlink_to(target)
+    assert len(found(str(logs))) == 2
+    (logs / "july").symlink_to(target)
+    with pytest.raises(JobError, match=f"the link '.*/july' leads to '{target}'"):
+        found(str(logs))
+
+
+def test_a_file_system_that_follows_no_links_reports_them(logs):
+    with pytest.raises(JobError, match="june' is a link"):
+        found(f"dir://logs::file://{logs.parent}")
