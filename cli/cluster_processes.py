@@ -63,6 +63,8 @@ class Record(Process, frozen=True):
     """What run/KIND-NAME.json stores about a started server."""
 
     host: str = ""
+    path: str = ""
+    """Where the record was written. A copy of the data folder has the original's records."""
 
 
 def servers(config: ClusterConfig) -> list[Server]:
@@ -226,7 +228,7 @@ class ClusterProcesses:
             raise
         finally:
             os.close(writing)
-        record = Record(process.pid, process.started, server.host)
+        record = Record(process.pid, process.started, server.host, str(self._record(server)))
         write_atomically(self._record(server), msgspec.json.encode(record))
         return reading
 
@@ -286,8 +288,13 @@ class ClusterProcesses:
 
 
 def _read_record(path: Path) -> Record | None:
+    """None if there is none, or if it is a copy: that process belongs to another cluster."""
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Record)
+        data = path.read_bytes()
+        record = msgspec.json.decode(data, type=Record)
+        first = Path(record.path or path)
+        is_copy = first.exists() and not first.parent.samefile(path.parent) and first.read_bytes() == data
+        return None if is_copy else record
     except (OSError, *UNDECODABLE):
         return None
 
