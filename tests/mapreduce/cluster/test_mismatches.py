@@ -1,0 +1,56 @@
+"""A master says what it does not understand: unknown fields, other releases, other clusters."""
+
+from contextlib import closing
+
+import pytest
+import zerorpc
+
+from dynamo.errors import RequestError
+from mapreduce.cluster import messages, plain_spec
+from mapreduce.cluster.election import Election
+from tests.mapreduce.cluster.serving import ROOT
+from tests.waiting import DEADLINE_S, wait_until
+
+JOB = {"name": "typos", "inputs": ["/books"], "output": "/out/typos"}
+
+
+@pytest.mark.parametrize(
+    ("fields", "unknown"),
+    [
+        ({"reducers": 2, "input_format": "csv", "params": {"any": "name"}}, []),
+        ({"colour": "red", "size": 3}, ["colour", "size"]),
+        ({"steps": [{}, {"combine": "sum"}]}, ["steps[1].combine"]),
+        ({"inputs": ["/a", {"path": "/b", "fromat": "csv"}]}, ["inputs[1].fromat"]),
+        ({"code": {"lines": {"keys": 2}}}, ["code.lines.keys"]),
+    ],
+)
+def test_unknown_fields_are_found_at_any_depth(fields, unknown):
+    _, warnings = plain_spec.read(JOB | fields, "")
+    assert [warning.split("'")[1] for warning in warnings] == unknown
+
+
+def test_a_plain_caller_and_the_log_get_the_warning(cluster):
+    code = (ROOT / "examples/wordcount.py").read_bytes()
+    warning = "the unknown field 'totalorder' is ignored; did you mean 'total_order'?"
+    with closing(zerorpc.Client(f"tcp://{cluster.address}", timeout=DEADLINE_S)) as master:
+        assert master.new_job(JOB | {"totalorder": True}, code)["warnings"] == [warning]
+        assert not master.replace_job(JOB, code).get("warnings")
+        master.remove_job("typos", False)
+    assert warning in cluster.log("m1")
+
+
+@pytest.mark.parametrize("version", [b"", b"\x63"])
+def test_a_report_of_another_release_is_refused(version):
+    report = messages.Report(worker="w1", node="n1", slots=1, session="first", number=1)
+    with pytest.raises(RequestError, match="run the same release"):
+        messages.decode_report(version + messages.encode(report)[1:])
+
+
+def test_a_master_of_another_cluster_takes_no_part_in_the_election(masters, tmp_path, caplog):
+    three = masters(3)
+    for name in "m1", "m2":
+        three.alive[name] = Election(name, three.addresses, tmp_path / name, cluster="shop")
+    with closing(Election("m3", three.addresses, tmp_path / "m3", cluster="rehearsal")) as stranger:
+        three.leader()
+        wait_until(lambda: caplog.text.count("'shop', not to 'rehearsal'") == 2, "both warnings")
+        assert stranger.leader_info == (0, "")
