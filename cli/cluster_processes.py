@@ -293,7 +293,9 @@ def _read_record(path: Path) -> Record | None:
         data = path.read_bytes()
         record = msgspec.json.decode(data, type=Record)
         first = Path(record.path or path)
-        is_copy = first.exists() and not first.parent.samefile(path.parent) and first.read_bytes() == data
+        is_copy = (
+            first.exists() and not first.parent.samefile(path.parent) and first.read_bytes() == data
+        )
         return None if is_copy else record
     except (OSError, *UNDECODABLE):
         return None

@@ -73,6 +73,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
             store,
             ready,
             trusted_network=config.trusted_network,
+            sandboxed={worker.limits.sandbox for worker in config.workers} == {"bwrap"},
             cluster=config.name,
         )
 

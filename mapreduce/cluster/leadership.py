@@ -46,6 +46,7 @@ class Leadership:
         policy: Policy | None = None,
         read_key: ReadKey = lambda: None,
         cluster: str = "",
+        sandboxed: bool = False,
     ) -> None:
         self._name = name
         self._masters = {master.name: master for master in masters}
@@ -53,6 +54,7 @@ class Leadership:
         self._policy = policy
         self._read_key = read_key
         self._cluster = cluster
+        self._sandboxed = sandboxed
         self._term: Term | None = None
         self._failing_since = 0.0
         """Since when it can't begin its term because the store does not answer; 0.0 if it can."""
@@ -130,7 +132,8 @@ class Leadership:
             self._changed.wait(RETRY_S)
         else:
             self._failing_since = 0.0
-            self._term = Term(dispatcher, ClientService(dispatcher), WorkerService(dispatcher))
+            requests = ClientService(dispatcher, self._sandboxed)
+            self._term = Term(dispatcher, requests, WorkerService(dispatcher))
             self._log(f"became leader in term {term}")
 
     def _end(self) -> None:

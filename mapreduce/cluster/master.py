@@ -163,12 +163,14 @@ def serve(
     policy: Policy | None = None,
     trusted_network: bool = False,
     cluster: str = "",
+    sandboxed: bool = False,
 ) -> None:
     """Run the master `me`, one of `masters`, in this process until SIGTERM or SIGINT.
 
     `ready` is called once it accepts calls; a leader may be elected only later. With
     `trusted_network`, or with keys, it may listen on addresses that other machines can reach.
-    `cluster` is the cluster's name. Raises `NodeFailed` if it can't listen or use its folder.
+    `cluster` is the cluster's name. `sandboxed` says that all workers run tasks in a sandbox.
+    Raises `NodeFailed` if it can't listen or use its folder.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs each error that it returns
     allow_connections()
@@ -180,7 +182,9 @@ def serve(
     ):
         check_loopback(me.name, address.rpartition(":")[0])
     reading = Threads(1)
-    leadership = Leadership(me.name, masters, store, policy, lambda: context.key, cluster)
+    leadership = Leadership(
+        me.name, masters, store, policy, lambda: context.key, cluster, sandboxed
+    )
     exporter.serve(
         f"master {me.name}",
         me.metrics,
