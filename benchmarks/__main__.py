@@ -24,6 +24,7 @@ BENCHMARKS = {
     "tiny": "a tiny job on a warm cluster, beside PySpark, Dask and Ray",
     "jobs": "word count and sort on a cluster of three nodes, beside the local runner",
     "deaths": "a word count in whose middle a worker, a node or the leading master is killed",
+    "promises": "the time until another master leads, and until a killed job is gone",
     "straggler": "a job with one worker ten times slower than the others, with backups and without",
     "sandbox": "what limits and a sandbox cost a task, and whether a share of processors holds",
     "words": "word count in four styles, beside a program by hand, a Unix pipeline and others",

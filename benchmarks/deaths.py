@@ -2,17 +2,14 @@
 killed (SIGKILL), beside the same job undisturbed.
 
 Three nodes, N=3, three masters, two workers with a slot each. The victim is killed when half of the
-map tasks are done, and started again only when the job has ended. After the leader's death
-it's also taken how long it takes until another master says that it leads.
+map tasks are done, and started again only when the job has ended.
 """
 
-import os
 import signal
 import statistics
 import sys
 import time
 from collections.abc import Callable
-from typing import NamedTuple
 
 from benchmarks import zipf
 from benchmarks.cluster import Running, cluster
@@ -26,20 +23,10 @@ from mapreduce.runners.handle import JobHandle
 SIZE_BYTES = 128 << 20
 SPLIT_BYTES = 4 << 20
 ROUNDS = 3
-LEADER_AIM_S = 1.5
 LOOK_S = 0.02
-PATIENCE_S = 60.0
-"""A leader that has not come by then won't come."""
 
 Victim = Callable[[Running], Server]
 """Who is to die, looked up at the last moment."""
-
-
-class Took(NamedTuple):
-    """One job, and how long there was no leader."""
-
-    seconds: float
-    without_leader_s: float = 0.0
 
 
 def main() -> None:
@@ -59,66 +46,47 @@ VICTIMS: dict[str, Victim | None] = {
 }
 
 
-def rounds(running: Running) -> dict[str, list[Took]]:
-    """What each case took in each round."""
-    took: dict[str, list[Took]] = {name: [] for name in VICTIMS}
+def rounds(running: Running) -> dict[str, list[float]]:
+    """The seconds of each case in each round."""
+    took: dict[str, list[float]] = {name: [] for name in VICTIMS}
     for _ in range(ROUNDS):
         for name, victim in VICTIMS.items():
             took[name].append(run(running, victim))
-            print(f"  {name}: {took[name][-1].seconds:.1f} s", file=sys.stderr)
+            print(f"  {name}: {took[name][-1]:.1f} s", file=sys.stderr)
     return took
 
 
-def report(took: dict[str, list[Took]]) -> None:
-    calm = took["undisturbed"]
-    print("| | seconds | lost, s | ratio |")
-    print("|---|---:|---:|---:|")
+def report(took: dict[str, list[float]]) -> None:
+    calm_s = statistics.median(took["undisturbed"])
+    print("| | seconds | ÷ undisturbed |")
+    print("|---|---:|---:|")
     for name, some in took.items():
-        seconds = statistics.median(each.seconds for each in some)
-        lost = statistics.median(one.seconds - other.seconds for one, other in zip(some, calm))
-        times = statistics.median(one.seconds / other.seconds for one, other in zip(some, calm))
-        print(f"| {name} | {seconds:.1f} | {lost:.1f} | {times:.2f} |")
-    gaps = sorted(each.without_leader_s for each in took["the leading master dies"])
-    told = ", ".join(f"{gap:.1f}" for gap in gaps)
-    print(f"\na new leader answers after {told} s (aim: {LEADER_AIM_S:g} s)")
+        seconds = statistics.median(some)
+        print(f"| {name} | {seconds:.1f} | {seconds / calm_s:.2f} |")
 
 
-def run(running: Running, victim: Victim | None) -> Took:
-    """One word count, with or without a death; the dead live again afterwards."""
+def run(running: Running, victim: Victim | None) -> float:
+    """The seconds of one word count. Afterwards the victim is started again."""
     with Cluster(running.config.path) as ours:
         job = our_jobs.JOBS["words"]("/text")
         job.split_bytes = SPLIT_BYTES
         began = time.perf_counter()
         handle = ours.submit(job, output="/out")
-        gap_s = 0.0
         if victim:
             _await_half(handle)
-            gap_s = kill(running, victim(running))
+            running.processes.running()[victim(running)].signal(signal.SIGKILL)
         handle.results()
         seconds = time.perf_counter() - began
         for path in files.paths_under(ours.store, "/out"):
             files.remove(ours.store, path)
     running.processes.up(say=lambda line: None)
-    return Took(seconds, gap_s)
+    return seconds
 
 
 def _await_half(handle: JobHandle) -> None:
     """Return when half of the map tasks are done."""
     while (status := handle.status()).map.done * 2 < status.map.total and not status.state.ended:
         time.sleep(LOOK_S)
-
-
-def kill(running: Running, server: Server) -> float:
-    """Kill a server; how long it took until there was a leader again, if it was the leader."""
-    process = running.processes.process(server)
-    assert process
-    os.kill(process.pid, signal.SIGKILL)
-    began = time.perf_counter()
-    while server.kind == "master" and not leader(running):
-        if time.perf_counter() - began > PATIENCE_S:
-            raise SystemExit(f"no master has come to lead in {PATIENCE_S:g} s")
-        time.sleep(LOOK_S)
-    return time.perf_counter() - began
 
 
 def leader(running: Running) -> str:

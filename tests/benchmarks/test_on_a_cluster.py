@@ -7,7 +7,6 @@ import pytest
 from benchmarks import dashboard, deaths, jobs, straggler, tables, tasks, tiny, warm, zipf
 from benchmarks.cluster import cluster
 from benchmarks.contest import Contestant, any_order, in_order
-from benchmarks.deaths import Took
 
 pytestmark = pytest.mark.slow
 
@@ -51,13 +50,10 @@ def test_an_output_that_differs_stops_the_benchmark(running, monkeypatch, tmp_pa
         jobs.rounds(running, load)
 
 
-def test_what_a_death_costs_is_told_by_the_same_round_undisturbed(capsys):
-    took = {name: [Took(8.0, 1.5), Took(6.0, 0.5)] for name in deaths.VICTIMS}
-    took["undisturbed"] = [Took(4.0), Took(4.0)]
-    deaths.report(took)
-    lines = capsys.readouterr().out.splitlines()
-    assert "| a worker dies | 7.0 | 3.0 | 1.75 |" in lines
-    assert lines[-1].startswith("a new leader answers after 0.5, 1.5 s (aim: ")
+def test_the_cost_of_a_death_is_the_ratio_of_the_seconds_in_the_table(capsys):
+    deaths.report({"undisturbed": [4.0, 3.0, 8.0], "a worker dies": [5.0, 7.0, 9.0]})
+    rows = capsys.readouterr().out.splitlines()[2:]
+    assert rows == ["| undisturbed | 4.0 | 1.00 |", "| a worker dies | 7.0 | 1.75 |"]
 
 
 def test_a_slow_worker_changes_no_output_and_its_cost_is_told(running, monkeypatch, capsys):
