@@ -17,7 +17,7 @@ SPARK := $(VENV)/installed-spark
 INSTALL := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt \
 	--config-settings editable_mode=compat --editable
 
-.PHONY: help demo test test-rest test-all check lint types simulate simulate-jobs faults fuzz soak systems bench clean
+.PHONY: help demo test test-rest test-all check lint types simulate simulate-jobs faults fuzz soak systems bench picture clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -84,5 +84,8 @@ systems: $(DEVELOPERS)  ## What the systems we come from promise, at full length
 bench: $(DEVELOPERS)  ## Every benchmark, side by side in one run (about ten minutes, with the extra bench installed twenty)
 	$(BIN)/python -m benchmarks
 
+picture: $(DEVELOPERS)  ## The picture of the dashboard in README.md (needs chromium)
+	$(BIN)/python pictures/dashboard.py
+
 clean:  ## Remove the environment and caches
-	rm -rf $(VENV) build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) .ci/pythons build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

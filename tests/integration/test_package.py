@@ -93,7 +93,13 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
     with tarfile.open(sdist) as archive:
         assert all(one.isfile() or one.isdir() for one in archive)
         in_sdist = {name.partition("/")[2] for name in archive.getnames()}
-    manual = {"README.md", "cluster.ini", "docs/jobs.md", "examples/wordcount.py"}
+    manual = {
+        "README.md",
+        "cluster.ini",
+        "docs/jobs.md",
+        "pictures/dashboard.png",
+        "examples/wordcount.py",
+    }
     for names in (in_wheel, in_sdist):
         assert {"dynamo/cli/mapreduce.py", "mapreduce/py.typed"} <= names
         assert {f"mapreduce/manual/{name}" for name in manual} <= names
