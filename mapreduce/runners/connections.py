@@ -29,9 +29,10 @@ class Connections:
             raise ConfigError(f"{self.config.path}: no [master NAME], and so no jobs; add one")
         key = keyfiles.of_cluster(self.config.keys) if key is None else key
         self.person = keyfiles.person(key)
-        self.master = Connection(self.config.master_addresses.values(), key=key)
+        name = self.config.required_name
+        self.master = Connection(self.config.master_addresses.values(), key=key, cluster=name)
         addresses = list(self.config.node_addresses.values())
-        self.store = Client(addresses, timeout_s=self.config.timeout_s, key=key)
+        self.store = Client(addresses, timeout_s=self.config.timeout_s, key=key, cluster=name)
         self._close = weakref.finalize(self, in_a_thread, _close, self.store, self.master)
 
     @property

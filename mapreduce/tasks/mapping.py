@@ -50,7 +50,7 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
     whole = task.task_spec.split
     fetches = whole is not None and split is not whole and whole.slices[0].source == "store"
     read_split = whole if whole is not None and fetches else split
-    sources = Sources(task.environment.store)
+    sources = Sources(task.environment.store, task.environment.folder)
     # With the option `trust` the format has another name, and the user has decided.
     is_pickle = input_format == INTERMEDIATE_FORMAT
     untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
@@ -64,7 +64,7 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
         if name != last_name:  # a split may have thousands of small files
             read_format, last_name = inputs.reading(part, name), name
             read_file = table_reader(read_format) if as_tables else read_format.read
-        for file, its_reader in inputs.files_of(part, reader, read_format):
+        for file, its_reader in inputs.files_of(part, reader, read_format, task.environment.folder):
             task.context.input = file.path
             for batch in read_file(file, its_reader):
                 progress.begin(batch)
