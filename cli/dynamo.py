@@ -1,6 +1,7 @@
 """The command `dynamo`: runs a store node, and reads and writes keys and files."""
 
 import logging
+import os
 import shutil
 import sys
 from collections.abc import Iterator
@@ -101,11 +102,11 @@ def put(
     *sources, last = arguments
     if not sources:
         raise click.UsageError("give a KEY and a VALUE, or a PATH and its /NAME in the store")
-    if last.startswith("/") and last != "/":
+    if len(sources) == 1 and not recursive and _is_value(sources[0], last):
+        _put_value(config, sources[0], last, request)
+    elif last.startswith("/"):
         refuse_for_files(request)
         _put_files(config, sources, last, recursive)
-    elif len(sources) == 1:
-        _put_value(config, sources[0], last, request)
     else:
         raise click.UsageError(f"{last!r} can't name files in the store: it must begin with /")
 
@@ -232,11 +233,20 @@ for command in (
     ("commit", "membership_commands:commit", "Start the planned changes."),
     ("transfers", "membership_commands:transfers", "Show the progress of a membership change."),
     ("convert", "convert_command:convert", "Copy a node's data to its other storage engine."),
+    ("detach", "detach_command:detach", "Make a copy of a cluster a cluster of its own."),
 ):
     main.add_command(Later(*command))
 
 
 # put ---------------------------------------------------------------------------------------------
+
+
+def _is_value(first: str, last: str) -> bool:
+    """True if two arguments are a key and its value. A lone / is a value, unless it follows the
+    name of a local file."""
+    if last == "/":
+        return first != "-" and not os.path.lexists(first)
+    return not last.startswith("/")
 
 
 def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, Any]) -> None:
@@ -260,14 +270,14 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
     from dynamo.cli import file_transfer
 
     if sources == ["-"]:
-        files.check_path(target)
         with open_store(config) as store:
+            files.read_target(store, target)  # refuse before the input is used up
             with files.Writer(store) as writer:
                 shutil.copyfileobj(sys.stdin.buffer, writer, files.CHUNK_BYTES)
             with ending.held_back():
-                files.publish(store, target, writer.manifest)
+                files.publish_upload(store, target, writer.manifest)
         return
-    if len(sources) == 1 and not Path(sources[0]).exists():
+    if len(sources) == 1 and not recursive and not Path(sources[0]).exists():
         raise RequestError(
             f"no such file or folder: {sources[0]}; to store a text that begins with / as a "
             f"value, pipe it: echo {target} | dynamo put {sources[0]} -"
@@ -317,7 +327,7 @@ def _warn_of_siblings(key: str, reading: Reading) -> None:
 
 
 def _get_file(store: Store, path: str, output: Path | None) -> None:
-    from dynamo import files
+    from dynamo import files, paths
     from dynamo.cli import file_transfer
 
     manifest = files.stat(store, path)
@@ -325,8 +335,10 @@ def _get_file(store: Store, path: str, output: Path | None) -> None:
         file_transfer.copy_to(store, manifest, sys.stdout.buffer)
         sys.stdout.buffer.flush()
         return
-    target = output / path.rpartition("/")[2] if output.is_dir() else output
-    file_transfer.download(store, [file_transfer.Download(path, manifest, target)])
+    if output.is_dir():
+        paths.check_downloadable([path])
+        output /= path.rpartition("/")[2]
+    file_transfer.download(store, [file_transfer.Download(path, manifest, output)])
 
 
 def _get_folder(store: Store, folder: str, target: Path) -> None:

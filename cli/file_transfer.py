@@ -10,12 +10,14 @@ from threading import Event
 from typing import BinaryIO, TypeVar
 from uuid import uuid4
 
+import click
 import msgspec
 
 from dynamo import files
 from dynamo.cli import show
 from dynamo.errors import BatchFailed, DynamoError, FileMissing, RequestError
 from dynamo.files import Manifest, Progress
+from dynamo.paths import check_downloadable, check_writable
 from dynamo.smallfiles import in_batches, read_many, write_many
 from dynamo.store import Store
 from mapreduce.runners.bars import copy_bar
@@ -124,6 +126,7 @@ def upload(store: Store, uploads: Sequence[Upload]) -> None:
     batch of which no file could be stored, no more are sent: all remaining files fail with its
     error.
     """
+    check_writable(store, [one.path for one in uploads])
     total = sum(one.size_bytes for one in uploads)
     done: set[str] = set()
     failed: dict[str, DynamoError] = {}
@@ -164,9 +167,19 @@ def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[
     return [one.path]
 
 
-def _folder(source: Path, target: str) -> list[Upload]:
-    found = sorted(path for path in source.rglob("*") if path.is_file())
-    return [_upload(path, f"{target}/{path.relative_to(source).as_posix()}") for path in found]
+def _folder(source: Path, target: str, above: tuple[Path, ...] = ()) -> Iterator[Upload]:
+    """The files in a folder, through links too. `above` has the real folders that lead to it."""
+    real = source.resolve()
+    if any(folder.is_relative_to(real) for folder in above):
+        click.echo(f"warning: skipped {source}, a link to a folder that contains it", err=True)
+        return
+    for path in sorted(source.iterdir()):
+        if path.is_file():
+            yield _upload(path, f"{target}/{path.name}")
+        elif path.is_dir():
+            yield from _folder(path, f"{target}/{path.name}", (*above, real))
+        else:
+            click.echo(f"warning: skipped {path}, which is neither a file nor a folder", err=True)
 
 
 def _upload(source: Path, path: str) -> Upload:
@@ -191,6 +204,7 @@ def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
     paths = files.paths_under(store, folder)
     if not paths:
         raise FileMissing(folder)
+    check_downloadable(paths)
     base = folder.rstrip("/")
     return [
         Download(path, manifest, target / (path[len(base) + 1 :] or Path(path).name))
@@ -223,7 +237,7 @@ def _fetch(store: Store, batch: Sequence[Download], report: Progress) -> None:
 @contextmanager
 def appearing(target: Path) -> Iterator[BinaryIO]:
     """A file that appears at `target` when the block ends without an error."""
-    partial = target.with_name(f".{target.name}.{uuid4().hex[:8]}")
+    partial = target.with_name(f".{target.name[:50]}.{uuid4().hex[:8]}")  # within 255 bytes
     try:
         file = partial.open("wb")
     except OSError as error:

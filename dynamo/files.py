@@ -24,16 +24,18 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, suppress
 from functools import partial
-from typing import BinaryIO, TypeVar
+from typing import Any, BinaryIO, TypeVar
 from uuid import uuid4
 
 import msgspec
 
-from dynamo.errors import UNDECODABLE, CorruptData, DynamoError, FileMissing, RequestError
+from dynamo.errors import UNDECODABLE, CorruptData, DynamoError, FileMissing
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.manifest import SMALL_BYTES, Chunk, Extent, restored, shortened
 from dynamo.manifest import Manifest as Manifest
 from dynamo.manifest import of_small_file as of_small_file
+from dynamo.paths import SKIPPED_KEYS, check_writable
+from dynamo.paths import check_path as check_path
 from dynamo.store import Reading, Store
 
 CHUNK_BYTES = 1 << 20
@@ -43,8 +45,6 @@ WINDOW_CHUNKS = 4
 WINDOWS = 2
 """Calls under way at once: one is being carried out while the next one is gathered and sent. So a
 transfer holds WINDOW_CHUNKS * (WINDOWS + 1) chunks in memory."""
-SKIPPED_KEYS = 1000
-"""`names_in` reads this many keys of a subfolder before it asks for what comes after the folder."""
 
 Result = TypeVar("Result")
 Progress = Callable[[int], None]
@@ -105,7 +105,7 @@ class Writer(AbstractContextManager["Writer"]):
 
     def write(self, data: bytes) -> None:
         """Add bytes; blocks while as many windows of chunks are being stored as may be."""
-        self._buffer += data
+        self._buffer += as_bytes(data)
         while len(self._buffer) >= CHUNK_BYTES:
             newline = self._buffer.rfind(b"\n", 0, CHUNK_BYTES)
             self._cut(newline + 1 if newline >= 0 else CHUNK_BYTES)
@@ -184,7 +184,10 @@ class Writer(AbstractContextManager["Writer"]):
             window, self._window = self._window, {}
             if len(self._under_way) == WINDOWS:
                 self._await_oldest()
-            self._under_way.append(self._threads.submit(self._store_window, window))
+            try:
+                self._under_way.append(self._threads.submit(self._store_window, window))
+            except RuntimeError:  # thread pools take no work once the main thread has ended
+                self._note(self._store_window(window))
 
     def _store_window(self, window: dict[str, bytes]) -> int:
         stored = {key: shortened(data) for key, data in window.items()}
@@ -214,14 +217,12 @@ def chunks_prefix(owner: str) -> str:
     return f"file:{{{owner}/"
 
 
-def check_path(path: str) -> None:
-    """Raise if `path` can't name a file: it begins with / and has no empty or dotted part."""
-    parts = path.split("/")
-    if parts[0] or len(parts) < 2 or any(part in ("", ".", "..") for part in parts[1:]):
-        raise RequestError(
-            f"{path!r} can't name a file in the store: a path begins with / and has "
-            "no empty part and no '.' or '..', as in /books/emma.txt"
-        )
+def as_bytes(buffer: Any) -> bytes:
+    """The bytes of any buffer, such as a numpy array. Raises `TypeError` for other objects."""
+    try:
+        return b"".join([buffer])  # unlike memoryview, it takes arrays of dates
+    except TypeError:  # the buffer may have gaps
+        return memoryview(buffer).tobytes()
 
 
 def write(
@@ -232,15 +233,43 @@ def write(
     with Writer(store, progress=progress) as writer:
         while block := source.read(CHUNK_BYTES):
             writer.write(block)
-    publish(store, path, writer.manifest)
+    publish_upload(store, path, writer.manifest)
     return writer.manifest
+
+
+def read_target(store: Store, path: str) -> Reading:
+    """What a new file at `path` would replace. Raises if no file can be written there."""
+    check_path(path)
+    before = store.get(path)
+    if not manifests_in(path, before):
+        check_writable(store, [path])
+    return before
+
+
+def publish_upload(
+    store: Store, path: str, manifest: Manifest, expected: Reading | None = None
+) -> None:
+    """Publish a new upload, or delete its chunks if `path` can't take it. Raises `FileExistsError`
+    if `path` no longer holds what is `expected`."""
+    try:
+        before = read_target(store, path)
+        if expected and before.values != expected.values:
+            raise FileExistsError(
+                f"{path!r} was not written: another writer changed it while it was open; "
+                "open it again"
+            )
+    except BaseException:
+        with suppress(DynamoError):  # it would hide the first error
+            discard(store, manifest)
+        raise
+    publish(store, path, manifest, before)
 
 
 def publish(store: Store, path: str, manifest: Manifest, before: Reading | None = None) -> None:
     """Make `manifest` the file at `path`; the chunks of the file it replaces are deleted. `before`
-    is what `path` holds, if the caller has read it already."""
+    is the result of `read_target`, if the caller has it already."""
     check_path(path)
-    before = before or store.get(path)
+    before = before or read_target(store, path)
     replaced_files = manifests_in(path, before)
     store.put(path, msgspec.msgpack.encode(manifest), context=before.context)
     Changes.note()
@@ -286,9 +315,10 @@ def discard(store: Store, manifest: Manifest) -> None:
     store.multi_delete(manifest.chunk_keys)
 
 
-def remove(store: Store, path: str) -> None:
-    """Delete the file at `path` and its chunks."""
-    before = store.get(path)
+def remove(store: Store, path: str, before: Reading | None = None) -> None:
+    """Delete the file at `path` and its chunks. `before` is what `path` holds, if the caller has
+    read it already; a file that was written since then stays."""
+    before = before or store.get(path)
     if not before.values:
         raise FileMissing(path)
     manifests = manifests_in(path, before)
@@ -300,21 +330,19 @@ def remove(store: Store, path: str) -> None:
 
 def stat(store: Store, path: str) -> Manifest:
     """The manifest of the file at `path`; of several written at once, the newest."""
-    reading = store.get(path)
-    if reading.value is None:
-        raise FileMissing(path)
-    return manifests_in(path, reading)[0]
+    return newest(path, store.get(path))
 
 
 def stat_many(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
     """The manifests of many files in few round trips."""
-    paths = list(paths)
-    found: dict[str, Manifest] = {}
-    for path, reading in store.multi_get(paths).items():
-        if reading.value is None:
-            raise FileMissing(path)
-        found[path] = manifests_in(path, reading)[0]
-    return found
+    return {path: newest(path, reading) for path, reading in store.multi_get(list(paths)).items()}
+
+
+def newest(path: str, reading: Reading) -> Manifest:
+    """The newest manifest that was read at `path`. Raises `FileMissing` if there is none."""
+    if not reading.values:
+        raise FileMissing(path)
+    return manifests_in(path, reading)[0]
 
 
 def paths_under(store: Store, path: str) -> list[str]:

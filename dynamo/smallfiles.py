@@ -56,7 +56,8 @@ def write_many(store: Store, contents: Mapping[str, bytes]) -> dict[str, Manifes
     """Store each of `contents` under its path; replace older files.
 
     A manifest is put once its chunk is stored. The files are independent: if some can't be written,
-    the others are, and `BatchFailed` says which by their paths.
+    the others are, and `BatchFailed` says which by their paths. Call `paths.check_writable` first,
+    once for all batches.
 
     >>> from dynamo.files import read
     >>> from dynamo.store import MemoryStore

@@ -4,7 +4,7 @@ import io
 import logging
 import sys
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import accumulate
 from typing import Any
@@ -92,7 +92,7 @@ class _ChunkReader(io.RawIOBase):
         """Make `_block` the chunk at the position, or empty at the end of the file."""
         if self._position != self._offset + len(self._block):
             self._blocks, self._chunks_ahead = iter(()), 1
-        self._offset = self._position
+        self._offset, self._block = self._position, b""  # the next line may raise
         self._block = next(self._blocks, b"") or next(self._request(), b"")
 
     def _request(self) -> Iterator[bytes]:
@@ -122,76 +122,117 @@ class FileWriter(io.BufferedIOBase):
     """
 
     mode = "wb"
+    _is_open = False
 
     def __init__(
         self,
         store: Store,
         path: str,
+        mode: str = "wb",
         *,
         autocommit: bool = True,
         published: Callable[[], object] = lambda: None,
     ) -> None:
         """Without `autocommit`, `commit` publishes the file instead of `close`. `published` is then
-        called."""
-        files.check_path(path)
+        called. In the modes "xb" and "ab", they raise `FileExistsError` if another writer was
+        faster."""
+        if mode not in ("wb", "xb", "ab"):
+            raise ValueError(f"a file in the store has no mode {mode!r}: use rb, wb, xb or ab")
+        before = files.read_target(store, path)
+        if before.values and mode == "xb":
+            raise FileExistsError(f"{path!r} exists already; mode 'wb' replaces it")
         self._store = store
         self._path = path
+        self._expected = None if mode == "wb" else before
         self._autocommit = autocommit
         self._published = published
         self._upload = files.Writer(store)
         self._size_bytes = 0
         self._manifest: Manifest | None = None
+        """The complete upload, until it is published or discarded."""
         self._error_before = sys.exception()
+        self._is_open = True
+        if before.values and mode == "ab":
+            old = files.newest(path, before)
+            self._write_all(files.read_range(store, old, 0, old.size_bytes))
+
+    @property
+    def closed(self) -> bool:
+        return not self._is_open
 
     def writable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        """True, although `seek` raises: only then does `io.TextIOWrapper` call `tell`, and write a
+        byte order mark at the beginning of the file and nowhere else."""
         return True
 
     def tell(self) -> int:
         return self._size_bytes
 
     def write(self, data: Any) -> int:
-        if self.closed:
+        if not self._is_open:
             raise ValueError(f"{self._path} can't be written to: the file is closed")
-        size_bytes = memoryview(data).nbytes
+        block = files.as_bytes(data)
+        self._write_all([block])
+        return len(block)
+
+    def _write_all(self, blocks: Iterable[bytes]) -> None:
         try:
-            self._upload.write(data)
+            for block in blocks:
+                self._upload.write(block)
+                self._size_bytes += len(block)
         except BaseException:  # a part is missing, so a later `close` must not publish the rest
-            super().close()
-            self._abort()
+            self.discard()
             raise
-        self._size_bytes += size_bytes
-        return size_bytes
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._end(error)
 
     def close(self) -> None:
-        if self.closed:
-            return
-        super().close()
         error = sys.exception()
-        if error is not None and error is not self._error_before:
-            log.warning("%s was not written, because of an error: %r", self._path, error)
-            self._abort()
+        self._end(None if error is self._error_before else error)
+
+    def _end(self, error: BaseException | None) -> None:
+        """Close the file. `error` is what leaves its `with` block."""
+        if not self._is_open:
             return
-        self._manifest = self._upload.close()
-        if self._autocommit:
-            self.commit()
+        if sys.is_finalizing():  # the threads of the store's client no longer run
+            self._is_open = False
+            log.warning("%s was not written: the program ended without closing it", self._path)
+        elif _is_failure(error):
+            log.warning("%s was not written, because of an error: %r", self._path, error)
+            self.discard()
+        else:
+            self._is_open = False
+            self._manifest = self._upload.close()
+            if self._autocommit:
+                self.commit()
 
     def commit(self) -> None:
         """Close the file and publish it, if no error has ended it."""
-        self.close()
-        if self._manifest:
-            files.publish(self._store, self._path, self._manifest)
+        self._end(None)
+        # A put that raises may have been stored, so `discard` must not delete its chunks.
+        manifest, self._manifest = self._manifest, None
+        if manifest:
+            files.publish_upload(self._store, self._path, manifest, self._expected)
             self._published()
 
     def discard(self) -> None:
-        """Close the file and delete it; it must not have been published."""
-        self.close()
-        if self._manifest:
-            files.discard(self._store, self._manifest)
-
-    def _abort(self) -> None:
-        with suppress(DynamoError):  # it would hide the error that has brought us here
-            self._upload.abort()
+        """Close the file and delete what was uploaded, unless it is published."""
+        if self._is_open or self._manifest:
+            self._is_open, self._manifest = False, None
+            with suppress(DynamoError):  # it would hide the error that has brought us here
+                self._upload.abort()
 
     def __del__(self) -> None:
-        if not self.closed:
+        if self._is_open:
             in_a_thread(self.close)
+
+
+def _is_failure(error: BaseException | None) -> bool:
+    """False for the exceptions with which programs and generators end normally."""
+    if isinstance(error, SystemExit):
+        return error.code not in (0, None)
+    return error is not None and not isinstance(error, GeneratorExit)

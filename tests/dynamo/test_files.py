@@ -431,9 +431,9 @@ def test_files_below_a_folder_are_found_in_order(store: MemoryStore) -> None:
     assert files.paths_under(store, "/nothing") == []
 
 
-def test_a_name_may_be_a_file_and_a_folder(store: MemoryStore) -> None:
+def test_a_file_and_a_folder_of_one_name_are_both_listed(store: MemoryStore) -> None:
     stored(store, b"", "/a")
-    stored(store, b"", "/a/b")
+    files.publish_new(store, {"/a/b": files.of_small_file(b"")})  # as a concurrent writer may
     assert files.paths_under(store, "/a") == ["/a", "/a/b"]
 
 

@@ -3,6 +3,8 @@
 import io
 import os
 import pickle
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,15 +14,17 @@ import pytest
 from fsspec.callbacks import Callback
 from fsspec.tests import abstract
 
-from dynamo import file_system, files
+from dynamo import files
 from dynamo.cli.local_cluster import write_config
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError, Unreachable
 from dynamo.file_system import DynamoFileSystem
-from dynamo.files import CHUNK_BYTES, SKIPPED_KEYS
+from dynamo.files import CHUNK_BYTES
+from dynamo.paths import SKIPPED_KEYS
 from dynamo.store import MemoryStore
 from mapreduce import Job, Mapper
 from tests.running import running
+from tests.waiting import DEADLINE_S
 
 
 @pytest.fixture(scope="module")
@@ -54,10 +58,6 @@ class Fixtures(abstract.AbstractFixtures):  # type: ignore[misc]
         yield path
         if fs.exists(path):
             fs.rm(path, recursive=True)
-
-    @pytest.fixture
-    def supports_empty_directories(self) -> bool:
-        return False
 
 
 class TestCopy(Fixtures, abstract.AbstractCopyTests): ...  # type: ignore[misc]
@@ -130,7 +130,7 @@ def test_files_just_listed_are_not_asked_for_again(
     files.remove(fs.store, "/a/1")
     assert not fs.exists("/a/1")
     fs.ls("/a")
-    monkeypatch.setattr(file_system, "LISTED_S", 0.0)
+    monkeypatch.setattr("dynamo.file_system.tree.LISTED_S", 0.0)
     fs.store.delete("/a/2")  # as another program does
     assert not fs.exists("/a/2")
 
@@ -266,3 +266,81 @@ def test_duckdb(default: None) -> None:
         assert connection.sql("select sum(n) from 'dynamo:///duck.parquet'").fetchall() == [
             (499500,)
         ]
+
+
+def test_duckdb_writes_partitions_and_replaces_files(default):
+    duckdb = pytest.importorskip("duckdb")
+    rows = "(select range as n, n % 2 as odd, n // 4 as high from range(6))"
+    with duckdb.connect() as connection:
+        connection.register_filesystem(fsspec.filesystem("dynamo"))
+        for option, count in [("", 6), (", append", 12), (", overwrite", 6)]:
+            options = f"format parquet, partition_by (odd, high){option}"
+            connection.sql(f"copy {rows} to 'dynamo:///duck/parts' ({options})")
+            connection.sql("copy (from 'dynamo:///duck/parts/*/*/*.parquet') to 'dynamo:///d.csv'")
+            assert len(connection.sql("from 'dynamo:///d.csv'").fetchall()) == count
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_pandas_appends_text(default, encoding):
+    frame = pytest.importorskip("pandas").DataFrame({"word": ["é"]})
+    for mode in "wa":
+        frame.to_csv("dynamo:///appended.csv", mode=mode, header=False, encoding=encoding)
+    assert fsspec.filesystem("dynamo").cat("/appended.csv") == "0,é\n0,é\n".encode(encoding)
+
+
+@pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")  # in fsspec's MMapCache
+@pytest.mark.parametrize("cache", ["blockcache", "filecache", "simplecache"])
+def test_a_cache_keeps_what_was_read(default, tmp_path, cache):
+    url, options = f"{cache}::dynamo:///cached", {cache: {"cache_storage": str(tmp_path)}}
+    data = bytes(range(256)) * 20
+    with fsspec.open(url, "wb", **options) as file:
+        file.write(data)
+    for start in (300, 0):
+        with fsspec.open(url, **options) as file:
+            file.seek(start)
+            assert file.read() == data[start:]
+        fsspec.filesystem("dynamo").pipe("/cached", b"changed")
+
+
+@pytest.mark.parametrize("options", [{}, {"config": "cluster.ini"}])
+def test_a_pickle_keeps_its_cluster_in_another_folder(cluster, tmp_path, monkeypatch, options):
+    monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
+    monkeypatch.chdir(cluster.path.parent)
+    fs = DynamoFileSystem(**options)
+    fs.pipe("/pickled", b"here")
+    sent = pickle.dumps(fs)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "cluster.ini").write_text("that of another cluster")
+    assert pickle.loads(sent).cat("/pickled") == b"here"
+
+
+def test_a_pickle_from_another_machine_uses_the_configuration_here(default, tmp_path, monkeypatch):
+    with monkeypatch.context() as elsewhere:
+        elsewhere.setenv("DYNAMO_CONFIG", str(tmp_path / "not-here.ini"))
+        sent = pickle.dumps(DynamoFileSystem())
+    assert pickle.loads(sent).store is DynamoFileSystem().store
+
+
+ENDING_PROGRAM = """
+import atexit, sys, fsspec
+fs = fsspec.filesystem("dynamo")
+
+@atexit.register
+def save():
+    fs.pipe("/ending/handler", bytes(9 << 20))
+
+unclosed = fs.open("/ending/unclosed", "w")
+unclosed.write("half")
+with fsspec.open("dynamo:///ending/block", "w") as file:
+    file.write("whole")
+    sys.exit(0)
+"""
+
+
+@pytest.mark.slow
+def test_files_that_are_closed_while_a_program_ends_are_written(default):
+    command = [sys.executable, "-c", ENDING_PROGRAM]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=True)
+    sizes = fsspec.filesystem("dynamo").du("/ending", total=False)
+    assert sizes == {"/ending/block": 5, "/ending/handler": 9 << 20}
+    assert "/ending/unclosed was not written" in ended.stderr

@@ -1,0 +1,57 @@
+"""Finds the cluster that a URL or a configuration file names, and shares one client for it."""
+
+import os
+from functools import lru_cache
+from pathlib import Path
+
+from dynamo import config, keyfiles
+from dynamo.errors import RequestError
+from dynamo.net.client import Client
+
+LocalPath = str | os.PathLike[str]
+
+_clients: dict[tuple[object, ...], Client] = {}
+
+
+def address_in(url: str) -> str:
+    """The host:port in a URL, or "".
+
+    >>> address_in("dynamo://localhost:7401/a"), address_in("dynamo:///a"), address_in("/a")
+    ('localhost:7401', '', '')
+    """
+    scheme, _, rest = url.partition("://")
+    address = rest.partition("/")[0] if scheme == "dynamo" else ""
+    if address and ":" not in address:
+        raise RequestError(
+            f"{url!r} names no node: write three slashes, dynamo:///{rest}, for the cluster in "
+            "cluster.ini, or dynamo://host:port/path"
+        )
+    return address
+
+
+def config_path(given: LocalPath | None) -> Path:
+    return Path(given or os.environ.get(config.ENVIRONMENT) or "cluster.ini").absolute()
+
+
+def of_config(path: Path, key: LocalPath | None) -> Client:
+    cluster = _cluster(path, path.stat().st_mtime_ns if path.exists() else 0)
+    key = keyfiles.of_cluster(cluster.keys) if key is None else key
+    addresses = tuple(cluster.node_addresses.values())
+    return of_nodes(addresses, key, cluster.timeout_s, cluster.required_name)
+
+
+def of_nodes(
+    addresses: tuple[str, ...], key: LocalPath | None, timeout_s: float = 10.0, name: str = ""
+) -> Client:
+    """The client of this process for a cluster. A forked child makes its own."""
+    cluster = (os.getpid(), addresses, key, os.environ.get(keyfiles.ENVIRONMENT), timeout_s, name)
+    if cluster not in _clients:
+        client = Client(addresses, key=key, timeout_s=timeout_s, cluster=name)
+        if _clients.setdefault(cluster, client) is not client:  # another thread was faster
+            client.close()
+    return _clients[cluster]
+
+
+@lru_cache(maxsize=1)
+def _cluster(path: Path, modified_ns: int) -> config.ClusterConfig:
+    return config.load(path)

@@ -1,0 +1,307 @@
+"""Opens, copies, moves and removes files. Each call checks all its paths before it changes one."""
+
+import os
+import shutil
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from fsspec.callbacks import DEFAULT_CALLBACK, Callback
+from fsspec.implementations.local import LocalFileSystem
+from fsspec.spec import AbstractBufferedFile
+
+from dynamo import addresses, files, paths
+from dynamo.errors import FileMissing, IsAFolder, RequestError
+from dynamo.file_system import clients
+from dynamo.file_system.clients import address_in
+from dynamo.file_system.downloads import download
+from dynamo.file_system.selection import Pair, Selector
+from dynamo.file_system.tree import FileTree
+from dynamo.store import Store
+from dynamo.streams import FileReader, FileWriter
+
+
+class DynamoFileSystem(FileTree):
+    """The files of a store.
+
+    `address` is "host:port" of a node, or several. Without it the nodes are those of the
+    configuration file `config`, by default the one that the environment variable DYNAMO_CONFIG
+    names, or cluster.ini in the current folder. `key` is the path of a key file, by default the one
+    that DYNAMO_KEY names.
+
+    A listing always has the files of the store, or those of `listings_expiry_time` seconds ago.
+
+    Raises `FileNotFoundError` for a missing file, and the errors of `dynamo.errors`.
+    """
+
+    protocol = "dynamo"
+    blocksize = files.CHUNK_BYTES * files.WINDOW_CHUNKS
+
+    def __init__(
+        self,
+        *,
+        address: str | Iterable[str] = (),
+        config: str | os.PathLike[str] | None = None,
+        key: str | os.PathLike[str] | None = None,
+        listings_expiry_time: float = 0,
+        **options: Any,
+    ) -> None:
+        super().__init__(
+            use_listings_cache=listings_expiry_time > 0,
+            listings_expiry_time=listings_expiry_time,
+            **options,
+        )
+        self._addresses = addresses.check_all(address) if address else ()
+        self._config = config
+        self._key = key
+
+    @property
+    def store(self) -> Store:
+        """The client of the store, which all file systems of a process share."""
+        if self._addresses:
+            return clients.of_nodes(self._addresses, self._key)
+        return clients.of_config(clients.config_path(self._config), self._key)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _unpickled, (type(self), self.storage_options, self._local_files())
+
+    def _local_files(self) -> dict[str, Path]:
+        """The absolute paths that the options `config` and `key` stand for in this process."""
+        key = {"key": Path(self._key).absolute()} if self._key else {}
+        return key if self._addresses else {"config": clients.config_path(self._config), **key}
+
+    # Paths ---------------------------------------------------------------------------------------
+
+    @classmethod
+    def _strip_protocol(cls, path: Any) -> Any:
+        if isinstance(path, list):
+            return [cls._strip_protocol(one) for one in path]
+        path = os.fspath(path)
+        if path.startswith("dynamo://"):
+            path = path.removeprefix("dynamo://").removeprefix(address_in(path))
+        return "/" + path.strip("/")
+
+    @staticmethod
+    def _get_kwargs_from_urls(url: str) -> dict[str, str]:
+        address = address_in(url)
+        return {"address": address} if address else {}
+
+    def unstrip_protocol(self, name: str) -> str:
+        address = self._addresses[0] if self._addresses else ""
+        return name if name.startswith("dynamo://") else f"dynamo://{address}{name}"
+
+    def expand_path(
+        self, path: Any, recursive: bool = False, maxdepth: int | None = None, **options: Any
+    ) -> list[str]:
+        selector = Selector(self, recursive, maxdepth, missing_ok=True)
+        if recursive:
+            return list(selector.select(path))
+        found: set[str] = set()  # with missing names: `cat` reports them one by one
+        for name in selector.paths(path):
+            pattern = selector.pattern(name)
+            found.update(self.glob(pattern, maxdepth=maxdepth) if pattern else [name])
+        if not found:
+            raise FileMissing(path)
+        return sorted(found)
+
+    # Contents ------------------------------------------------------------------------------------
+
+    def _open(
+        self,
+        path: str,
+        mode: str = "rb",
+        block_size: int | None = None,
+        autocommit: bool = True,
+        **options: Any,
+    ) -> "FileReader | FileWriter | _BlockReader":
+        if mode == "rb" and "size" in options:  # as `blockcache::` calls it
+            return _BlockReader(self, path, self._manifest(path), block_size)
+        if mode == "rb":
+            return FileReader(self.store, self._manifest(path))
+        self._check_not_made(path)
+        return FileWriter(
+            self.store, path, mode, autocommit=autocommit, published=self.invalidate_cache
+        )
+
+    def _manifest(self, path: str) -> files.Manifest:
+        try:
+            return files.stat(self.store, path)
+        except FileMissing:
+            if self.isdir(path):
+                raise IsAFolder(f"{path!r} is a folder: open a file in it") from None
+            raise
+
+    def _check_not_made(self, path: str) -> None:
+        if path in self._made and self.isdir(path):
+            raise IsAFolder(f"{path!r} is a folder: name a file in it, or remove it")
+
+    # Copying, moving and removing ----------------------------------------------------------------
+
+    def get(
+        self,
+        rpath: Any,
+        lpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> None:
+        selector = Selector(self, recursive, maxdepth, missing_ok=recursive)
+        download(self.store, selector.plan(rpath, lpath, LocalFileSystem()), callback)
+
+    def put(
+        self,
+        lpath: Any,
+        rpath: Any,
+        recursive: bool = False,
+        callback: Callback = DEFAULT_CALLBACK,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> None:
+        pairs = Selector(LocalFileSystem(), recursive, maxdepth).plan(lpath, rpath, self)
+        self._check_targets(pairs)
+        sources, targets = [pair.source for pair in pairs], [pair.target for pair in pairs]
+        super().put(sources, targets, callback=callback, **options)
+
+    def copy(
+        self,
+        path1: Any,
+        path2: Any,
+        recursive: bool = False,
+        maxdepth: int | None = None,
+        on_error: str | None = None,
+        **options: Any,
+    ) -> None:
+        missing_ok = recursive if on_error is None else on_error != "raise"
+        pairs = self._plan(Selector(self, recursive, maxdepth, missing_ok), path1, path2)
+        manifests = files.stat_many(self.store, _source_files(pairs))
+        self._copy(pairs, manifests, autocommit=not self._intrans)
+
+    def cp_file(self, path1: str, path2: str, **options: Any) -> None:
+        self.copy([path1], [path2])
+
+    def mv(
+        self,
+        path1: Any,
+        path2: Any,
+        recursive: bool = False,
+        maxdepth: int | None = None,
+        **options: Any,
+    ) -> None:
+        """Copy all files, and then remove exactly the versions that were copied."""
+        source = os.fspath(path1) if isinstance(path1, os.PathLike) else path1
+        selector = Selector(self, recursive, maxdepth)
+        found = selector.select(source)
+        if selector.paths(source) == selector.paths(path2):
+            return
+        if not recursive:
+            _refuse_folders(found)
+        pairs = self._plan(selector, source, path2)
+        folders = {pair.source: pair.target for pair in pairs if pair.is_folder}
+        self._check_moved(folders, source)
+        readings = self.store.multi_get(_source_files(pairs))
+        manifests = {path: files.newest(path, reading) for path, reading in readings.items()}
+        self._copy(pairs, manifests, autocommit=True)  # a transaction can't undo the removal
+        try:
+            for path, reading in readings.items():
+                files.remove(self.store, path, reading)
+        finally:
+            self._forget(folders.keys() - folders.values())
+
+    def _check_moved(self, folders: dict[str, str], source: Any) -> None:
+        """Check the targets of `folders`. Only a move of contents merges two folders."""
+        is_whole = isinstance(source, str) and not source.endswith("/")
+        for folder, target in folders.items():
+            if paths.is_below(target, folder):
+                raise RequestError(
+                    f"{folder!r} can't be moved into itself, to {target!r}: name a target outside"
+                )
+            if is_whole and folder == self._strip_protocol(source) and self.exists(target):
+                raise FileExistsError(
+                    f"{target!r} exists already: remove it, or move the contents, {folder + '/'!r}"
+                )
+
+    def _plan(self, selector: Selector, source: Any, target: Any) -> list[Pair]:
+        """The checked plan of a copy within the store, without what is in its place already."""
+        pairs = selector.plan(source, target, self)
+        sources = set(_source_files(pairs))
+        pairs = [pair for pair in pairs if pair.source != pair.target]
+        for pair in pairs:
+            if pair.target in sources:
+                raise RequestError(
+                    f"{pair.source!r} would replace {pair.target!r}, which is a source too: "
+                    "use two calls"
+                )
+        self._check_targets(pairs)
+        return pairs
+
+    def _check_targets(self, pairs: Sequence[Pair]) -> None:
+        targets = [pair.target for pair in pairs if not pair.is_folder]
+        for target in targets:
+            self._check_not_made(target)
+        folders = {pair.target for pair in pairs if pair.is_folder} - {"/"}
+        paths.check_writable(self.store, targets, folders)
+
+    def _copy(
+        self, pairs: Sequence[Pair], manifests: dict[str, files.Manifest], autocommit: bool
+    ) -> None:
+        for source, target, is_folder in pairs:
+            if is_folder:
+                if source in self._made:  # it may be empty
+                    self.makedirs(target)
+            elif autocommit:
+                files.write(self.store, target, FileReader(self.store, manifests[source]))
+                self.invalidate_cache()
+            else:
+                with self.open(target, "wb") as file:
+                    shutil.copyfileobj(FileReader(self.store, manifests[source]), file)
+
+    def rm_file(self, path: str) -> None:
+        files.remove(self.store, self._strip_protocol(path))
+        self.invalidate_cache()
+
+    def rm(self, path: Any, recursive: bool = False, maxdepth: int | None = None) -> None:
+        found = Selector(self, recursive, maxdepth, missing_ok=recursive).select(path)
+        if not recursive:
+            _refuse_folders(found)
+        try:
+            for name, kind in found.items():
+                if kind == "file" or not recursive:  # a folder keeps its plain values
+                    files.remove(self.store, name)
+        finally:
+            self._forget(found)
+
+
+class _BlockReader(AbstractBufferedFile):  # type: ignore[misc]
+    """A file that reads through its attribute `cache`, which `blockcache::` replaces."""
+
+    def __init__(
+        self, fs: FileTree, path: str, manifest: files.Manifest, block_size: int | None
+    ) -> None:
+        super().__init__(fs, path, block_size=block_size, size=manifest.size_bytes)
+        self._manifest = manifest
+
+    def _fetch_range(self, start: int, end: int) -> bytes:
+        return b"".join(files.read_range(self.fs.store, self._manifest, start, end))
+
+
+def _source_files(pairs: Iterable[Pair]) -> list[str]:
+    return [pair.source for pair in pairs if not pair.is_folder]
+
+
+def _refuse_folders(types: dict[str, str]) -> None:
+    for name, kind in types.items():
+        if kind == "directory":
+            raise IsAFolder(f"{name!r} is a folder: pass recursive=True")
+
+
+def _unpickled(
+    kind: type[DynamoFileSystem], options: dict[str, Any], local_files: dict[str, Path]
+) -> DynamoFileSystem:
+    """The file system with the sender's `local_files`, whatever the current folder is. A machine
+    that lacks them uses its own."""
+    own = kind(**options)._local_files()
+    for option, path in local_files.items():
+        if path != own[option] and os.access(path, os.R_OK):
+            options = {**options, option: str(path)}
+    return kind(**options)

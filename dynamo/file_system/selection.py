@@ -1,0 +1,153 @@
+"""Which files a call names, and where a copy puts them.
+
+The rules are fsspec's, with one exception: a name that exists is never a pattern. fsspec copies
+while it decides. Here the whole plan comes first, so that a refusal changes nothing.
+"""
+
+import glob
+import os
+import posixpath
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from fsspec.spec import AbstractFileSystem
+from fsspec.utils import other_paths
+
+from dynamo.errors import RequestError
+from dynamo.file_system.tree import FileTree
+from dynamo.paths import parents
+
+
+class Pair(NamedTuple):
+    """A file or a folder, and the path of its copy."""
+
+    source: str
+    target: str
+    is_folder: bool
+
+
+@dataclass(frozen=True)
+class Selector:
+    """Finds the sources of one call in `fs`."""
+
+    fs: AbstractFileSystem
+    recursive: bool
+    maxdepth: int | None
+    missing_ok: bool = False
+    """Whether some names of a list may be missing."""
+
+    def __post_init__(self) -> None:
+        if self.maxdepth is not None and self.maxdepth < 1:
+            raise RequestError(f"maxdepth must be at least 1, not {self.maxdepth}")
+
+    def select(self, given: Any) -> dict[str, str]:
+        """The type of everything that a name, a pattern or a list of them selects, by path. Raises
+        `FileNotFoundError` if that is nothing."""
+        paths = self.paths(given)
+        found = self._files_among(paths)
+        for path in [path for path in paths if path not in found]:
+            pattern = self.pattern(path)
+            found |= self._matches(pattern) if pattern else self._tree(path, self.maxdepth)
+        if not found:
+            raise FileNotFoundError(f"no file matches {given!r}")
+        return dict(sorted(found.items()))
+
+    def paths(self, given: Any) -> list[str]:
+        names = [given] if isinstance(given, str | os.PathLike) else given
+        return [self.fs._strip_protocol(name) for name in names]
+
+    def pattern(self, path: str) -> str:
+        """`path` as a pattern in which an existing folder matches only itself; "" for a name."""
+        if not glob.has_magic(path):
+            return ""
+        for name in filter(glob.has_magic, (path, *parents(path))):
+            if self.fs.exists(name):
+                rest = path.removeprefix(name)
+                return glob.escape(name) + rest if glob.has_magic(rest) else ""
+        return path
+
+    def plan(self, source: Any, target: Any, target_fs: AbstractFileSystem) -> list[Pair]:
+        """What a copy to `target_fs` creates. Raises `RequestError` if two sources would become
+        one file."""
+        if isinstance(target, str | os.PathLike):
+            pairs = self._to_one(source, os.fspath(target), target_fs)
+        else:
+            pairs = self._to_each(source, [target_fs._strip_protocol(one) for one in target])
+        planned = list(dict.fromkeys(pairs))
+        by_target: dict[str, Pair] = {}
+        for pair in planned:
+            other = by_target.setdefault(pair.target, pair)
+            if other != pair and not (other.is_folder and pair.is_folder):
+                raise RequestError(
+                    f"{other.source!r} and {pair.source!r} would both become {pair.target!r}: "
+                    "give each its own target"
+                )
+        return planned
+
+    def _to_one(self, source: Any, target: str, target_fs: AbstractFileSystem) -> Iterator[Pair]:
+        to = target_fs._strip_protocol(target)
+        is_list = not isinstance(source, str)
+        if is_list or self.pattern(path := self.fs._strip_protocol(source)):
+            found = self._copied(self.select(source))
+            if found:
+                targets = other_paths(list(found), to, exists=len(found) == 1, flatten=is_list)
+                for name, copy in zip(found, targets):
+                    yield Pair(name, copy or "/", found[name] == "directory")
+            return
+        found = self.select(path)
+        only_contents = source.endswith("/") and found.get(path) == "directory"
+        if not only_contents and (target.endswith("/") or target_fs.isdir(to)):
+            to = posixpath.join(to, posixpath.basename(path))
+        yield from self._renamed(found, path, to)
+
+    def _to_each(self, source: Any, targets: list[str]) -> Iterator[Pair]:
+        is_list = not isinstance(source, str)
+        sources = self.paths(source) if is_list else list(self._copied(self.select(source)))
+        if len(sources) != len(targets):
+            raise RequestError(f"{len(sources)} sources need as many targets, not {len(targets)}")
+        files = self._files_among(sources)
+        for path, to in zip(sources, targets):
+            if path in files:
+                yield Pair(path, to, is_folder=False)
+            else:
+                yield from self._renamed(self._tree(path, self.maxdepth), path, to)
+
+    def _renamed(self, found: dict[str, str], old: str, new: str) -> Iterator[Pair]:
+        for name, kind in self._copied(found).items():
+            copy = new if name == old else new.rstrip("/") + name.removeprefix(old.rstrip("/"))
+            yield Pair(name, copy, kind == "directory")
+
+    def _copied(self, found: dict[str, str]) -> dict[str, str]:
+        """A folder itself is copied only together with all that it contains."""
+        if self.recursive and self.maxdepth is None:
+            return found
+        return {name: kind for name, kind in found.items() if kind != "directory"}
+
+    def _files_among(self, paths: list[str]) -> dict[str, str]:
+        """A shortcut for lists: the store finds their files with one call."""
+        if len(paths) > 1 and isinstance(self.fs, FileTree):
+            return _types(self.fs.file_infos(paths))
+        return {}
+
+    def _matches(self, pattern: str) -> dict[str, str]:
+        found = _types(self.fs.glob(pattern, maxdepth=self.maxdepth, detail=True))
+        if self.recursive and self.maxdepth != 1:
+            for folder in [name for name, kind in found.items() if kind == "directory"]:
+                found |= self._tree(folder, self.maxdepth and self.maxdepth - 1)
+        return found
+
+    def _tree(self, path: str, maxdepth: int | None) -> dict[str, str]:
+        try:
+            found = {path: self.fs.info(path)["type"]}
+        except FileNotFoundError:
+            if self.missing_ok:
+                return {}
+            raise
+        if self.recursive:  # for a file too: concurrent writers can make a folder of its name
+            found |= _types(self.fs.find(path, maxdepth, withdirs=True, detail=True))
+        return found
+
+
+def _types(infos: dict[str, dict[str, Any]]) -> dict[str, str]:
+    return {name: info["type"] for name, info in infos.items()}

@@ -1,0 +1,176 @@
+"""The paths of a store as a tree of files and folders.
+
+The store has a folder only while it has files. But programs make a folder and then list it, or
+move files into it. So each process remembers the folders that it has made.
+"""
+
+import errno
+import time
+from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from fsspec.spec import AbstractFileSystem
+
+from dynamo import files, paths
+from dynamo.errors import CorruptData, FileMissing
+from dynamo.store import Reading, Store
+
+Info = dict[str, Any]
+"""What fsspec says of a file or folder: its name, size, type and others."""
+
+LISTED_S = 1.0
+"""How long `info` uses what a listing has said of a file. Libraries list a folder, and then ask for
+each of its files, up to four times."""
+
+_made_folders: WeakKeyDictionary[Store, set[str]] = WeakKeyDictionary()
+
+
+class FileTree(AbstractFileSystem):  # type: ignore[misc]
+    """The methods of a file system that don't touch the contents of files."""
+
+    root_marker = "/"
+    _listed: tuple[float, Mapping[str, Info]] = 0.0, {}
+    """When the latest listing began, and its files."""
+
+    @property
+    def store(self) -> Store:
+        raise NotImplementedError
+
+    # Folders -------------------------------------------------------------------------------------
+
+    @property
+    def _made(self) -> set[str]:
+        """The folders that this process has made, with their parents. Threads share the set."""
+        return _made_folders.setdefault(self.store, set())
+
+    def mkdir(self, path: str, create_parents: bool = True, **options: Any) -> None:
+        self.makedirs(path)
+
+    def makedirs(self, path: str, exist_ok: bool = False) -> None:
+        """Make a folder and its parents. It is never an error that they exist."""
+        path = self._strip_protocol(path)
+        if path != "/" and path not in self._made:
+            paths.check_writable(self.store, [], folders=[path])
+            self._made.update([path, *paths.parents(path)])
+            self.invalidate_cache()
+
+    def rmdir(self, path: str) -> None:
+        """Remove an empty folder. It may have gone already, with its last file."""
+        path = self._strip_protocol(path)
+        if self.isfile(path) or self._children(path):
+            raise OSError(errno.ENOTEMPTY, "not an empty folder; use rm(recursive=True)", path)
+        self._forget([path])
+
+    def _forget(self, folders: Iterable[str]) -> None:
+        """Forget those of `folders` that contain no other made folder."""
+        if gone := self._made.intersection(folders):
+            kept = {parent for one in self._made - gone for parent in paths.parents(one)}
+            self._made.difference_update(gone - kept)
+        self.invalidate_cache()
+
+    # Listings ------------------------------------------------------------------------------------
+
+    def info(self, path: str, **options: Any) -> Info:
+        path = self._strip_protocol(path)
+        if listed := self._just_listed(path):
+            return dict(listed)
+        reading = self.store.get(path)
+        if reading.values:
+            return _file_info(path, reading)
+        if path == "/" or path in self._made or any(self.store.list(path + "/")):
+            return _folder_info(path)
+        raise FileMissing(path)
+
+    def _just_listed(self, path: str) -> Info | None:
+        """What the latest listing says of a file, if it can't have changed through this process."""
+        listed_at, infos = self._listed
+        is_new = listed_at > max(files.Changes.latest_at, time.monotonic() - LISTED_S)
+        return infos.get(path) if is_new else None
+
+    def exists(self, path: str, **options: Any) -> bool:
+        return self._type(path) != ""
+
+    def isfile(self, path: str) -> bool:
+        return self._type(path) == "file"
+
+    def isdir(self, path: str) -> bool:
+        return self._type(path) == "directory"
+
+    def _type(self, path: str) -> str:
+        """The type of a file or folder; "" if there is none. fsspec's own methods would also take
+        an unreachable cluster for a missing file."""
+        try:
+            return str(self.info(path)["type"])
+        except FileNotFoundError:
+            return ""
+
+    def ls(self, path: str, detail: bool = True, refresh: bool = False, **options: Any) -> Any:
+        path = self._strip_protocol(path)
+        infos = None if refresh else self.dircache.get(path)
+        if infos is None:
+            infos = self._children(path)
+            if not infos and (info := self.info(path))["type"] != "directory":
+                infos = [info]
+            self.dircache[path] = infos
+        return list(infos) if detail else [info["name"] for info in infos]
+
+    def _children(self, path: str) -> list[Info]:
+        names = list(files.names_in(self.store, path.rstrip("/") + "/"))
+        infos = self.file_infos(name for name in names if not name.endswith("/"))
+        folders = {name[:-1] for name in names if name.endswith("/") and paths.is_path(name[:-1])}
+        folders |= {one for one in self._made.copy() if self._parent(one) == path} - infos.keys()
+        children = [*infos.values(), *map(_folder_info, folders)]
+        return sorted(children, key=lambda info: str(info["name"]))
+
+    def find(
+        self,
+        path: str,
+        maxdepth: int | None = None,
+        withdirs: bool = False,
+        detail: bool = False,
+        **options: Any,
+    ) -> Any:
+        if maxdepth is not None:
+            return super().find(path, maxdepth, withdirs, detail, **options)
+        path = self._strip_protocol(path)
+        found = self.file_infos(files.paths_under(self.store, path))
+        if withdirs:
+            parents = {one for name in found for one in paths.parents(name)}
+            folders = {"/", *self._made, *filter(paths.is_path, parents)}
+            inside = (one for one in folders if one == path or paths.is_below(one, path))
+            found = {name: _folder_info(name) for name in inside} | found
+        return dict(sorted(found.items())) if detail else sorted(found)
+
+    def file_infos(self, names: Iterable[str]) -> dict[str, Info]:
+        """What `info` says of those of `names` that are files, in few round trips."""
+        began_at = time.monotonic()
+        readings = self.store.multi_get(names)
+        infos = {path: _file_info(path, one) for path, one in readings.items() if one.values}
+        self._listed = began_at, infos
+        return infos
+
+    def modified(self, path: str) -> datetime:
+        return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
+
+    def invalidate_cache(self, path: str | None = None) -> None:
+        self.dircache.clear()
+        super().invalidate_cache(path)
+
+
+def _file_info(path: str, reading: Reading) -> Info:
+    try:
+        manifest = files.manifests_in(path, reading)[0]
+    except CorruptData:  # a plain value under a path
+        return {"name": path, "size": len(reading.values[0]), "type": "other"}
+    return {
+        "name": path,
+        "size": manifest.size_bytes,
+        "type": "file",
+        "mtime": manifest.modified_at,
+    }
+
+
+def _folder_info(path: str) -> Info:
+    return {"name": path, "size": 0, "type": "directory"}

@@ -1,0 +1,110 @@
+"""The paths of files in a store, and the rule that no name is both a file and a folder.
+
+    path = ("/" name)+        a name is not empty, "." or ".."
+
+A folder has no key: it exists while a path begins with it. The store has no transactions, so
+writers check the rule before they write, and two that write at the same moment can break it. They
+skip the check while too few nodes answer it, because the store must stay writable.
+"""
+
+import os
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+
+from dynamo.errors import BatchFailed, IsAFolder, NotAFolder, QuorumFailed, RequestError
+from dynamo.store import Store, check_key
+
+SKIPPED_KEYS = 1000
+"""A listing reads this many keys that it does not need before it starts again behind them."""
+
+
+def is_path(key: str) -> bool:
+    root, *names = key.split("/")
+    return not root and bool(names) and not any(name in ("", ".", "..") for name in names)
+
+
+def check_path(path: str) -> None:
+    """Raise `RequestError` if `path` can't name a file."""
+    if not is_path(path):
+        raise RequestError(
+            f"{path!r} can't name a file in the store: a path begins with / and has "
+            "no empty part and no '.' or '..', as in /books/emma.txt"
+        )
+    check_key(path)
+
+
+def parents(path: str) -> Iterator[str]:
+    """The folders that contain `path`, without the root.
+
+    >>> list(parents("/books/austen/emma.txt"))
+    ['/books/austen', '/books']
+    """
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
+def is_below(path: str, folder: str) -> bool:
+    """True if `folder` contains `path`, at any depth."""
+    return path != folder and path.startswith(folder.rstrip("/") + "/")
+
+
+def check_writable(store: Store, paths: Collection[str], folders: Collection[str] = ()) -> None:
+    """Raise `RequestError` unless all `paths` can be files, and all `folders` folders."""
+    for path in (*paths, *folders):
+        check_path(path)
+    _check_apart(paths)
+    check_folders(store, {*folders, *(parent for path in paths for parent in parents(path))})
+    with suppress(QuorumFailed):
+        for folder in _folders_among(store, paths):
+            raise IsAFolder(
+                f"{folder!r} is a folder, so it can't be a file: name a file in it, or delete it"
+            )
+
+
+def check_folders(store: Store, folders: Iterable[str]) -> None:
+    """Raise `NotAFolder` if one of `folders`, or a folder that contains it, is a file."""
+    names = {name for folder in folders for name in (folder, *parents(folder))}
+    with suppress(QuorumFailed, BatchFailed):
+        for name, reading in store.multi_get(sorted(names)).items() if names else ():
+            if reading.values:
+                raise NotAFolder(
+                    f"{name!r} is a file, so it can't be a folder: choose another name, or "
+                    "delete it"
+                )
+
+
+def check_downloadable(keys: Collection[str]) -> None:
+    """Raise `RequestError` unless `keys` can name local files. Any writer can put a key such as
+    /books/../x, which leads out of the folder of a download."""
+    for key in keys:
+        if not is_path(key) or "\0" in key:
+            raise RequestError(
+                f"the key {key!r} can't name a local file, so nothing was downloaded: save it with "
+                "`dynamo get KEY -o FILE` if you need it, and delete it"
+            )
+    _check_apart(keys)
+
+
+def _check_apart(paths: Collection[str]) -> None:
+    """Raise `NotAFolder` if one of `paths` contains another."""
+    if both := {parent for path in paths for parent in parents(path)}.intersection(paths):
+        raise NotAFolder(f"{min(both)!r} can't be both a file and a folder: rename the file")
+
+
+def _folders_among(store: Store, paths: Iterable[str]) -> Iterator[str]:
+    """Those of `paths` that contain files. It merges the sorted paths with a listing, so that many
+    paths need few requests."""
+    prefixes = sorted(path + "/" for path in paths)
+    common = os.path.commonprefix(prefixes)  # noqa: RUF071  # listings take any prefix
+    keys: Iterator[str] = iter(())
+    key = ""
+    for prefix in prefixes:
+        if key <= prefix:
+            key = next((one for one in islice(keys, SKIPPED_KEYS) if one > prefix), "")
+        if not key:
+            keys = store.list(common, after=prefix)
+            if not (key := next(keys, "")):
+                return
+        if key.startswith(prefix):
+            yield prefix[:-1]
