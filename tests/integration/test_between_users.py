@@ -1,0 +1,226 @@
+"""Two users of one cluster: what one writes reaches neither the process nor the terminal of the
+other."""
+
+import contextlib
+import io
+import os
+import pty
+import subprocess
+import sys
+import time
+import zlib
+from pathlib import Path, PurePosixPath
+
+import msgspec
+import pytest
+from click.testing import CliRunner
+from msgspec.structs import replace
+
+from dynamo import files
+from dynamo.cli.cluster_keys import SETTING
+from dynamo.cli.local_cluster import write_config
+from dynamo.cli.mapreduce import main
+from dynamo.errors import DynamoError
+from dynamo.keyfiles import Role
+from dynamo.manifest import Chunk
+from mapreduce import Cluster, Job, Mapper, Reducer, Step
+from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
+from mapreduce.jobs import store_keys
+from tests.integration.test_keys import Keyed
+from tests.mapreduce.data.formats.reads import encoded
+from tests.running import running
+from tests.waiting import DEADLINE_S, wait_until
+
+pytestmark = pytest.mark.slow
+
+OBJECTS = [(number, PurePosixPath(f"/{number}")) for number in range(200)]
+"""Harmless, but not plain data."""
+CONTROLS = "\x1b]2;x\x07\x9b\x08"
+ESCAPED = r"\x1b]2;x\x07\x9b\x08"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("shared")
+    config = write_config(folder, nodes=1, masters=1, workers=1, slots=1, settings=SETTING)
+    with running(config) as servers:
+        yield Keyed(config, servers, folder)
+
+
+@pytest.fixture(scope="module")
+def ann(cluster):
+    with Cluster(cluster.config.path, key=cluster.add("ann", Role.USER)) as hers:
+        yield hers
+
+
+@pytest.fixture(scope="module")
+def eve(cluster):
+    with Cluster(cluster.config.path, key=cluster.add("eve", Role.USER)) as hers:
+        yield hers
+
+
+def environment(cluster):
+    return {"DYNAMO_KEY": f"{cluster.folder}/ann.key", "DYNAMO_CONFIG": str(cluster.config.path)}
+
+
+def ann_types(cluster, *words):
+    return CliRunner().invoke(main, words, env=environment(cluster), color=True)
+
+
+def paths_mapper():
+    class Paths(Mapper):
+        def map(self, key, value):
+            yield value, PurePosixPath(f"/{value}")
+
+    return Paths
+
+
+def objects_of(person, name, output_format="pickle", **options):
+    job = Job(name, mapper=paths_mapper(), reducer=Reducer, output_format=output_format, **options)
+    return person.submit(job, "range:200", name=name, output=f"/out/{name}").results()
+
+
+def read_in_a_job(person, path, input_format="pickle"):
+    job = Job("read", mapper=Mapper, input_format=input_format, split_bytes=900, max_attempts=1)
+    return sorted(person.submit(job, path).results())
+
+
+def put(person, path, content):
+    files.write(person.store, path, io.BytesIO(content))
+
+
+@pytest.mark.parametrize(
+    ("name", "output_format", "merged"),
+    [("parts", "pickle", False), ("one", "pickle", True), ("small", "pickle:compress=gzip", False)],
+)
+def test_a_result_loads_until_it_is_changed(cluster, ann, eve, name, output_format, merged):
+    result = objects_of(ann, name, output_format, reducers=2, merged=merged, total_order=True)
+    assert list(result) == read_in_a_job(ann, result.output) == OBJECTS
+    put(eve, f"{result.output}/{result.parts[-1]}", encoded(output_format, [(1, "forged")]))
+    for changed in result, ann.job(name).results(trust=True):
+        with pytest.raises(OutputChanged):
+            list(changed)
+    assert "was changed after" in ann_types(cluster, "output", name, "--merged").stderr
+    with pytest.raises(JobFailed, match="was changed after"):
+        read_in_a_job(ann, result.output)
+
+
+def test_an_added_file_is_not_trusted(cluster, ann, eve):
+    result = objects_of(ann, "added")
+    put(eve, "/out/added/part-00007", encoded("pickle", OBJECTS))
+    assert sorted(result) == OBJECTS
+    assert "was changed after" in ann_types(cluster, "output", "added", "--merged").stderr
+    with pytest.raises(JobFailed, match="only as plain data"):
+        read_in_a_job(ann, result.output)
+
+
+def test_the_keys_of_a_run_are_out_of_reach(ann, eve):
+    objects_of(ann, "reserved")
+    run = ann.job("reserved").record()["run"]
+    with pytest.raises(DynamoError, match="may not write"):
+        eve.store.delete(next(eve.store.list(store_keys.output_digests(run))))
+    with pytest.raises(JobError, match="is a run of job 'reserved'"):
+        objects_of(eve, run)
+
+
+def test_objects_of_another_person_load_only_on_request(cluster, ann, eve):
+    objects_of(eve, "hers")
+    with pytest.raises(BadRecord, match="only as plain data"):
+        list(ann.job("hers").results())
+    with pytest.raises(JobFailed, match="only as plain data"):
+        read_in_a_job(ann, "/out/hers")
+    assert sorted(ann.job("hers").results(trust=True)) == OBJECTS
+    assert read_in_a_job(ann, "/out/hers", "pickle:trust=yes") == OBJECTS
+    for words in ("output", "hers", "--merged"), ("replay", "hers", "map-00000"):
+        assert "--trust" in ann_types(cluster, *words).stderr
+        assert ann_types(cluster, *words, "--trust").stdout.startswith("0\t/0\n")
+    assert "--trust" in ann_types(cluster, "run_job", "hers", "--update").stderr
+
+
+def test_plain_data_of_another_person_loads(ann, eve):
+    result = eve.submit(Job("plain", mapper=Mapper), "range:3", name="plain").results()
+    assert len(list(result)) == 3
+    assert list(ann.job("plain").results()) == read_in_a_job(ann, result.output) == list(result)
+
+
+def test_without_digests_even_the_owner_gets_only_plain_data(cluster, ann, eve):
+    """Older releases stored none."""
+    objects_of(ann, "older")
+    with cluster.client(cluster.server_key) as store:
+        store.multi_delete(store.list(store_keys.output_digests(ann.job("older").record()["run"])))
+    with pytest.raises(BadRecord, match="only as plain data"):
+        list(ann.job("older").results())
+    assert sorted(ann.job("older").results(trust=True)) == OBJECTS
+
+
+@pytest.mark.parametrize("change", ["none", "added", "chunks"])
+def test_data_between_steps_is_what_the_job_wrote(ann, eve, tmp_path, change):
+    class Held(Mapper):
+        def setup(self):
+            (tmp_path / "waits").touch()
+            while not (tmp_path / "go").exists():
+                time.sleep(0.01)
+
+    first = Step(mapper=paths_mapper(), reducer=Reducer, reducers=1)
+    job = Job("steps", steps=[first, Step(mapper=Held), Step(mapper=Mapper)], max_attempts=1)
+    handle = ann.submit(job, "range:200")
+    wait_until((tmp_path / "waits").exists, "the second step")
+    folder = f"/_runs/{handle.record()['run']}"
+    if change == "added":
+        put(eve, f"{folder}/step-2/part-00009", encoded("pickle", [(1, "forged")]))
+    elif change == "chunks":
+        change_in_place(eve.store, f"{folder}/step-1/part-00000")
+    (tmp_path / "go").touch()
+    if change == "none":
+        assert list(handle.results()) == OBJECTS
+    else:
+        with pytest.raises(JobFailed, match="was changed after"):
+            handle.results()
+
+
+def change_in_place(store, path):
+    """Change a file of one chunk, but not its size, time and keys. Its checksum is right."""
+    manifest = files.stat(store, path)
+    content = b"".join(files.read(store, path))[::-1]
+    store.put(manifest.chunk_keys[0], content)
+    extent = replace(manifest.extents[0], chunks=(Chunk(len(content), zlib.crc32(content)),))
+    store.put(path, msgspec.msgpack.encode(replace(manifest, extents=(extent,))))
+
+
+def test_control_characters_of_a_job_are_shown_as_escapes(cluster, ann, eve, capsys):
+    class Noisy(Mapper):
+        def map(self, key, value):
+            print(CONTROLS)
+            self.context.count(CONTROLS)
+            yield key, value
+
+    class Fails(Reducer):
+        def reduce(self, key, values):
+            raise ValueError(CONTROLS)
+
+    job = Job("noisy", mapper=Noisy, reducer=Fails, max_attempts=1)
+    eve.submit(job, "range:1", name="noisy", output=f"/out/{CONTROLS}")
+    ann.job("noisy").wait(printed=True)
+    with pytest.raises(JobFailed) as failure:
+        ann.job("noisy").results()
+    wait_until(lambda: ann.job("noisy").logs("map"), "the log")
+    assert CONTROLS not in capsys.readouterr().err
+    commands = ["status", "noisy"], ["logs", "noisy"], ["jobs"]
+    for shown in str(failure.value), *(ann_types(cluster, *words).output for words in commands):
+        assert ESCAPED in shown
+        assert not set("\x07\x9b\x08") & set(shown)
+
+
+def test_a_terminal_gets_escaped_keys_and_a_pipe_exact_ones(cluster, ann, eve):
+    eve.store.put(f"odd{CONTROLS}", b"")
+
+    def ls(stdout):
+        command = [Path(sys.executable).with_name("dynamo"), "ls", "odd"]
+        env = os.environ | environment(cluster)
+        return subprocess.run(command, stdout=stdout, env=env, timeout=DEADLINE_S, check=True)
+
+    assert ls(subprocess.PIPE).stdout.decode() == f"odd{CONTROLS}\n"
+    with contextlib.ExitStack() as stack:
+        screen, terminal = (stack.enter_context(os.fdopen(fd, "rb")) for fd in pty.openpty())
+        ls(terminal)
+        assert screen.readline().decode().strip() == f"odd{ESCAPED}"

@@ -1,0 +1,105 @@
+"""Wherever a replacement stops, the old output or the new one is left, and nothing else."""
+
+from itertools import count
+
+import pytest
+
+from dynamo.errors import DynamoError
+from dynamo.manifest import SMALL_BYTES
+from mapreduce.errors import OutputExists
+from tests.mapreduce.data.outputs.places import KINDS, StorePlace, place_of
+
+OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
+NEW = {"part-00000": b"n" * 2 * SMALL_BYTES, "part-00001": b"new"}
+EXPECTED = {"": NEW, "merged": {"merged": b"".join(NEW.values())}}
+SUMMARY = {"job": "wc"}
+
+
+def written(place, contents):
+    return [place.output.write(name, "a", [(data, 1)]) for name, data in contents.items()]
+
+
+def prepared(place):
+    """Commit the old output, and return the parts of the new one."""
+    place.output.commit(written(place, OLD), SUMMARY)
+    return written(place, NEW)
+
+
+def complete(place):
+    visible = place.visible()
+    assert visible.pop("_SUCCESS")
+    return visible
+
+
+def is_cut(place, number, forever, method, *arguments):
+    """Call a method of the output, whose write `number` fails. False if it makes fewer."""
+    faults = place.faulty(number, forever=forever)
+    try:
+        getattr(place.output, method)(*arguments)
+    except (OSError, DynamoError):
+        assert faults.seen
+    place.healed()
+    return faults.seen
+
+
+@pytest.mark.parametrize("then", ["repeat", "recover"])
+@pytest.mark.parametrize("forever", [False, True])
+@pytest.mark.parametrize("merged", EXPECTED)
+@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "s3"])
+def test_a_failure_of_any_write_loses_nothing(kind, merged, forever, then, tmp_path):
+    place = place_of(kind, tmp_path)
+    for number in count():
+        parts = prepared(place)
+        was_cut = is_cut(place, number, forever, "replace", "run", parts, SUMMARY, merged)
+        if place.output.summary() is not None:
+            assert complete(place) in (OLD, EXPECTED[merged])
+        is_new = then == "repeat" or place.output.is_replaced_by("run")
+        if then == "repeat":
+            place.output.replace("run", parts, SUMMARY, merged)
+        else:
+            next(n for n in count() if not is_cut(place, n, True, "recover", "run"))
+        for part in () if is_new else parts:
+            place.output.discard(part)
+        place.output.abandon()
+        assert complete(place) == (EXPECTED[merged] if is_new else OLD)
+        place.output.retract()
+        assert place.held() == 0
+        if not was_cut:
+            break
+    assert number > 8
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_other_files_stay_and_the_output_of_another_job_is_refused(kind, tmp_path):
+    place = place_of(kind, tmp_path)
+    parts = prepared(place)
+    place.occupy()
+    with pytest.raises(OutputExists):
+        place.output.replace("run", parts, {"job": "other"})
+    place.output.back_up("run")
+    place.output.recover("run")
+    assert complete(place) == {**OLD, "old": b"old"}
+    place.output.replace("run", parts, SUMMARY)
+    assert complete(place) == {**NEW, "old": b"old"}
+
+
+def test_a_master_that_pauses_before_any_write_does_not_harm_its_successor():
+    class Pause:
+        def __init__(self, place, writes):
+            self.place, self.parts, self.left = place, prepared(place), count(writes, -1)
+
+        def check(self, operation):
+            if next(self.left) == 0:
+                self.replace()  # the successor
+
+        def replace(self):
+            self.place.output.replace("run", self.parts, SUMMARY)
+
+    for writes in count():
+        place = StorePlace()
+        pause = place.store.faults = Pause(place, writes)
+        pause.replace()
+        assert complete(place) == NEW
+        if next(pause.left) >= 0:
+            break
+    assert writes > 8
