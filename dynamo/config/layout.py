@@ -1,13 +1,13 @@
 """The layout of a cluster: its hosts, and the workers of each."""
 
 import itertools
-import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from dynamo.config.model import HostConfig, LimitsConfig, MasterConfig, NodeConfig, WorkerConfig
 from dynamo.config.sections import Section
+from dynamo.cpus import usable_cpus
 
 LIMITS = ("cpu_share", "memory_mb", "disk_mb", "open_files", "processes")
 """The keys that a sandbox enforces."""
@@ -42,7 +42,7 @@ def workers(
             placements = _with_count(placements, on_host, host, count, names)
     workers_on = Counter(worker.host for worker in placements)
     return tuple(
-        _worker(worker, max(1, _cpus() // workers_on[worker.host])) for worker in placements
+        _worker(worker, max(1, usable_cpus() // workers_on[worker.host])) for worker in placements
     )
 
 
@@ -129,10 +129,3 @@ def _host(name: str, section: Section | None, folder: str) -> HostConfig:
         section.get("folder") or folder,
         section.get("python") or "",
     )
-
-
-def _cpus() -> int:
-    try:
-        return len(os.sched_getaffinity(0))
-    except AttributeError:  # not on this platform
-        return os.cpu_count() or 1

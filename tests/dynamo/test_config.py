@@ -1,6 +1,5 @@
 """cluster.ini: what it gives, its defaults, and one clear line for each mistake."""
 
-import os
 import re
 from pathlib import Path
 
@@ -78,7 +77,7 @@ def test_one_node_alone_needs_no_quorums_in_the_file(tmp_path: Path) -> None:
 def test_slots_share_the_machine(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cpus: int, slots: int
 ) -> None:
-    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: set(range(cpus)), False)
+    monkeypatch.setattr("dynamo.config.layout.usable_cpus", lambda: cpus)
     text = THREE_NODES.replace("slots = 5", "") + "[worker x]\nnode = a\n"
     assert [worker.slots for worker in load_text(tmp_path, text).workers] == [slots, slots]
 
