@@ -15,7 +15,7 @@ from mapreduce.data.slices import Slice
 class LocalSource:
     """Local files. An input is a file, a folder or a glob. Slices are relative to `folder`."""
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str = "") -> None:
         self._folder = folder
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
