@@ -7,8 +7,8 @@ from typing import Any
 
 import msgspec
 
-from dynamo import files
-from dynamo.errors import UNDECODABLE, DynamoError
+from dynamo import files, paths
+from dynamo.errors import UNDECODABLE, DynamoError, NotAFolder
 from dynamo.files import Manifest
 from dynamo.store import Store
 from mapreduce.data.locations import SUCCESS
@@ -16,7 +16,7 @@ from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.parts import Part, is_main, made_by_commit
 from mapreduce.data.outputs.store_backup import StoreBackup
 from mapreduce.data.parallel import in_parallel
-from mapreduce.errors import OutputExists
+from mapreduce.errors import JobError, OutputExists
 
 
 class StoreOutput(Output):
@@ -36,12 +36,16 @@ class StoreOutput(Output):
         in_parallel(
             lambda: found.extend(self._store.get(self._folder).values),
             lambda: found.extend(islice(self._store.list(self._folder + "/"), 1)),
+            self.check_writable,
         )
         if found:
             raise OutputExists(self._folder)
 
     def check_writable(self) -> None:
-        """Nothing to do: servers can write every folder of the store."""
+        try:
+            paths.check_folders(self._store, paths.parents(self._folder))
+        except NotAFolder as error:
+            raise JobError(f"the output {self} can't be written: {error}") from None
 
     def open(self, name: str, attempt: str) -> "StorePartWriter":
         return StorePartWriter(self._store, name, self._run)

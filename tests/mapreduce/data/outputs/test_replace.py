@@ -6,7 +6,8 @@ import pytest
 
 from dynamo.errors import DynamoError
 from dynamo.manifest import SMALL_BYTES
-from mapreduce.errors import OutputExists
+from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.errors import JobError, OutputExists
 from tests.mapreduce.data.outputs.places import KINDS, StorePlace, place_of
 
 OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
@@ -103,3 +104,10 @@ def test_a_master_that_pauses_before_any_write_does_not_harm_its_successor():
         if next(pause.left) >= 0:
             break
     assert writes > 8
+
+
+def test_a_file_is_not_replaced_by_a_folder_of_outputs():
+    place = StorePlace()
+    place.occupy()
+    with pytest.raises(JobError, match="can't be written"):
+        StoreOutput(place.store, "/out/old/more/wc").check_absent()
