@@ -12,6 +12,7 @@ from typing import Any, ClassVar, Literal, Protocol
 from mapreduce.api import Pair
 from mapreduce.data import codecs
 from mapreduce.data.codecs import Codec, Compressor
+from mapreduce.data.formats import arrays
 from mapreduce.data.formats.ranges import BlocksReader, whole_file
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord, JobError, NotAPair, is_pair
@@ -134,6 +135,10 @@ class Encoder(Protocol):
     next_pairs: int
     """The best number of pairs for the next call of `add`, from the size of earlier pairs."""
 
+    @property
+    def schema(self) -> str:
+        """The names and types of the finished file's columns; "" if the format stores none."""
+
     def add(self, pairs: list[Pair]) -> bytes:
         """Encode pairs. Returns the output that is ready, maybe none. Raises `BadRecord` for an
         object that is not a pair or that the format can't write."""
@@ -208,6 +213,8 @@ class BlockFormat(WriteFormat):
 class BlockEncoder:
     """Encodes pairs in blocks, and compresses the output if there is a compressor."""
 
+    schema = ""
+
     def __init__(
         self, write: Callable[[list[Pair]], bytes], head: bytes, compressor: Compressor | None
     ) -> None:
@@ -217,7 +224,8 @@ class BlockEncoder:
         self.next_pairs = FIRST_PAIRS
 
     def add(self, pairs: list[Pair]) -> bytes:
-        data = self._write(checked(pairs))
+        with arrays.in_full():
+            data = self._write(checked(pairs))
         self.next_pairs = fitting_pairs(len(pairs), len(data))
         return self._compressed(self._with_head(data))
 

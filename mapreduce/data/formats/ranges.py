@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from mapreduce.data.slices import Reader, Slice
 
 READ_ON_BYTES = 64 << 10
-"""The size of reads after a slice that ends inside a record."""
+READ_ON_MOST_BYTES = 4 << 20
+"""The first and the largest size of reads after a slice that ends inside a record."""
 
 
 def stop_of(part: Slice) -> int:
@@ -29,12 +30,14 @@ def bytes_from(part: Slice, reader: Reader, start: int) -> Iterator[bytes]:
 
 def bytes_after(part: Slice, reader: Reader, start: int) -> Iterator[bytes]:
     """The bytes from `start`, at the end of a slice or after it, up to the file's end. They are
-    read in small blocks when they are needed."""
+    read in growing blocks when they are needed."""
     if not part.splittable:
         return
-    while block := b"".join(reader.read(part, start, start + READ_ON_BYTES)):
+    size_bytes = READ_ON_BYTES
+    while block := b"".join(reader.read(part, start, start + size_bytes)):
         yield block
         start += len(block)
+        size_bytes = min(2 * size_bytes, READ_ON_MOST_BYTES)
 
 
 def whole_file(name: str) -> Slice:

@@ -205,7 +205,7 @@ class ReadRows(LineFormat):
         rows, positions = next((batch for batch in first if batch[0]), ([], []))
         if not rows:
             return [], batches
-        names, header = rows[0], positions[0]
+        names, header = _numbered(rows[0]), positions[0]
         if len(set(names)) != len(names):
             raise BadRecord(
                 f"the header of {part.path!r} names a field twice: {shown(names)}; if the names "
@@ -234,6 +234,21 @@ class _Header:
 
     names: Row = field(default_factory=list)
     is_checked: bool = False
+
+
+def _numbered(names: Row) -> Row:
+    """The names in a header. Spreadsheets save columns without a name; all but the first of these
+    get the name that pandas gives them.
+
+    >>> _numbered(["shop", "", "sold", ""])
+    ['shop', '', 'sold', 'Unnamed: 3']
+    """
+    if names.count("") < 2 or not any(names):
+        return names
+    first = names.index("")
+    return [
+        f"Unnamed: {at}" if name == "" and at > first else name for at, name in enumerate(names)
+    ]
 
 
 def _with_small_first(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:

@@ -10,14 +10,12 @@ import pyarrow.compute
 import pyarrow.csv
 
 from mapreduce.api import Pair
-from mapreduce.data.formats import columns, deferred_pandas
+from mapreduce.data.formats import columns
 from mapreduce.data.formats.contract import TableBatch
 from mapreduce.data.formats.encodings import UTF8
 from mapreduce.data.formats.textfile import TextBlock, place
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadPair, BadRecord
-
-deferred_pandas.defer()
 
 PAIRS = 4096
 """The number of rows that are converted to Python objects at a time."""
@@ -118,18 +116,20 @@ def joined(records: Sequence[Pair]) -> TableBatch:
 
 
 class TablePairs(Iterable[Pair]):
-    """The rows of a table as pairs of Python objects. Raises `BadPair` if the table does not have
-    two columns, or has a time that Python's types can't represent.
+    """The rows of a table or data frame as pairs of Python objects. Raises `BadPair` if it does not
+    have two columns, or has a time that Python's types can't represent.
 
     >>> list(TablePairs(pyarrow.table({"word": ["to", "be"], "count": [2, None]})))
     [('to', 2), ('be', None)]
     """
 
     def __init__(self, table: Any) -> None:
+        if not isinstance(table, pyarrow.Table):
+            table = _table_of_frame(table)
         if table.num_columns != 2:
             raise BadPair(
                 f"the table has the columns {', '.join(table.column_names) or '(none)'}: return "
-                "two, the keys and the values"
+                "two, the keys and the values; table.to_struct_array() makes one column of several"
             )
         self.table = table
 
@@ -143,3 +143,14 @@ class TablePairs(Iterable[Pair]):
                     "microseconds or to strings"
                 ) from None
             yield from zip(keys, values)
+
+
+def _table_of_frame(frame: Any) -> Any:
+    """The columns of a `RecordBatch` or a data frame, without the index that pandas has."""
+    try:
+        return pyarrow.table(frame).select(range(len(frame.columns)))
+    except (pyarrow.ArrowException, TypeError, ValueError, OverflowError) as error:
+        raise BadPair(
+            f"the {type(frame).__name__} can't be converted to a pyarrow.Table: {error}; return "
+            "pairs instead"
+        ) from None

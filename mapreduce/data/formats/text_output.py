@@ -16,6 +16,7 @@ from operator import itemgetter
 from typing import Any
 
 from mapreduce.api import Pair
+from mapreduce.data.formats import arrays
 from mapreduce.data.formats.contract import (
     BlockFormat,
     Errors,
@@ -49,6 +50,12 @@ class WriteText(BlockFormat):
         return separator(self.separator).encode() if self.keys else None
 
     def write(self, pairs: list[Pair]) -> bytes:
+        data = self._lines(pairs)
+        if arrays.may_exist() and b"\n " in data:  # numpy indents the further rows of a matrix
+            return self._lines([(key, arrays.in_one_line(value)) for key, value in pairs])
+        return data
+
+    def _lines(self, pairs: list[Pair]) -> bytes:
         if bytes in set(map(type, map(_KEY, pairs))):
             return self._of_bytes(pairs)
         if self.keys:
@@ -82,7 +89,7 @@ class WriteText(BlockFormat):
             if types == {type(None)}:
                 return b"\n".join([*keys, b""])
         return b"".join(
-            self._line(*pair) if isinstance(pair[0], bytes) else self.write([pair])
+            self._line(*pair) if isinstance(pair[0], bytes) else self._lines([pair])
             for pair in pairs
         )
 

@@ -1,0 +1,33 @@
+"""numpy's arrays as text. By default `str` replaces all but six items of a long array by "...",
+rounds to eight digits, and breaks lines. This module does not import numpy, which takes long."""
+
+import contextlib
+import re
+import sys
+from typing import Any
+
+_ROW_BREAK = re.compile(r"(\],?)\n+ +(?=\[)")
+
+
+def may_exist() -> bool:
+    """False if no value in this process can be an array."""
+    return "numpy" in sys.modules
+
+
+def in_full() -> contextlib.AbstractContextManager[Any]:
+    """A block in which arrays have all their items and digits, also inside lists and dicts."""
+    options = getattr(sys.modules.get("numpy"), "printoptions", None)
+    if options is None:
+        return contextlib.nullcontext()
+    block: contextlib.AbstractContextManager[Any] = options(
+        threshold=sys.maxsize, linewidth=sys.maxsize, floatmode="unique"
+    )
+    return block
+
+
+def in_one_line(value: Any) -> Any:
+    """The text of a value without the line breaks between the rows of matrices, which no option of
+    numpy removes. Values that can't contain an array are returned unchanged."""
+    if isinstance(value, list | tuple | dict) or getattr(value, "ndim", 0) > 1:
+        return _ROW_BREAK.sub(r"\1 ", str(value))
+    return value
