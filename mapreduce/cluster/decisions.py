@@ -1,7 +1,8 @@
 """The decisions of the masters about runs of jobs. Each is made once, by Raft, and is final.
 
     end:SUBJOB      how a subjob ends: "commit SUMMARY", "failed ERROR" or "killed"; after the
-                    SUMMARY may come a newline and entries of the journal, in base64
+                    SUMMARY may come two lines in base64: entries of the journal, and the manifest
+                    of `rewritten_parts`
     retract:SUBJOB  its commit was abandoned: output that has become visible is removed again
 
 So a subjob ends in the same way under every leader. After "commit" its output is that of the
@@ -37,19 +38,32 @@ class Decisions:
         self._threads = threads
 
     def commit(
-        self, subjob: str, summary: Mapping[str, Any], entries: bytes = b""
+        self, subjob: str, summary: Mapping[str, Any], entries: bytes = b"", rewritten: bytes = b""
     ) -> dict[str, Any] | None:
         """Decide that the subjob is committed, and return the decided summary: `summary`, or that
         of an earlier leader. None if it was decided that the subjob ends without output. `entries`
         are those that its journal may lack."""
-        value = f"commit {json.dumps(summary)}\n{base64.b64encode(entries).decode()}"
+        lines = (base64.b64encode(data).decode() for data in (entries, rewritten))
+        value = "\n".join([f"commit {json.dumps(summary)}", *lines])
         kind, _, rest = self._decide(f"end:{subjob}", value).partition(" ")
         return json.loads(rest.partition("\n")[0]) if kind == "commit" else None
 
     def entries(self, subjob: str) -> bytes:
         """The entries that were decided with the subjob's commit; b"" if there are none."""
+        return self._line_of_commit(subjob, 1)
+
+    def rewritten(self, subjob: str) -> bytes:
+        """The manifest of rewritten parts that was decided with the commit; b"" for none."""
+        return self._line_of_commit(subjob, 2)
+
+    def is_decided(self, subjob: str) -> bool:
+        """True if a leader has decided how the subjob ends."""
+        return f"end:{subjob}" in self._election.decided
+
+    def _line_of_commit(self, subjob: str, number: int) -> bytes:
         kind, _, rest = self._election.decided.get(f"end:{subjob}", "").partition(" ")
-        return base64.b64decode(rest.partition("\n")[2]) if kind == "commit" else b""
+        lines = rest.split("\n") if kind == "commit" else []
+        return base64.b64decode(lines[number]) if number < len(lines) else b""
 
     def end(self, subjob: str, state: JobState, error: str) -> None:
         """Decide that the subjob ends without output."""

@@ -24,7 +24,7 @@ from gevent.pool import Group
 
 from dynamo.errors import UNDECODABLE, CorruptData, DynamoError
 from dynamo.store import Store
-from mapreduce.cluster import history, records, replacement, runs, takeover
+from mapreduce.cluster import history, records, replacement, rewritten_parts, runs, takeover
 from mapreduce.cluster.cleanup_queue import CleanupQueue
 from mapreduce.cluster.decisions import Decisions
 from mapreduce.cluster.election import Election, Undecided
@@ -34,7 +34,9 @@ from mapreduce.cluster.mailbox import Mailbox
 from mapreduce.cluster.masterlog import MasterLog
 from mapreduce.cluster.records import JobRecord
 from mapreduce.cluster.threads import Threads
+from mapreduce.data.outputs import Part
 from mapreduce.errors import JobFailed, OutputExists, TermOver
+from mapreduce.jobs import schemas
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
@@ -71,7 +73,11 @@ class Dispatcher:
         term: int,
         policy: Policy | None = None,
         name: str = "",
+        *,
+        sandboxed: bool = False,
     ) -> None:
+        self._sandboxed = sandboxed
+        """True if all workers run tasks in a sandbox."""
         self.store = store
         self.election = election
         self.term = term
@@ -323,12 +329,20 @@ class Dispatcher:
         entries = self.journal.last_entries(run.job)
         results = self.scheduler.results(run.job)
         record, status = self.records[run.spec.name], self.scheduler.status(run.job)
+        try:
+            rewritten = self._unify_schemas(run, run.output_parts(results))
+        except Exception as error:
+            self.handle(events.CommitFailed(run.job, str(error)))
+            return
         seconds = time.time() - (record.started_at or time.time())
-        summary = self.decisions.commit(run.job, run.job_summary(status, results, seconds), entries)
+        proposed = run.job_summary(status, results, seconds)
+        summary = self.decisions.commit(run.job, proposed, entries, rewritten)
         if summary is None:
             self.handle(events.CommitFailed(run.job, "an earlier master has ended the job"))
             return
         try:
+            if rewritten := self.decisions.rewritten(run.job):
+                run.rewritten = self.threads.call(rewritten_parts.read, self.store, rewritten)
             self.threads.call(runs.commit, self.store, run, results, summary)
         except OutputExists as error:  # another cluster's job has written there, and keeps it
             self.handle(events.CommitFailed(run.job, str(error)))
@@ -337,6 +351,12 @@ class Dispatcher:
             self.handle(events.CommitFailed(run.job, self._retract(run, str(error))))
         else:
             self.handle(events.JobCommitted(run.job))
+
+    def _unify_schemas(self, run: Run, parts: list[Part]) -> bytes:
+        """Call `rewritten_parts.write`, unless there is no need or an earlier leader has."""
+        if self.decisions.is_decided(run.job) or not schemas.differing(parts):
+            return b""
+        return self.threads.call(rewritten_parts.write, self.store, run, parts, self._sandboxed)
 
     def _retract(self, run: Run, reason: str) -> str:
         """Remove the visible output of a commit that failed for `reason`. Returns the reason, with

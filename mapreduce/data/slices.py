@@ -52,7 +52,7 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     """The size of the file, if its format finds the records of a slice by the file's own index.
     `splittable` is False for these files, too, because they can't be read from just any place."""
     hive_columns: tuple[tuple[str, str], ...] = ()
-    """The name and type of each column in the paths of the job's input files, such as year=2024."""
+    """The name and type of each partition column in the path (`mapreduce.data.formats.hive`)."""
 
     @property
     def size_bytes(self) -> int:

@@ -57,6 +57,13 @@ def _check_outputs(spec: JobSpec) -> None:
             f"files of the format {spec.output_format!r} can't be concatenated: "
             "leave out merged, or choose another format"
         )
+    reads_parquet = all(each.format.startswith("parquet") for each in spec.inputs[:1])
+    if getattr(written, "takes_input_types", False) and (len(spec.steps) > 1 or not reads_parquet):
+        raise JobError(
+            "types=input needs a job of one step whose first input has the format parquet: name "
+            "the types instead, as in types=string,double"
+        )
     for name, output_format in spec.outputs.items():
-        formats.writing(output_format)
+        if getattr(formats.writing(output_format), "takes_input_types", False):
+            raise JobError(f"types=input is for the main output: name the types of {name!r}")
         outputs.check_output_name(name)

@@ -9,7 +9,7 @@ from typing import Self
 from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks, store_keys
+from mapreduce.jobs import checks, schemas, store_keys
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec, TaskResult
 from mapreduce.runners.output_decoder import OutputDecoder
@@ -80,6 +80,8 @@ class LocalRun:
         parts = (part for result in results for part in result.parts)
         self._records = sum(part.records for part in parts if outputs.is_main(part.name))
         try:
+            written = self._run.output_parts(results)
+            self._run.rewritten = schemas.unify(self.spec, self._output, written)
             self._run.commit(self._store, results, self._summary)
         except (OSError, JobError) as error:
             return str(error)

@@ -12,7 +12,7 @@ from mapreduce.data import formats, outputs
 from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.outputs import Output, Part, PartWriter
-from mapreduce.data.shuffle import LinePairs, Lines
+from mapreduce.data.shuffle import LinePairs, Lines, Results
 from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.scheduling.events import AttemptId
@@ -36,18 +36,21 @@ class AttemptOutput:
         self._named = named
         self._streams: dict[str, _PartStream] = {}
 
-    def write(self, pairs: Iterable[Pair]) -> None:
-        """Store all of `pairs` as this task's part of the main output."""
+    def write(
+        self, pairs: Iterable[Pair], make_encoder: Callable[[], formats.Encoder] | None = None
+    ) -> None:
+        """Store all of `pairs` as this task's part of the main output. `make_encoder` replaces the
+        format's own."""
         written = formats.writing(self._subjob.output_format)
         name = outputs.part_name(self._attempt.task.index, written.extension)
-        stream = self._open(self._folder, "", name, written)
+        stream = self._open(self._folder, "", name, written, make_encoder)
         if isinstance(pairs, LinePairs) and pairs.form.separator == written.line_separator:
             for lines in pairs.lines():
                 stream.add_lines(lines)
-            return
-        pairs = _checked_first(iter(pairs))
-        while batch := taken(pairs, stream.next_pairs):
-            stream.add(batch)
+        elif isinstance(pairs, Results):
+            stream.add_results(pairs)
+        else:
+            stream.add_all(pairs)
 
     def emit(self, name: str, key: Any, value: Any) -> None:
         """Add a pair to the named output `name`. Raises `JobError` if the job does not have it."""
@@ -85,13 +88,20 @@ class AttemptOutput:
         return self._open(self._named, name, part, written)
 
     def _open(
-        self, folder: Output, key: str, name: str, written: formats.WriteFormat
+        self,
+        folder: Output,
+        key: str,
+        name: str,
+        written: formats.WriteFormat,
+        make_encoder: Callable[[], formats.Encoder] | None = None,
     ) -> "_PartStream":
         is_first = self._attempt.task.index == 0 or not self._subjob.spec.merged
         writer = folder.open(name, str(self._attempt))
         if isinstance(written, WritePickle):
             writer = _HashingWriter(writer)
-        stream = _PartStream(key, writer, functools.partial(written.encoder, is_first))
+        stream = _PartStream(
+            key, writer, make_encoder or functools.partial(written.encoder, is_first)
+        )
         self._streams[key] = stream
         return stream
 
@@ -153,6 +163,30 @@ class _PartStream:
         self._added += len(batch)
         self._writer.write(data, len(batch))
 
+    def add_all(self, pairs: Iterable[Pair]) -> None:
+        pairs = _checked_first(iter(pairs))
+        while batch := taken(pairs, self.next_pairs):
+            self.add(batch)
+
+    def add_results(self, results: Results) -> None:
+        """Add what `map_table` returns. A format with columns gets tables with their types."""
+        from mapreduce.data.formats.tables import TablePairs  # it needs pyarrow
+
+        add_batch = getattr(self._encoder, "add_batch", None)
+        if add_batch is None:
+            self.add_all(results)
+            return
+        for result in results.results:
+            if not isinstance(result, TablePairs):
+                self.add_all(result)
+                continue
+            for batch in filter(len, result.table.to_batches()):
+                if (data := add_batch(batch)) is None:
+                    self.add_all(TablePairs(batch))
+                else:
+                    self._added += len(batch)
+                    self._writer.write(data, len(batch))
+
     def add_lines(self, lines: Lines) -> None:
         assert isinstance(self._encoder, formats.BlockEncoder)
         self._writer.write(self._encoder.add_lines(lines.text), lines.records)
@@ -185,7 +219,7 @@ class _PartStream:
         self._flush()
         if rest := self._encoder.finish():
             self._writer.write(rest, 0)
-        return self._writer.close()
+        return msgspec.structs.replace(self._writer.close(), schema=self._encoder.schema)
 
     def abort(self) -> None:
         self._writer.abort()

@@ -1,13 +1,12 @@
-"""Converts columns of Apache Arrow to Python values and back, without silent loss.
+"""Converts columns of Apache Arrow to Python values, without silent loss.
 
 Arrow's times may have nanoseconds, and years that Python's types don't support. A column is read as
 `datetime`, `date`, `time` or `timedelta` if these types represent all its values exactly, otherwise
-as texts (`mapreduce.data.formats.times`). Such texts are written as times again.
+as texts (`mapreduce.data.formats.times`). `parse_time` reads such texts.
 """
 
-import re
-from collections.abc import Callable, Sequence
-from datetime import date, datetime, time, timedelta
+from collections.abc import Callable
+from datetime import timedelta
 from typing import Any
 
 import pyarrow
@@ -18,9 +17,6 @@ from mapreduce.data.formats import times
 
 _DIGITS = {"s": 0, "ms": 3, "us": 6, "ns": 9}
 """Unit -> the number of digits in the fraction of a second."""
-
-
-# Reading -----------------------------------------------------------------------------------------
 
 
 def has_times(kind: Any) -> bool:
@@ -115,84 +111,7 @@ def _offset(nanoseconds: int, zone: str | None) -> timedelta | None:
         return timedelta()
 
 
-# Writing -----------------------------------------------------------------------------------------
-
-
-def type_named(name: str) -> Any:
-    """The type with that name: one of Arrow's aliases, decimal(DIGITS,SCALE), or
-    timestamp[UNIT,tz=ZONE]. Raises ValueError for others."""
-    if match := re.fullmatch(r"decimal(?:128)?\((\d+),\s*(\d+)\)", name):
-        return pyarrow.decimal128(int(match[1]), int(match[2]))
-    if match := re.fullmatch(r"timestamp\[(s|ms|us|ns),\s*tz=(.+)\]", name):
-        return pyarrow.timestamp(match[1], match[2])
-    return pyarrow.type_for_alias(name)
-
-
-def array(column: Sequence[Any], kind: Any) -> Any:
-    """A column of the type `kind`; None: the detected one. Raises pyarrow's exceptions, TypeError,
-    ValueError or OverflowError if a value would not be read back unchanged."""
-    _check_alike(column)
-    if kind is not None and types.is_temporal(kind) and str in set(map(type, column)):
-        column = [_count(item, kind) if isinstance(item, str) else item for item in column]
-        return pyarrow.array(column, kind)
-    if kind is not None and types.is_decimal(kind):
-        return pyarrow.array(column, kind)  # accepts ints, and refuses values that it would round
-    try:
-        detected = pyarrow.array(column)
-    except OverflowError:  # ints become int64 by default
-        return pyarrow.array(column, kind or pyarrow.uint64())
-    if kind is None:
-        # Decimals get the largest precision, because later values may have more digits.
-        is_decimal = types.is_decimal128(detected.type)
-        return (
-            detected.cast(pyarrow.decimal128(38, detected.type.scale)) if is_decimal else detected
-        )
-    if detected.type == kind:
-        return detected
-    pyarrow.array(column, type=kind)  # refuses texts that look like numbers
-    _check_fields(detected.type, kind)
-    converted = detected.cast(kind)  # refuses values that it would round, except times
-    if types.is_temporal(detected.type):
-        zone = getattr(detected.type, "tz", None)
-        if zone not in (None, "UTC") and getattr(kind, "tz", None) is None:
-            raise TypeError(
-                "the time has a zone, which needs a column such as timestamp[us,tz=UTC]"
-            )
-        if converted.cast(detected.type) != detected:
-            raise TypeError(f"the time is more precise than {kind}")
-    return converted
-
-
-def _check_alike(column: Sequence[Any]) -> None:
-    """Refuse a mix of types that pyarrow would unify by changing values."""
-    kinds = set(map(type, column))
-    if str in kinds and bytes in kinds:
-        raise TypeError("texts and bytes are in one column")
-    if datetime in kinds and date in kinds:
-        raise TypeError("dates with and without a time are in one column")
-    if datetime in kinds and len(_have_zones(column, datetime)) > 1:
-        raise TypeError("times with and without a time zone are in one column")
-    if time in kinds and True in _have_zones(column, time):
-        raise TypeError("a time of day can't have a time zone")
-
-
-def _have_zones(column: Sequence[Any], kind: type[datetime | time]) -> set[bool]:
-    return {item.tzinfo is not None for item in column if isinstance(item, kind)}
-
-
-def _check_fields(detected: Any, kind: Any) -> None:
-    """Refuse dicts with fields that `kind` lacks; pyarrow would drop these fields."""
-    if types.is_struct(detected) and types.is_struct(kind):
-        known = {field.name: field.type for field in kind}
-        for field in detected:
-            if field.name not in known:
-                raise TypeError(f"dicts have a field {field.name!r} that earlier ones did not have")
-            _check_fields(field.type, known[field.name])
-    elif types.is_list(detected) and types.is_list(kind):
-        _check_fields(detected.value_type, kind.value_type)
-
-
-def _count(text: str, kind: Any) -> int:
+def parse_time(text: str, kind: Any) -> int:
     """Arrow's integer for a time that is given as text."""
     if types.is_date(kind):
         days = times.read_date(text)

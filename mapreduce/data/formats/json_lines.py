@@ -87,13 +87,11 @@ class ReadJsonLines(LineFormat):
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """The records as tables with a column for each key of the objects."""
-        from mapreduce.data.formats.json_tables import ObjectTables
+        from mapreduce.data.formats.json_tables import read_tables
 
-        tables = ObjectTables(part)
-        for block in self.blocks(part, reader):
-            values, positions = _values(block, self.max_depth)
-            if values:
-                yield tables.table(values, positions)
+        return read_tables(
+            part, lambda one: self.blocks(one, reader), lambda block: _values(block, self.max_depth)
+        )
 
 
 def _values(block: TextBlock, max_depth: int) -> tuple[list[Any], list[int]]:

@@ -32,7 +32,7 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
     >>> parse("input", "fixed:size=100", {"fixed": Fixed})
     Fixed(size=100)
     """
-    first, *parts = name.split(":")
+    first, *parts = _separated(name)
     if first not in known:
         raise JobError(f"no {kind} format {first!r}; there are {', '.join(known)}")
     format_type = known[first]
@@ -47,6 +47,22 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
         return format_type(**options)
     except (TypeError, ValueError) as error:
         raise JobError(f"the {kind} format {name!r} is not valid: {error}") from None
+
+
+def _separated(name: str) -> list[str]:
+    """Split a name at its colons, except those inside the brackets of column types.
+
+    >>> _separated("parquet:types=struct<a:int32>:keys=no")
+    ['parquet', 'types=struct<a:int32>', 'keys=no']
+    """
+    parts: list[str] = []
+    for text in name.split(":"):
+        last = parts[-1] if parts else ""
+        if last.startswith("types=") and sum(map(last.count, "<[")) > sum(map(last.count, ">]")):
+            parts[-1] += f":{text}"
+        else:
+            parts.append(text)
+    return parts
 
 
 def name_of(instance: Any, known: Mapping[str, type[Any]]) -> str:

@@ -1,11 +1,14 @@
 """Reads Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
+import contextlib
 import io
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal, NamedTuple
 
+from dynamo.errors import DynamoError
 from mapreduce.api import Pair
+from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, as_pair, check_pyarrow
 from mapreduce.data.formats.separators import check_key_fields
 from mapreduce.data.slices import Reader, Slice
@@ -27,6 +30,7 @@ class ReadParquet(ReadFormat):
     times: Literal["exact", "text"] = "exact"
     columns: str = ""
     split: bool = False
+    hive: bool = True
 
     def __post_init__(self) -> None:
         check_pyarrow("the format parquet")
@@ -46,28 +50,102 @@ class ReadParquet(ReadFormat):
         """The records as tables with the columns of the file, or those of the option `columns`."""
         return self._read(part, reader, as_tables=True)
 
+    def row_type(self, part: Slice, reader: Reader) -> Any:
+        """A struct type with the columns that `read` returns. With times=text, the type of columns
+        with times is left open: it is null."""
+        import pyarrow
+
+        from mapreduce.data.formats.columns import has_times
+
+        source = _source(part, reader)
+        with _explained(part):
+            schema = _opened(source).schema_arrow
+        empty = pyarrow.record_batch(
+            [pyarrow.nulls(0, kind) for kind in schema.types], schema.names
+        )
+        return pyarrow.struct(
+            (field.name, "null" if self.times == "text" and has_times(field.type) else field.type)
+            for field in self._selection(part, schema.names, as_tables=False).of(empty).schema
+        )
+
     def _read(self, part: Slice, reader: Reader, *, as_tables: bool) -> Iterator[Any]:
         import pyarrow
 
-        number = 0
+        source = _source(part, reader)
+        with _explained(part):
+            file = _opened(source)
+            selection = self._selection(part, file.schema_arrow.names, as_tables=as_tables)
+            texts = set() if as_tables else _text_columns(file, self.times, selection.stored)
+        for first, stored in _batches(file, part, selection.stored, as_tables=as_tables):
+            batch = selection.of(stored)
+            rows = range(first, first + batch.num_rows)
+            if as_tables:
+                yield TableBatch(pyarrow.Table.from_batches([batch]), rows.__iter__)
+            else:
+                yield self._records(part, batch, texts, rows)
+
+    def _records(self, part: Slice, batch: Any, texts: set[str], rows: range) -> Batch:
         try:
-            file = _opened(_source(part, reader))
-            names = _chosen(part, file.schema_arrow.names, self.columns)
-            texts = set() if as_tables else _text_columns(file, self.times, names)
-            for first, batch in _batches(file, part, names, as_tables=as_tables):
-                rows = range(first, first + batch.num_rows)
-                if as_tables:
-                    yield TableBatch(pyarrow.Table.from_batches([batch]), rows.__iter__)
-                elif self.pairs:
-                    yield Batch(_as_pairs(part, batch, texts, self.key_fields))
-                else:
-                    yield Batch(_as_dicts(part, batch, texts), rows.__iter__)
-                number = rows.stop
-        except (pyarrow.ArrowException, OSError, ValueError) as error:
+            if self.pairs:
+                return Batch(_as_pairs(part, batch, texts, self.key_fields))
+            return Batch(_as_dicts(part, batch, texts), rows.__iter__)
+        except BadRecord:
+            raise
+        except (ValueError, KeyError, OverflowError, NotImplementedError) as error:
             raise BadRecord(
-                f"{part.path!r} is not in the format parquet, or is corrupt from row {number:,} "
-                f"on: {error}"
+                f"{part.path!r} has a value from row {rows.start:,} on that can't become a Python "
+                f"object: {error}; leave its column out with columns=, or define map_table"
             ) from None
+
+    def _selection(self, part: Slice, stored: list[str], *, as_tables: bool) -> "_Selection":
+        # Pairs have their fields by position, which a further column would change.
+        by_name = as_tables or self.columns or not self.pairs
+        in_path = hive.values(part) if self.hive and by_name else {}
+        added = {name: value for name, value in in_path.items() if name not in stored}
+        return _Selection(_chosen(part, [*stored, *added], self.columns), added)
+
+
+class _Selection(NamedTuple):
+    """The columns to return of one file."""
+
+    names: list[str] | None
+    """None: all."""
+    in_path: dict[str, tuple[Any, str]]
+    """The value and type of each partition column."""
+
+    @property
+    def stored(self) -> list[str] | None:
+        """The columns to read from the file; None: all."""
+        return self.names and [name for name in self.names if name not in self.in_path]
+
+    def of(self, batch: Any) -> Any:
+        """The selected columns, for a batch of the stored ones."""
+        import pyarrow
+
+        for name, (value, kind) in self.in_path.items():
+            column = pyarrow.repeat(pyarrow.scalar(value, kind), batch.num_rows)
+            batch = batch.append_column(name, column)
+        return batch if self.names is None else batch.select(self.names)
+
+
+@contextlib.contextmanager
+def _explained(part: Slice, row: int = 0) -> Iterator[None]:
+    """Name the file in the errors of pyarrow's decoder. Others, such as those of the disk or the
+    network, say nothing about the file's content and are raised unchanged."""
+    try:
+        yield
+    except (OSError, ValueError, NotImplementedError) as error:
+        is_io = isinstance(error, OSError) and (error.errno or type(error) is not OSError)
+        if is_io or isinstance(error, DynamoError):
+            raise
+        if isinstance(error, NotImplementedError) or "crypt" in str(error):
+            raise BadRecord(
+                f"{part.path!r} uses a feature of Parquet that can't be read here: {error}"
+            ) from None
+        raise BadRecord(
+            f"{part.path!r} is not in the format parquet, or is corrupt from row {row:,} on: "
+            f"{error}"
+        ) from None
 
 
 class _RangeFile(io.RawIOBase):
@@ -133,6 +211,11 @@ def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
         raise BadRecord(
             f"{part.path!r} has no column {', '.join(map(repr, missing))}, only {', '.join(names)}"
         )
+    if repeated := [name for name in chosen if names.count(name) > 1]:
+        raise BadRecord(
+            f"{part.path!r} has two columns called {repeated[0]!r}; read all columns by position, "
+            "with pairs=yes"
+        )
     return chosen
 
 
@@ -144,13 +227,16 @@ def _batches(
     number = 0
     for group in range(file.num_row_groups):
         metadata = file.metadata.row_group(group)
+        if not metadata.num_rows:
+            continue  # it has no pages, and so no position
         if part.file_bytes and not part.start <= _start(metadata) < part.stop:
             number += metadata.num_rows
             continue
         rows = _table_rows(metadata) if as_tables else BATCH_ROWS
-        for batch in file.iter_batches(rows, row_groups=[group], columns=names):
-            yield number, batch if names is None else batch.select(names)
-            number += batch.num_rows
+        with _explained(part, number):
+            for batch in file.iter_batches(rows, row_groups=[group], columns=names):
+                yield number, batch
+                number += batch.num_rows
 
 
 def _table_rows(row_group: Any) -> int:
@@ -163,7 +249,8 @@ def _start(row_group: Any) -> Any:
     """The position of a row group in its file."""
     columns = map(row_group.column, range(row_group.num_columns))
     pages = ((column.dictionary_page_offset, column.data_page_offset) for column in columns)
-    return min(start for starts in pages for start in starts if start)  # not all have a dictionary
+    # Not all columns have a dictionary.
+    return min((start for starts in pages for start in starts if start), default=0)
 
 
 def _columns_with_times(file: Any) -> list[str]:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import archive_of, codec_of
+from mapreduce.data.formats import hive
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import SPLITS_LIMIT, Extent, InputFile
 from mapreduce.data.locations import Files, file_name, source_of
@@ -58,7 +59,7 @@ def plan(
         sizes = Sizes(sys.maxsize, 0, per_file=True)
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
-    slices = _slices(kind, inputs, Sources(store), sizes)
+    slices = hive.with_columns(_slices(kind, inputs, Sources(store), sizes), inputs)
     never_combined = ("input",) if combine_files else ("input", "path")
     groups = itertools.groupby(slices, operator.attrgetter(*never_combined))
     splits = [split for _, group in groups for split in _splits(group, sizes)]

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from mapreduce.data.formats import json_tables
 from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.reads import read
 from tests.mapreduce.data.formats.test_tables import tables
@@ -99,11 +100,30 @@ def test_a_key_that_some_objects_lack_is_null_there() -> None:
     }
 
 
-def test_columns_stay_in_later_tables_with_their_types() -> None:
-    content = b'{"a":0.5,"b":{"c":"x"}}\n{"a":1,"d":[2]}'  # the last line is a table of its own
+def test_columns_stay_in_later_tables_with_their_types(monkeypatch) -> None:
+    monkeypatch.setattr(json_tables, "HEAD_BYTES", 1)
+    content = b'{"a":0.5}\n{"b":{"c":"x"}}\n{"a":1,"d":[2]}'  # the last line is a table of its own
     [first, last] = tables("jsonlines", content)
     assert last.table.to_pylist() == [{"a": 1.0, "b": None, "d": [2]}]
     assert last.table.schema.types[:2] == first.table.schema.types
-    exact = 2**53 + 1
-    [_, last] = tables("jsonlines", f'{{"a":0.5}}\n{{"a":{exact}}}'.encode())
-    assert last.table.to_pylist() == [{"a": exact}]
+    with pytest.raises(BadRecord, match="byte 10: the value 9007199254740993 does not fit"):
+        tables("jsonlines", f'{{"a":0.5}}\n{{"a":{2**53 + 1}}}'.encode())
+
+
+AMOUNTS = st.sampled_from([None, 3, 3.0, 0.25])
+ORDERS = st.fixed_dictionaries(
+    {"a": AMOUNTS, "b": st.lists(AMOUNTS, max_size=2), "c": st.fixed_dictionaries({"d": AMOUNTS})}
+)
+
+
+@given(st.lists(ORDERS, max_size=8), st.lists(st.integers(1, 300), max_size=4), st.integers(1, 150))
+def test_whether_a_number_is_a_float_does_not_depend_on_splits(records, cuts, head_bytes) -> None:
+    content = "".join(f"{json.dumps(record)}\n" for record in records).encode()
+
+    def rows(cuts):
+        return [row for one in tables("jsonlines", content, cuts) for row in one.table.to_pylist()]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(json_tables, "HEAD_BYTES", head_bytes)
+        assert repr(rows(cuts)) == repr(rows([]))
+        assert rows(cuts) == records

@@ -29,7 +29,7 @@ def test_unknown_formats_are_refused_with_what_there_is() -> None:
         ("text:errors", "has no option 'errors'"),
         ("text:errors=strict:errors=strict", "has no option 'errors=strict' .once."),
         ("text:errors=maybe", "errors of the input format text is strict or replace or"),
-        ("pickle:size=1", "it has none"),
+        ("pickle:size=1", "it has trust=yes"),
     ],
 )
 def test_so_are_options_and_their_values(name: str, says: str) -> None:

@@ -13,7 +13,7 @@ import pytest
 from mapreduce import Job
 from mapreduce.api import Pair
 from mapreduce.data import formats
-from mapreduce.data.formats import parquet
+from mapreduce.data.formats import parquet_writing
 from mapreduce.errors import BadRecord, JobError
 from tests.mapreduce.data.formats.reads import decoded, encoded, read
 
@@ -68,7 +68,7 @@ def test_keys_that_are_tuples_may_have_columns_of_their_own() -> None:
 
 
 def test_row_groups_leave_before_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(parquet, "ROW_GROUP_BYTES", 100_000)
+    monkeypatch.setattr(parquet_writing, "ROW_GROUP_BYTES", 100_000)
     encoder = formats.writing("parquet:compress=no").encoder()
     pairs = [("x" * 100, number) for number in range(4000)]
     blocks = [encoder.add(pairs), encoder.add(pairs), encoder.finish()]
@@ -83,7 +83,7 @@ def test_row_groups_leave_before_the_end(monkeypatch: pytest.MonkeyPatch) -> Non
     [
         ("parquet", [("a", 1), ("b", "x")], r"value of the pair \('b', 'x'\)|several types"),
         ("parquet:types=string,int64", [("a", 1), ("b", "x")], r"value of the pair \('b', 'x'\)"),
-        ("parquet", [("a", 1)] * 4096 + [("b", 1.5)], r"value of the pair \('b', 1.5\)"),
+        ("parquet", [("a", 1)] * 4096 + [("b", True)], r"value of the pair \('b', True\)"),
         ("parquet", [("a", object())], r"value of the pair \('a', <object"),
         ("parquet:columns=a,b,c", [("a", (1,))], "has 2 fields, and the columns are a, b"),
         ("parquet", [("a",)], "is no pair"),

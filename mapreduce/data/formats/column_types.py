@@ -1,0 +1,235 @@
+"""The types of columns: their names, and the common type of two.
+
+    types  = type *("," type)
+    fields = [field *("," field)]
+    field  = (word / JSON string) ":" type
+    type   = "list<" item ">" / "large_list<" item ">" / "fixed_size_list<" item ">[" size "]"
+           / "struct<" fields ">" / "map<" type "," type ">"
+           / "decimal(" digits "," scale ")" / "timestamp[" unit ",tz=" zone "]"
+           / "fixed_size_binary[" size "]" / "uuid" / one of pyarrow's aliases, such as int32
+    item   = type / field
+
+Spaces between these are ignored, so types can be copied from what pyarrow prints.
+"""
+
+import json
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import pyarrow
+from pyarrow import types
+
+Schema = Mapping[str, Any]
+"""Name -> type, of the columns of a table or the fields of a struct."""
+
+DECIMAL_DIGITS = 38
+"""The precision of decimal128, which is the most that Spark and DuckDB read exactly."""
+
+_QUOTED = r'"(?:[^"\\]|\\.)*"'
+_FIELD = re.compile(rf"\s*({_QUOTED}|\w+)\s*:(.*)")
+_FAMILIES = {
+    "number": (types.is_integer, types.is_floating, types.is_decimal),
+    "text": (types.is_string, types.is_large_string, types.is_string_view),
+    "bytes": (
+        types.is_binary,
+        types.is_large_binary,
+        types.is_binary_view,
+        types.is_fixed_size_binary,
+    ),
+    "date": (types.is_date,),
+    "time": (types.is_time,),
+    "duration": (types.is_duration,),
+    "struct": (types.is_struct,),
+    "map": (types.is_map,),
+    "list": (
+        types.is_list,
+        types.is_large_list,
+        types.is_fixed_size_list,
+        types.is_list_view,
+        types.is_large_list_view,
+    ),
+}
+_CONFLICTS = {
+    frozenset(["text", "bytes"]): "texts and bytes",
+    frozenset(["number", "bool"]): "numbers and true or false",
+    frozenset(["date", "local timestamp"]): "dates with and without a time",
+    frozenset(["timestamp", "local timestamp"]): "times with and without a time zone",
+}
+
+
+def family(kind: Any) -> str:
+    """What a type's values are, such as "number". Types of a family differ in range or layout."""
+    if types.is_timestamp(kind):
+        return "timestamp" if kind.tz else "local timestamp"
+    found = (name for name, tests in _FAMILIES.items() if any(test(kind) for test in tests))
+    return next(found, None) or str(kind)
+
+
+def schema_of(fields: Iterable[Any]) -> Schema:
+    """The fields of a struct type or of a `pyarrow.Schema`."""
+    return {field.name: field.type for field in fields}
+
+
+# Names -------------------------------------------------------------------------------------------
+
+
+def parse_types(text: str) -> list[Any]:
+    """Parse `types`. All `parse_` functions raise ValueError if the text is not valid.
+
+    >>> [str(kind) for kind in parse_types("decimal(9,2), list<float32>")]
+    ['decimal128(9, 2)', 'list<item: float>']
+    """
+    return [_type(name) for name in _separated(text)]
+
+
+def parse_schema(text: str) -> Schema:
+    """Parse `fields`."""
+    schema = {}
+    for field in _separated(text):
+        if not (match := _FIELD.fullmatch(field)):
+            raise ValueError(f"{field!r} is not a field such as price:double")
+        name = json.loads(match[1]) if match[1].startswith('"') else match[1]
+        if name in schema:
+            raise ValueError(f"two fields are called {name!r}")
+        schema[name] = _type(match[2])
+    return schema
+
+
+def _separated(text: str) -> list[str]:
+    """Split a text at the commas outside of brackets and quotes."""
+    items, depth, start = [], 0, 0
+    for token in re.finditer(rf"{_QUOTED}|[][<>(),]", text):
+        depth += (token[0] in "<[(") - (token[0] in ">])")
+        if token[0] == "," and depth == 0:
+            items.append(text[start : token.start()])
+            start = token.end()
+    return [*items, text[start:]] if text else []
+
+
+def _type(name: str) -> Any:
+    name = name.strip()
+    if match := re.fullmatch(r"(large_)?list<(?:\w+:)?(.*)>", name):
+        return (pyarrow.large_list if match[1] else pyarrow.list_)(_type(match[2]))
+    if match := re.fullmatch(r"fixed_size_list<(?:\w+:)?(.*)>\[(\d{1,9})\]", name):
+        return pyarrow.list_(_type(match[1]), int(match[2]))
+    if match := re.fullmatch(r"struct<(.*)>", name):
+        return pyarrow.struct(parse_schema(match[1]))
+    if (match := re.fullmatch(r"map<(.*)>", name)) and len(both := parse_types(match[1])) == 2:
+        return pyarrow.map_(*both)
+    return _flat_type(name)
+
+
+def _flat_type(name: str) -> Any:
+    if match := re.fullmatch(r"decimal(32|64|128|256)?\((\d\d?),\s*(\d\d?)\)", name):
+        is_wide = match[1] == "256" or int(match[2]) > DECIMAL_DIGITS
+        return (pyarrow.decimal256 if is_wide else pyarrow.decimal128)(int(match[2]), int(match[3]))
+    if match := re.fullmatch(r"timestamp\[(s|ms|us|ns),\s*tz=(.+)\]", name):
+        return pyarrow.timestamp(match[1], match[2])
+    if match := re.fullmatch(r"fixed_size_binary\[(\d{1,9})\]", name):
+        return pyarrow.binary(int(match[1]))
+    if name == "uuid" and hasattr(pyarrow, "uuid"):  # since pyarrow 18
+        return pyarrow.uuid()
+    return pyarrow.type_for_alias(name)
+
+
+def type_name(kind: Any) -> str:
+    """The name of a type. Dictionaries and extension types have that of the values they store."""
+    if types.is_dictionary(kind):
+        return type_name(kind.value_type)
+    if isinstance(kind, pyarrow.BaseExtensionType):
+        return "uuid" if kind.extension_name == "arrow.uuid" else type_name(kind.storage_type)
+    if types.is_struct(kind):
+        return f"struct<{schema_text(schema_of(kind))}>"
+    if types.is_map(kind):
+        return f"map<{type_name(kind.key_type)},{type_name(kind.item_type)}>"
+    if types.is_fixed_size_list(kind):
+        return f"fixed_size_list<{type_name(kind.value_type)}>[{kind.list_size}]"
+    if family(kind) == "list":
+        return f"{'large_' if types.is_large_list(kind) else ''}list<{type_name(kind.value_type)}>"
+    return str(kind).replace(" ", "").removesuffix("_view")
+
+
+def schema_text(schema: Schema) -> str:
+    """The text that `parse_schema` reads.
+
+    >>> schema_text({"id": pyarrow.int32(), "full name": pyarrow.string()})
+    'id:int32,"full name":string'
+    """
+    return ",".join(
+        f"{name if name.isalnum() else json.dumps(name)}:{type_name(kind)}"
+        for name, kind in schema.items()
+    )
+
+
+def canonical(kind: Any) -> Any:
+    """A type without the details that its name omits, such as "not null". Parts are written with
+    such types, so equal names mean equal schemas. Raises ValueError if there is none."""
+    return _type(type_name(kind))
+
+
+# Common types ------------------------------------------------------------------------------------
+
+
+def common_schema(one: Schema, other: Schema) -> Schema:
+    """The fields of both, with their common types. Raises TypeError if a field has none."""
+    schema = dict(one)
+    for name, kind in other.items():
+        try:
+            schema[name] = common_type(schema.get(name, kind), kind)
+        except TypeError as error:
+            raise TypeError(f"{name!r}: {error}") from None
+    return schema
+
+
+def common_type(one: Any, other: Any) -> Any:
+    """The type for a column with values of both types. Raises TypeError if there is none. Single
+    values may still not fit, such as 2**60 + 1 in a double.
+
+    >>> type_name(common_type(*parse_types("struct<a:int64>,struct<b:string,a:double>")))
+    'struct<a:double,b:string>'
+    """
+    if one == other or types.is_null(other):
+        return one
+    if types.is_null(one):
+        return other
+    if family(one) != family(other):
+        raise conflict(one, other)
+    match family(one):
+        case "struct":
+            return pyarrow.struct(common_schema(schema_of(one), schema_of(other)))
+        case "list":
+            return pyarrow.list_(common_type(one.value_type, other.value_type))
+        case "map":
+            keys = common_type(one.key_type, other.key_type)
+            return pyarrow.map_(keys, common_type(one.item_type, other.item_type))
+        case "number":
+            return _common_number(one, other)
+        case "timestamp":  # Parquet stores UTC, so the zone changes no value
+            return _promoted(one, pyarrow.timestamp(other.unit, one.tz))
+    return _promoted(one, other)
+
+
+def conflict(one: Any, other: Any) -> TypeError:
+    """The error for values of two types that can't be in one column."""
+    both = _CONFLICTS.get(frozenset([family(one), family(other)]))
+    return TypeError(f"{both or f'{type_name(one)} and {type_name(other)}'} are in one column")
+
+
+def _common_number(one: Any, other: Any) -> Any:
+    both = (one, other)
+    has_float = any(map(types.is_floating, both))
+    if scales := [kind.scale for kind in both if types.is_decimal(kind)]:
+        if has_float:
+            raise conflict(one, other)
+        if any(map(types.is_decimal256, both)):
+            return pyarrow.decimal256(2 * DECIMAL_DIGITS, max(scales))
+        return pyarrow.decimal128(DECIMAL_DIGITS, max(scales))
+    if has_float:
+        return pyarrow.float64()
+    return pyarrow.uint64() if pyarrow.uint64() in both else _promoted(one, other)
+
+
+def _promoted(one: Any, other: Any) -> Any:
+    schemas = [pyarrow.schema({"": kind}) for kind in (one, other)]
+    return pyarrow.unify_schemas(schemas, promote_options="permissive").field(0).type
