@@ -120,7 +120,9 @@ class Leadership:
                 self._changed.wait()
 
     def _begin(self, election: Election, term: int) -> None:
-        dispatcher = Dispatcher(self._store, election, term, self._policy, self._name)
+        dispatcher = Dispatcher(
+            self._store, election, term, self._policy, self._name, sandboxed=self._sandboxed
+        )
         try:
             dispatcher.start()
         except DynamoError as error:
