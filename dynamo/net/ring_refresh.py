@@ -109,7 +109,6 @@ class RingRefresh:
                 address, GetRing(REQUEST_ID), SILENCE_S, self._context, self._relay, pin=True
             )
             if isinstance(reply, GetRingReply):
-                self.refused = None
                 self._update(reply)
                 return
             if isinstance(reply, KeyRefused | Incompatible):
@@ -133,6 +132,7 @@ class RingRefresh:
 
     def _update(self, reply: GetRingReply) -> None:
         """Adopt the ring of a reply, unless it is older than the known one."""
+        self.refused = None
         ring = Ring(reply.owners, reply.epoch)
         if self.known and ring.epoch < self.known[0].epoch:
             return

@@ -119,6 +119,9 @@ def test_another_cluster_at_a_members_address_refuses_nodes_and_clients(tmp_path
             with pytest.raises(Unreachable, match=r"belongs to the cluster 'dynamo' \(id"):
                 store.put("item:1", b"")
             assert stock_of(other) == {}
+            ours.take_out("n2")
+            ours.up()
+            wait_until(lambda: not store.get_async("first", r=1).exception(), "the client's return")
 
 
 @pytest.mark.parametrize("command", ["put item:1 x", "leave n2", "explain item:1"])
