@@ -2,22 +2,39 @@
 
 Code that may stop a pass early, with `islice(values, 100)` or a loop with a `break`, can rightly
 iterate again for the rest, even if nothing is left. So a pass after the end is refused only in a
-function that always iterates to the end.
+function that always iterates to the end. In any other function it may be right or wrong, and the
+task warns.
 """
 
+import contextlib
 import dis
 import functools
 import gc
 import itertools
 import sys
+from collections import Counter
 from collections.abc import Iterator
-from types import CodeType
+from contextvars import ContextVar
+from types import CodeType, FrameType
 from typing import Any, Self
 
 _STOPS_EARLY = frozenset(["islice", "takewhile", "zip", "iter"])
 """Functions that may stop before the end of their argument."""
 _NO_FALL_THROUGH = ("JUMP_BACKWARD", "RETURN", "RAISE", "RERAISE")
 """Prefixes of the instructions after which the next one does not run."""
+_REMEDY = "keep them in a list first, as in values = list(values)"
+_COUNTER = "empty_second_passes"
+_counters: ContextVar[Counter[str]] = ContextVar("counters")
+
+
+@contextlib.contextmanager
+def counting_second_passes(counters: Counter[str]) -> Iterator[None]:
+    """Count a task's passes after the end that are not refused, and warn only of the first."""
+    token = _counters.set(counters)
+    try:
+        yield
+    finally:
+        _counters.reset(token)
 
 
 class Once(itertools.chain[Any]):
@@ -33,7 +50,7 @@ class Once(itertools.chain[Any]):
 list first, as in values = list(values)
     """
 
-    __slots__ = ()
+    __slots__ = ("_resumed_at",)
 
     def __iter__(self) -> Self:
         self.__class__ = _Started  # type: ignore[assignment]  # the cheapest way to remember it
@@ -43,19 +60,43 @@ list first, as in values = list(values)
 class _Started(itertools.chain[Any]):
     """A `Once` after the start of its first pass."""
 
-    __slots__ = ()
+    __slots__ = ("_resumed_at",)
 
     def __iter__(self) -> Self:
-        if self._has_ended() and not _may_stop(sys._getframe(1).f_code):
+        caller = sys._getframe(1)
+        if not self._has_ended():
+            self._resumed_at = caller.f_code, caller.f_lineno
+        elif not _may_stop(caller.f_code):
             raise RuntimeError(
-                "values can be read once, and these have been read to their end: keep them in a "
-                "list first, as in values = list(values)"
+                f"values can be read once, and these have been read to their end: {_REMEDY}"
             )
+        elif not self._is_continued_by_library(caller):
+            _warn(caller)
         return self
+
+    def _is_continued_by_library(self, caller: FrameType) -> bool:
+        """True if a function of the standard library continues its own pass further down, as
+        `heapq.nlargest` does after the first values."""
+        code, line = getattr(self, "_resumed_at", (None, 0))
+        is_library = caller.f_globals.get("__name__") in sys.stdlib_module_names
+        return is_library and code is caller.f_code and line < caller.f_lineno
 
     def _has_ended(self) -> bool:
         """True if the end was reached: `chain` then drops the references to its iterators."""
         return not any(isinstance(item, Iterator) for item in gc.get_referents(self))
+
+
+def _warn(caller: FrameType) -> None:
+    counters = _counters.get(Counter())
+    counters[_COUNTER] += 1
+    if counters[_COUNTER] == 1:
+        code = caller.f_code
+        print(
+            f"warning: values can be read once, and {code.co_qualname} ({code.co_filename}, line "
+            f"{caller.f_lineno}) reads them again after their end, so it gets none. If it needs a "
+            f"second pass, {_REMEDY}",
+            file=sys.stderr,
+        )
 
 
 @functools.lru_cache(maxsize=64)

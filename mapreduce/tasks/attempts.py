@@ -17,6 +17,7 @@ import msgspec
 
 from mapreduce.api import Context, Pair, check_partition_reducer, is_partition_reducer
 from mapreduce.data import outputs, shuffle
+from mapreduce.data.once import counting_second_passes
 from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
 from mapreduce.jobs.progress import ProgressReporter
@@ -48,7 +49,7 @@ def run(
         reporting = (
             reporter.over(task_spec.attempt, task.context) if reporter else contextlib.nullcontext()
         )
-        with reporting, explained(task):
+        with reporting, explained(task), counting_second_passes(task.counters):
             result = _run_task(task)
             parts = output.close()
     if task_spec.probe is not None:

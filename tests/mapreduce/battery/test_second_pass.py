@@ -84,3 +84,18 @@ def test_it_fails_in_hadoops_classes(part: str, tmp_path: Path) -> None:
     getattr(job, f"set_{part}_class")(HadoopMeans)
     with pytest.raises(RuntimeError, match="can be read once"):
         job.wait_for_completion()
+
+
+class Labelled(Reducer):
+    def reduce(self, key, values):
+        yield key, dict(zip(["sum", "all"], [sum(values), list(values)]))
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_a_second_pass_that_may_be_meant_warns_once_and_is_counted(runner, tmp_path, capsys):
+    (tmp_path / "in.txt").write_text("red green blue\n")
+    job = Job("labels", mapper=Words, reducer=Labelled)
+    result = job.run(tmp_path / "in.txt", runner=runner, processes=1)
+    [warning] = capsys.readouterr().err.splitlines()
+    assert f"warning: values can be read once, and Labelled.reduce ({__file__}, line" in warning
+    assert result.counters["empty_second_passes"] == 3

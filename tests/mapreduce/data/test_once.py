@@ -108,3 +108,31 @@ MAY: dict[Callable[[Any], Any], Any] = {
 @pytest.mark.parametrize("pass_over", MAY, ids=lambda function: function.__name__)
 def test_who_may_have_left_a_pass_early_finds_nothing(pass_over: Callable[[Any], Any]) -> None:
     assert pass_over(Once(VALUES)) == MAY[pass_over]
+
+
+def mentions_zip(values):
+    return dict(zip("ab", [sum(values), sum(values)]))
+
+
+def mentions_iter(values):
+    return list(iter(values)), list(values)
+
+
+def both_ends(values):
+    return heapq.nlargest(5, values), heapq.nsmallest(5, values)
+
+
+def largest_twice(values):
+    return heapq.nlargest(5, values), heapq.nlargest(2, values)
+
+
+@pytest.mark.parametrize("twice", [mentions_zip, mentions_iter, sought, both_ends, largest_twice])
+def test_a_pass_after_the_end_that_is_not_refused_is_reported(twice, capsys):
+    twice(Once(VALUES))
+    assert "warning: values can be read once" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("once", [summed, asked_early, lambda values: heapq.nlargest(5, values)])
+def test_a_single_pass_is_not_reported(once, capsys):
+    once(Once(VALUES))
+    assert capsys.readouterr().err == ""
