@@ -3,11 +3,12 @@
 import io
 import logging
 import sys
+import traceback
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import accumulate
-from typing import Any
+from typing import Any, BinaryIO
 
 from dynamo import files
 from dynamo.errors import DynamoError
@@ -108,9 +109,8 @@ class FileWriter(io.BufferedIOBase):
     """A new file for `path`, in binary mode. It is uploaded while it is written.
 
     `close` publishes it: until then the path has its old file, or none. If `close` is called
-    because an error leaves a `with` block, nothing is published. Libraries wrap files in others,
-    for text or compression, and then nobody passes the error on; so this is any error that is
-    being handled by the caller, and was not when the file was opened.
+    because an error leaves a `with` block, nothing is published. That holds for the block of a
+    wrapper too, which passes no error on: see `leaves_with_block`.
 
     >>> from dynamo.store import MemoryStore
     >>> store = MemoryStore()
@@ -187,12 +187,17 @@ class FileWriter(io.BufferedIOBase):
             self.discard()
             raise
 
-    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self._end(error)
 
     def close(self) -> None:
+        self._end(self._leaving_error())
+
+    def _leaving_error(self) -> BaseException | None:
         error = sys.exception()
-        self._end(None if error is self._error_before else error)
+        if error is None or error is self._error_before:  # the file may be a report of it
+            return None
+        return error if leaves_with_block(error) else None
 
     def _end(self, error: BaseException | None) -> None:
         """Close the file. `error` is what leaves its `with` block."""
@@ -228,7 +233,49 @@ class FileWriter(io.BufferedIOBase):
 
     def __del__(self) -> None:
         if self._is_open:
-            in_a_thread(self.close)
+            in_a_thread(self._end, self._leaving_error())
+
+
+class CompressedWriter(io.BufferedIOBase):
+    """Writes to a `compressor` of `file`, and closes both. Compressors leave their file to the
+    garbage collector, which would publish it late and hide its errors."""
+
+    mode = "wb"
+
+    def __init__(self, compressor: BinaryIO, file: FileWriter) -> None:
+        self._compressor = compressor
+        self._file = file
+
+    def writable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return self._compressor.seekable()
+
+    def tell(self) -> int:
+        return self._compressor.tell()
+
+    def write(self, data: Any) -> int:
+        return self._compressor.write(data)
+
+    def close(self) -> None:
+        super().close()
+        with closing(self._file):
+            self._compressor.close()
+
+
+def leaves_with_block(error: BaseException) -> bool:
+    """True if the caller runs because `error` leaves a `with` block, and False if it runs in an
+    `except` or `finally` block.
+
+    Python has no call for this, but line numbers show it (PEP 626): during `__exit__` a function
+    is back at its `with` line, while `except` and `finally` come after the line that raised.
+    """
+    running_at = dict(traceback.walk_stack(sys._getframe(1)))
+    return any(
+        running_at.get(frame) and raised_at and running_at[frame] <= raised_at
+        for frame, raised_at in traceback.walk_tb(error.__traceback__)
+    )
 
 
 def _is_failure(error: BaseException | None) -> bool:

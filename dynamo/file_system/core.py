@@ -1,5 +1,6 @@
 """Opens, copies, moves and removes files. Each call checks all its paths before it changes one."""
 
+import io
 import os
 import shutil
 from collections.abc import Iterable, Sequence
@@ -7,6 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
+from fsspec.compression import compr
+from fsspec.core import get_compression
 from fsspec.implementations.local import LocalFileSystem
 from fsspec.spec import AbstractBufferedFile
 
@@ -18,7 +21,7 @@ from dynamo.file_system.downloads import download
 from dynamo.file_system.selection import Pair, Selector
 from dynamo.file_system.tree import FileTree
 from dynamo.store import Store
-from dynamo.streams import FileReader, FileWriter
+from dynamo.streams import CompressedWriter, FileReader, FileWriter
 
 
 class DynamoFileSystem(FileTree):
@@ -105,6 +108,27 @@ class DynamoFileSystem(FileTree):
         return sorted(found)
 
     # Contents ------------------------------------------------------------------------------------
+
+    def open(
+        self,
+        path: Any,
+        mode: str = "rb",
+        block_size: int | None = None,
+        cache_options: Any = None,
+        compression: str | None = None,
+        **options: Any,
+    ) -> Any:
+        codec = get_compression(self._strip_protocol(path), compression)
+        if "r" in mode:
+            return super().open(path, mode, block_size, cache_options, codec, **options)
+        text = {name: options.pop(name, None) for name in ("encoding", "errors", "newline")}
+        writer = super().open(path, mode.replace("t", "").replace("b", "") + "b", **options)
+        try:
+            file = CompressedWriter(compr[codec](writer, mode=mode[0]), writer) if codec else writer
+            return file if "b" in mode else io.TextIOWrapper(file, **text)
+        except BaseException:  # such as an unknown encoding; a finalizer would publish the file
+            writer.discard()
+            raise
 
     def _open(
         self,

@@ -96,11 +96,9 @@ def test_close_publishes_and_an_error_does_not(store: RecordingStore) -> None:
     # These two pass no error on to the file that they wrap.
     with pytest.raises(ZeroDivisionError):
         text = io.TextIOWrapper(gzip.GzipFile(fileobj=FileWriter(store, "/text"), mode="wb"))
-        try:
+        with text:
             text.write("other")
             raise ZeroDivisionError
-        finally:
-            text.close()
     assert contents(store) == TEXT
     assert list(store.list("file:")) == chunks
 
