@@ -5,6 +5,7 @@ Each section of a node's status has one function in `SECTIONS` that describes it
 
 import functools
 import shlex
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -16,6 +17,8 @@ from dynamo.values.histogram import Histogram
 Statuses = Mapping[str, dict[str, Any]]
 """Status of each node that answered, by node name."""
 
+SKEW_S = 1.0
+"""A node's clock that differs by more than this from this machine's gets a warning."""
 
 CELLS: show.Cells = {
     "state": lambda status: "up" if status["ring"].get("is_member", True) else "no member",
@@ -39,7 +42,13 @@ def answered(found: Mapping[str, Any]) -> Statuses:
 
 def statuses(store: Store, config: ClusterConfig) -> dict[str, Any]:
     """The status of each node of cluster.ini, or a text if it does not answer, by name."""
+    asked_at = time.time()
     told = store.status()  # type: ignore[attr-defined]
+    answered_at = time.time()
+    for status in answered(told).values():
+        # The node read its clock between these two times, so a slow answer is no skew.
+        if clock := status.get("clock"):
+            status["clock_skew_s"] = clock - min(max(clock, asked_at), answered_at)
     return {name: told[address] for name, address in config.node_addresses.items()}
 
 
@@ -295,8 +304,25 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
     for status in statuses.values():
         if wrong := status["ring"].get("misconfigured"):
             yield wrong
+    for name, status in statuses.items():
+        if skew := clock_skew(status):
+            yield f"{name}: {skew}; values expire by the nodes' clocks, so synchronize them (NTP)"
     yield from _differing("the nodes have different ring epochs", "ring", "epoch", statuses)
     yield from _differing("the nodes run different versions", "process", "version", statuses)
+
+
+def clock_skew(status: Mapping[str, Any]) -> str:
+    """How far a node's clock is from this machine's; "" if they agree.
+
+    >>> print(clock_skew({"clock_skew_s": -75.0}))
+    its clock is 1 min 15 s behind this machine's
+    """
+    skew_s = status.get("clock_skew_s", 0.0)
+    if abs(skew_s) <= SKEW_S:
+        return ""
+    days = abs(skew_s) / 86400
+    amount = f"{days:,.0f} days" if days >= 2 else show.duration(abs(skew_s))
+    return f"its clock is {amount} {'ahead of' if skew_s > 0 else 'behind'} this machine's"
 
 
 def _down_lines(statuses: Statuses) -> Iterator[str]:

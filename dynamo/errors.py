@@ -17,6 +17,7 @@ the text.
     ├── Overloaded        a bounded queue is full; retry with fewer callers
     ├── ReadOnly          a disk is full or rejects writes; reads still work
     ├── Unreachable       no node answered
+    │   └── OutcomeUnknown    a write met a newer one, and no node can tell which came first
     ├── CorruptData       bytes fail their checksum; they are never returned as data
     └── NodeFailed        a node can't serve: its port is in use, or its disk fails
 """
@@ -176,6 +177,24 @@ class ReadOnly(DynamoError):
 
 class Unreachable(DynamoError):
     """No node answered before the deadline; a put may or may not have been stored."""
+
+
+class OutcomeUnknown(Unreachable):
+    """A put or delete met a write with a later time, and no node can tell which came first.
+
+    It was either replaced by that write or had no effect. The client does not write it again,
+    because it may have been read and deleted. As after any `Unreachable`, a get shows the result.
+    """
+
+    def __init__(self, operation: str, key: str, later_s: float) -> None:
+        super().__init__(
+            f"the outcome of the {operation} of {key!r} is unknown: the key has a write whose time "
+            f"is {later_s:,.3f} s later, which may have replaced it or may come from a faster "
+            "clock; get the key and decide again, and check the clocks with `dynamo status`"
+        )
+        self.operation = operation
+        self.key = key
+        self.later_s = later_s
 
 
 class CorruptData(DynamoError):

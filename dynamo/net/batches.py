@@ -14,9 +14,8 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
 import msgspec
 
-from dynamo.errors import DynamoError
-from dynamo.net.calls import Operation
-from dynamo.protocol.messages import ErrorReply, Get, GetReply, Message, Put
+from dynamo.net.calls import Operation, Outcome, PartlyWritten
+from dynamo.protocol.messages import ErrorReply, Get, GetReply, Put
 from dynamo.values.ring import Ring
 
 BATCH_KEYS = 500
@@ -101,16 +100,15 @@ class CoalescedOperation(Operation):
         super().__init__(first.name, first.key, _batch_request(id, members), first.timeout_s)
         self.members = members
         for member in members:
-            member.sent_as = id
+            member.sent_as, member.was_sent = id, True
+        self.began_at = max(member.began_at for member in members)
         self.deadline = max(member.deadline for member in members) + LATER_S
 
     @property
     def is_large(self) -> bool:
         return len(self.members) >= LARGE_BATCH
 
-    def shares(
-        self, outcome: Message | DynamoError
-    ) -> Iterator[tuple[Operation, Message | DynamoError | None]]:
+    def shares(self, outcome: Outcome) -> Iterator[tuple[Operation, Outcome | None]]:
         """Each member with its part of the outcome, or with None if it must be sent again."""
         if isinstance(outcome, GetReply):
             copies = list(outcome.siblings)
@@ -118,10 +116,24 @@ class CoalescedOperation(Operation):
                 yield member, GetReply(member.request.id, (copy,), outcome.nodes)
             for member in self.members[len(copies) :]:
                 yield member, None
+        elif isinstance(outcome, PartlyWritten):
+            for member in self.members:
+                yield member, outcome.failed.get(member.key, outcome.reply)
         else:
             again = isinstance(outcome, ErrorReply) and outcome.concerns_one_key
+            if again:
+                self._pass_on_time()
             for member in self.members:
                 yield member, None if again else outcome
+
+    def _pass_on_time(self) -> None:
+        """Give the batch's time to the puts that it may have written, the last of each key. With
+        its own time each would be another write."""
+        if isinstance(self.request, Put):
+            written_at = self.request.written_at
+            for member in {member.key: member for member in self.members}.values():
+                member.request = msgspec.structs.replace(member.request, written_at=written_at)
+                member.began_at = self.began_at
 
 
 def coalesce(
@@ -153,7 +165,7 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
     (item,) = request.items
     if item.context is not None or request.condition or len(item.value or b"") > SMALL_BYTES:
         return None
-    kind = request.durable, request.expires_at, request.ephemeral
+    kind = request.durable, request.expires_at, request.ephemeral, request.first_try
     owners = frozenset(ring.preference_list(request.key, request.n or n))
     return *common, owners, request.n, request.w, kind
 

@@ -1,18 +1,38 @@
 """A call that a thread waits for. It has one or more operations, each with one request."""
 
+import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
-from dynamo.errors import DynamoError
+import msgspec
+
+from dynamo.errors import DynamoError, OutcomeUnknown
 from dynamo.interrupts import RemoteResult
 from dynamo.net import wire
 from dynamo.net.failures import failure
-from dynamo.protocol.messages import ClientRequest, Envelope, ErrorReply, Get, Message, Put
+from dynamo.protocol.messages import (
+    ClientRequest,
+    Envelope,
+    ErrorReply,
+    Get,
+    Message,
+    Put,
+    PutReply,
+)
+from dynamo.protocol.overtaken import OvertakenPut
 
-Outcome = Message | DynamoError
+
+class PartlyWritten(NamedTuple):
+    """The outcome of a put of which some keys have failed. `reply` is that of the others."""
+
+    reply: PutReply
+    failed: Mapping[str, DynamoError]
+
+
+Outcome = Message | DynamoError | PartlyWritten
 """The result of one operation."""
 
 Result = TypeVar("Result")
@@ -23,6 +43,7 @@ class Operation:
 
     __slots__ = (
         "again_at",
+        "began_at",
         "call",
         "deadline",
         "failed",
@@ -33,23 +54,31 @@ class Operation:
         "sent_as",
         "timeout_s",
         "tried",
+        "was_sent",
         "weight",
     )
 
-    def __init__(self, name: str, key: str, request: ClientRequest, timeout_s: float) -> None:
+    def __init__(
+        self, name: str, key: str, request: ClientRequest, timeout_s: float, began_at: float = 0.0
+    ) -> None:
         self.name = name
         self.key = key
         self.request = request
         self.timeout_s = timeout_s
-        self.deadline = time.monotonic() + timeout_s
+        now = time.monotonic()
+        self.deadline = now + timeout_s
+        self.began_at = began_at or now
+        """For a put, the monotonic clock just before it got its time."""
+        self.was_sent = False
+        """True once the request may have reached a node."""
         self.tried: set[str] = set()
         """Nodes that did not answer, or did not reach a quorum."""
         self.failed: ErrorReply | None = None
         """The best of the quorum errors so far; see `dynamo.net.router`."""
         self.sent_as = request.id
         """The id of the request that carries it: its own, or that of its batch."""
-        self.overtaken = 0
-        """How often this put, without a context, found a value with a later timestamp."""
+        self.overtaken: tuple[OvertakenPut, PutReply] | None = None
+        """The rounds of a put that was overtaken, and the reply to the first."""
         self.again_at = 0.0
         """When all nodes may be tried again."""
         self.weight = wire.estimated_bytes(Envelope("", "", request))
@@ -66,6 +95,33 @@ class Operation:
         if isinstance(request, Put):
             return len(request.items) > 1
         return isinstance(request, Get) and len(request.keys) > 1
+
+    def next_round(self, reply: PutReply, id: int) -> bool:
+        """Take a reply to an overtaken put. True if there is another request, which has `id`."""
+        put: Put = self.request  # type: ignore[assignment]
+        if self.overtaken is None:
+            self.overtaken = OvertakenPut(put.written_at, self.began_at, random.random), reply
+        following = self.overtaken[0].next_round(put, reply, time.monotonic(), time.time())
+        if following is not None:
+            self.request = msgspec.structs.replace(following, id=id)
+            self.was_sent, self.failed = False, None
+        return following is not None
+
+    def outcome_after(self, last: Outcome) -> Outcome:
+        """The outcome of the whole operation, given that of its last request."""
+        if self.overtaken is None:
+            return last
+        rounds, reply = self.overtaken
+        failed: dict[str, DynamoError] = {
+            key: OutcomeUnknown(self.name, key, later_s) for key, later_s in rounds.unknown.items()
+        }
+        put: Put = self.request  # type: ignore[assignment]
+        if isinstance(last, ErrorReply):
+            last = failure(last, self.name, put.key)
+        if isinstance(last, DynamoError):
+            failed.update({key: last for left in (put, *rounds.waiting) for key in left.keys})
+        reply = last if isinstance(last, PutReply) else reply
+        return PartlyWritten(reply, failed) if failed else reply
 
 
 class Call(Generic[Result]):

@@ -20,7 +20,7 @@ import dynamo.keyfiles as keyfiles
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError
 from dynamo.net.batches import Batch, SizeBytes, batches_of, singly, windows
-from dynamo.net.calls import Call, Operation, Outcome
+from dynamo.net.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.hub import HubThread
 from dynamo.net.identity import Identity
 from dynamo.net.probe import LoadByAddress, StatusByAddress, note_other_versions, statuses_of
@@ -40,6 +40,7 @@ from dynamo.protocol.messages import (
     Message,
     Put,
     PutReply,
+    repeated,
 )
 from dynamo.store import Reading, Store, Written, check_key, check_value
 from dynamo.values.ring import Ring
@@ -166,10 +167,15 @@ class Client(Store):
         )
 
     def _begin_write(self, key: str, value: bytes | None, options: PutOptions) -> "Future[Written]":
+        began_at = time.monotonic()
         request = self._put_request({key: value}, [key], options, time.time())
         name = "delete" if value is None else "put"
         return self._begin(
-            name, [(key, request)], options.timeout_s, lambda done: next(_written(_only(done)))
+            name,
+            [(key, request)],
+            options.timeout_s,
+            lambda done: next(_written(_only(done))),
+            began_at,
         )
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
@@ -205,7 +211,7 @@ class Client(Store):
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
         tally = _Tally("delete" if None in items.values() else "put", _written)
-        now, timeout_s = time.time(), options.timeout_s
+        began_at, now, timeout_s = time.monotonic(), time.time(), options.timeout_s
 
         def size_bytes(key: str) -> int:
             return len(items[key] or b"")
@@ -214,7 +220,7 @@ class Client(Store):
             return self._put_request(items, batch, options, now)
 
         batches = self._batches(tally.operation, list(items), size_bytes, timeout_s)
-        self._send_all(tally, batches, size_bytes, request, timeout_s)
+        self._send_all(tally, batches, size_bytes, request, timeout_s, began_at)
         return tally.result(items)
 
     def _get_request(self, batch: Batch, options: ReadOptions) -> Get:
@@ -233,6 +239,7 @@ class Client(Store):
             expires_at=options.expires_at(now),
             ephemeral=options.ephemeral,
             condition=_condition(options),
+            first_try=True,
         )
 
     def _batches(
@@ -250,15 +257,18 @@ class Client(Store):
         size_bytes: SizeBytes,
         request: Callable[[Batch], ClientRequest],
         timeout_s: float | None,
+        began_at: float = 0.0,
     ) -> None:
         """Send a request for each batch; add the outcomes to `tally`.
 
         If one key made a batch fail, all its keys are sent again, each alone.
         """
 
-        def send(window: Sequence[Batch]) -> "Future[Sequence[Outcome]]":
+        def send(window: Sequence[Batch], again: bool = False) -> "Future[Sequence[Outcome]]":
             requests = [(batch[0], request(batch)) for batch in window]
-            return self._begin(tally.operation, requests, timeout_s, lambda outcomes: outcomes)
+            if again:
+                requests = [(key, repeated(message)) for key, message in requests]
+            return self._begin(tally.operation, requests, timeout_s, lambda done: done, began_at)
 
         alone: list[Batch] = []
         for batch, outcome in _in_turn(windows(batches, size_bytes), send):
@@ -266,7 +276,7 @@ class Client(Store):
                 alone += [[key] for key in batch]
             else:
                 tally.add(batch, outcome)
-        for batch, outcome in _in_turn(windows(alone, size_bytes), send):
+        for batch, outcome in _in_turn(windows(alone, size_bytes), partial(send, again=True)):
             tally.add(batch, outcome)
 
     def _known_ring(self, name: str, key: str, timeout_s: float | None) -> tuple[Ring, int]:
@@ -285,10 +295,12 @@ class Client(Store):
         requests: Sequence[tuple[str, ClientRequest]],
         timeout_s: float | None,
         finish: Callable[[Sequence[Outcome]], Result],
+        began_at: float = 0.0,
     ) -> "Future[Result]":
-        """Pass requests to the hub, which completes the future by its deadline."""
+        """Pass requests to the hub, which completes the future by its deadline. Puts need
+        `began_at`: see `Operation`."""
         limit_s = timeout_s or self._timeout_s
-        operations = [Operation(name, key, request, limit_s) for key, request in requests]
+        operations = [Operation(name, key, request, limit_s, began_at) for key, request in requests]
         call = Call(operations, finish)
         self._hub.post(partial(self._router.dispatch, call))
         return call.future
@@ -307,6 +319,9 @@ class _Tally(Generic[Result]):
     def add(self, batch: Batch, outcome: Outcome) -> None:
         if isinstance(outcome, DynamoError):
             self.failed.update(dict.fromkeys(batch, outcome))
+        elif isinstance(outcome, PartlyWritten):
+            self.failed.update(outcome.failed)
+            self.add([key for key in batch if key not in outcome.failed], outcome.reply)
         else:
             self.done.update(zip(batch, self._results(outcome)))
 
@@ -327,6 +342,8 @@ def _only(outcomes: Sequence[Outcome]) -> Message:
     (outcome,) = outcomes
     if isinstance(outcome, DynamoError):
         raise outcome
+    if isinstance(outcome, PartlyWritten):
+        raise next(iter(outcome.failed.values()))
     return outcome
 
 

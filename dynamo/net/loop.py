@@ -167,6 +167,7 @@ class NodeLoop:
                 return
             left_bytes -= bytes_before - self._inbox.bytes
             self.handled.update(type(envelope.message).__name__ for envelope in envelopes)
+            self.node.now = time.monotonic()
             yield from self._in_time(envelopes, waited_s)
             if self._inbox:  # let the hub answer exchanges, or callers consider this node down
                 gevent.idle(get_hub().loop.MAXPRI)
@@ -218,7 +219,7 @@ class NodeLoop:
         self._state_log.node_replaced()
         self._inbox.clear()
         for session in self._sessions.values():
-            self._inbox.force(session.unanswered)
+            self._inbox.force([request.repeated() for request in session.unanswered])
 
     def status(self) -> dict[str, Any]:
         """This node's state and metrics, in plain values with string keys."""

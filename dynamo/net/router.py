@@ -3,7 +3,6 @@
 Everything here runs in the client's hub; threads use `dynamo.net.client`.
 """
 
-import random
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import count
@@ -15,12 +14,11 @@ import msgspec
 
 from dynamo.errors import DynamoError, NotPermitted, Overloaded, Unreachable
 from dynamo.net.batches import CoalescedOperation, coalesce
-from dynamo.net.calls import Call, Operation
+from dynamo.net.calls import Call, Operation, Outcome
 from dynamo.net.connection import KeyRefused
 from dynamo.net.ring_refresh import RingRefresh
 from dynamo.net.sockets import SocketContext
 from dynamo.protocol.messages import (
-    OVERTAKEN_LIMIT,
     ClientRequest,
     Envelope,
     ErrorReason,
@@ -30,7 +28,7 @@ from dynamo.protocol.messages import (
     Message,
     Put,
     PutReply,
-    written_again,
+    repeated,
 )
 from dynamo.values.ring import Ring
 
@@ -43,7 +41,7 @@ SPILL_OVER_AT = 200
 IN_FLIGHT_LIMIT_BYTES = 512 << 20
 """Size of all unfinished operations of one client; a call beyond it is refused."""
 FIRST_BATCH_ID = 1 << 62
-"""Request ids of the router's own batches start here; the client's ids are lower."""
+"""Request ids of the router's own batches and later rounds start here; the client's are lower."""
 GRACE_S = 1.0
 """How much earlier than the caller a node times out, at most, so that its error arrives in time."""
 
@@ -78,7 +76,7 @@ class Router:
         """Open operations without a node: the ring is unknown, or no node answers."""
         self._arrived: list[Operation] = []
         """New operations since the router last ran; they are sent together."""
-        self._next_batch_id = count(FIRST_BATCH_ID).__next__
+        self._next_id = count(FIRST_BATCH_ID).__next__
         self._work = gevent.event.Event()
         self._closed = ""
         """Why it is closed; "" while it is open."""
@@ -128,7 +126,7 @@ class Router:
         known = self._ring_refresh.known
         if known is None:
             return arrived
-        operations = list(coalesce(arrived, *known, self._next_batch_id))
+        operations = list(coalesce(arrived, *known, self._next_id))
         batches = [op for op in operations if isinstance(op, CoalescedOperation)]
         self._open.update((batch.request.id, batch) for batch in batches)
         return operations
@@ -169,15 +167,18 @@ class Router:
             operation.tried.clear()
         self._send(due)
 
-    def _settle(self, id: int, outcome: Message | DynamoError) -> None:
+    def _settle(self, id: int, outcome: Outcome) -> None:
         operation = self._open.pop(id, None)
+        if operation is None:  # a late reply to a finished operation
+            return
+        outcome = operation.outcome_after(outcome)
         if isinstance(operation, CoalescedOperation):
             self._share(operation, outcome)
-        elif operation is not None:  # else this is a late reply to a finished operation
+        else:
             self._open_bytes -= operation.weight
             operation.call.settle(operation, outcome)
 
-    def _share(self, batch: CoalescedOperation, outcome: Message | DynamoError) -> None:
+    def _share(self, batch: CoalescedOperation, outcome: Outcome) -> None:
         """Settle the members of a batch; send those again for which it has no outcome."""
         again = []
         for member, share in batch.shares(outcome):
@@ -237,6 +238,9 @@ class Router:
         operation = self._open.get(envelope.message.id)
         if operation is None:
             return None
+        if operation.was_sent:
+            operation.request = repeated(operation.request)
+        operation.was_sent = True
         return Envelope(envelope.sender, envelope.receiver, self._with_timeout(operation))
 
     def _with_timeout(self, operation: Operation) -> ClientRequest:
@@ -264,17 +268,21 @@ class Router:
                     again.append(operation)
                     continue
                 message = operation.failed
-            if operation and isinstance(message, PutReply) and message.overtaken_by:
-                put: Put = operation.request  # type: ignore[assignment]
-                if message.overtaken_by < put.written_at:
-                    continue  # the reply to an earlier attempt; the latest one has no reply yet
-                operation.overtaken += 1
-                if operation.overtaken <= OVERTAKEN_LIMIT:
-                    operation.request = written_again(put, message, time.time(), random.random())
-                    again.append(operation)
-                    continue
+            if operation and isinstance(message, PutReply) and self._goes_on(operation, message):
+                again.append(operation)
+                continue
             self._settle(message.id, message)
         self._send(again)
+
+    def _goes_on(self, operation: Operation, reply: PutReply) -> bool:
+        """True if a put was overtaken and needs another round. That has a new id, so late replies
+        to this round are ignored."""
+        if not (reply.overtakers or operation.overtaken):
+            return False
+        if not operation.next_round(reply, self._next_id()):
+            return False
+        self._open[operation.request.id] = self._open.pop(reply.id)
+        return True
 
     def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
         if isinstance(error, Overloaded):

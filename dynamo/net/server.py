@@ -17,7 +17,7 @@ import dynamo.people as people
 from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.disk.local import LocalDisk
-from dynamo.errors import NodeFailed, NotPermitted
+from dynamo.errors import NodeFailed, NotPermitted, OutcomeUnknown
 from dynamo.net import exporter, node_metrics, relocation, wire
 from dynamo.net.access import access_control, caller
 from dynamo.net.identity import Identity
@@ -27,7 +27,6 @@ from dynamo.net.rpc import Server, allow_connections
 from dynamo.net.sockets import shared
 from dynamo.options import PutOptions
 from dynamo.protocol.messages import (
-    OVERTAKEN_LIMIT,
     Get,
     GetReply,
     GetRing,
@@ -36,9 +35,9 @@ from dynamo.protocol.messages import (
     Message,
     Put,
     PutReply,
-    written_again,
 )
 from dynamo.protocol.node import Node
+from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import Settings
 from dynamo.store import check_key, check_value
 from dynamo.values.cluster import initial_state
@@ -106,13 +105,14 @@ class NodeService:
     def _write(
         self, operation: str, key: str, value: bytes | None, options: PutOptions
     ) -> dict[str, Any]:
-        now = time.time()
-        put = Put(0, (Item(key, value),), now, expires_at=options.expires_at(now))
+        began_at, now = time.monotonic(), time.time()
+        put = Put(0, (Item(key, value),), now, expires_at=options.expires_at(now), first_try=True)
+        rounds = OvertakenPut(now, began_at, random.random)
         reply = self._put(operation, put)
-        for _ in range(OVERTAKEN_LIMIT):
-            if reply.overtaken_by:
-                put = written_again(put, reply, time.time(), random.random())
-                reply = self._put(operation, put)
+        while following := rounds.next_round(put, reply, time.monotonic(), time.time()):
+            put, reply = following, self._put(operation, following)
+        if rounds.unknown:
+            raise OutcomeUnknown(operation, key, rounds.unknown[key])
         return {"nodes": list(reply.nodes)}
 
     def _put(self, operation: str, put: Put) -> PutReply:

@@ -20,12 +20,11 @@ with the same owners, Get and FetchCopies keys of one partition.
 
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple, Union
+from typing import TYPE_CHECKING, NamedTuple, TypeVar, Union
 
 import msgspec
 
 from dynamo.values.cluster import Change, ClusterState, Delta, RingVersion
-from dynamo.values.contexts import mark, with_mark
 from dynamo.values.hashtree import Hashes
 from dynamo.values.versions import Context, Siblings
 
@@ -40,6 +39,9 @@ class Reply(msgspec.Struct, frozen=True, array_like=True, tag=True, gc=False):
     """The answer to the request `id`."""
 
     id: int
+
+
+_AnyMessage = TypeVar("_AnyMessage", bound=Request | Reply)
 
 
 # From clients. Zero for n, r, w or timeout_s means the cluster's own setting. ---------------------
@@ -84,6 +86,9 @@ class Put(Request, frozen=True):
     """The values leave no tombstone when they expire. The keys must hold ephemeral values only."""
     condition: Condition = Condition.NONE
     """A put with a condition has one item."""
+    first_try: bool = False
+    """No node has received these writes before. Whoever sends a put again, or hands it to a node
+    again, must clear this: see `repeated`."""
 
     @property
     def keys(self) -> tuple[str, ...]:
@@ -95,11 +100,30 @@ class Put(Request, frozen=True):
         return self.items[0].key
 
 
+def repeated(message: _AnyMessage) -> _AnyMessage:
+    """A message as it must be sent when it may have arrived before."""
+    if isinstance(message, Put) and message.first_try:
+        return msgspec.structs.replace(message, first_try=False)
+    return message
+
+
+class Overtaker(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A write on one replica that has overtaken an item of a put."""
+
+    key: str
+    written_at: float
+    """By its writer's clock."""
+    held_s: float
+    """How long the replica had had it when the put arrived; infinite if it does not remember."""
+
+
 class PutReply(Reply, frozen=True):
     nodes: tuple[str, ...]
     """The nodes that had stored the values when the write quorum was complete."""
-    overtaken_by: float = 0.0
-    """The time of a newer write, if that made an item ineffective, or 0.0: see `written_again`."""
+    overtakers: tuple[Overtaker, ...] = ()
+    """With these the put is not finished: see `dynamo.protocol.overtaken`."""
+    rejected: tuple[str, ...] = ()
+    """The keys of a first try that the coordinator found overtaken, and did not write."""
 
 
 class Get(Request, frozen=True):
@@ -121,30 +145,6 @@ class GetReply(Reply, frozen=True):
     """Those of the first keys, in the order of the request, as many as fit one reply."""
     nodes: tuple[str, ...]
     """The nodes whose copies were merged."""
-
-
-OVERTAKEN_LIMIT = 2
-"""How often an overtaken put is repeated with a later time. If it is overtaken again, other clients
-write the key continuously, and the put was the newest for a moment."""
-
-
-def written_again(put: Put, done: PutReply, wall: float, chance: float) -> Put:
-    """An overtaken put with a later write time, for its client to send again at `wall`.
-
-    An earlier write by a client with a fast clock must not win over a put that began after it.
-    `chance`, a random number from 0 to 1, gives different times to several puts that one write has
-    overtaken. An item with a context or a condition also replaces what its first try has written.
-    """
-    at = max(wall, done.overtaken_by + (2 + 1000 * chance) * 1e-6)
-    items = tuple([_after_first_try(item, put) for item in put.items])
-    return msgspec.structs.replace(put, items=items, written_at=at)
-
-
-def _after_first_try(item: Item, put: Put) -> Item:
-    if item.context is None and put.condition is Condition.NONE:
-        return item
-    first = mark(item.value, put.written_at, put.ephemeral)
-    return msgspec.structs.replace(item, context=with_mark(item.context or {}, first))
 
 
 class ListKeys(Request, frozen=True):
@@ -285,13 +285,15 @@ class StoreCopies(Request, frozen=True):
     durable: bool = True
     hint_for: str = ""
     written_at: float = 0.0
-    """The time of the put that the copies belong to, or 0.0. The reply reports a newer write."""
+    """The time of the put that the copies belong to, or 0.0. The reply reports newer writes."""
+    blind: bool = False
+    """True if that put has an item without a context."""
 
 
 class StoreCopiesReply(Reply, frozen=True):
     hint_for: str = ""
     """As in the request."""
-    overtaken_by: float = 0.0
+    overtakers: tuple[Overtaker, ...] = ()
     """As in `PutReply`."""
 
 
@@ -340,6 +342,8 @@ class CheckTombstones(Request, frozen=True):
     partition: int
     items: tuple[tuple[str, bytes], ...]
     """Each key with the digest of the copy that its owners should have."""
+    expire_at: dict[str, float] = {}
+    """For each key that has values: when the last one expires, in seconds since 1970."""
 
 
 class CheckTombstonesReply(Reply, frozen=True):
@@ -462,6 +466,10 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def reply(self, message: Message) -> "Envelope":
         """An envelope with `message` to the sender of this one."""
         return Envelope(self.receiver, self.sender, message)
+
+    def repeated(self) -> "Envelope":
+        """This envelope as it must be delivered when it may have arrived before."""
+        return Envelope(self.sender, self.receiver, repeated(self.message))
 
     def refuse(self, reason: ErrorReason, detail: str = "") -> list["Envelope"]:
         """The error reply to the request in this envelope, as the only one to send."""

@@ -49,6 +49,7 @@ from dynamo.protocol.repair.hinted_handoff import HintedHandoff
 from dynamo.protocol.repair.ownership_handoff import OwnershipHandoff
 from dynamo.protocol.repair.reaper import Reaper
 from dynamo.protocol.repair.scrub import Scrub
+from dynamo.protocol.replica.arrivals import Arrivals
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.expiry import Expiry
 from dynamo.protocol.replica.replica import Replica
@@ -169,6 +170,9 @@ class Node:
         self.read_only = read_only
         self.wall = 0.0
         """This machine's clock at the last step, in seconds since 1970."""
+        self.now = 0.0
+        """The monotonic clock at the last step. A driver that gives a step envelopes which arrived
+        after its start sets this again before it does so."""
         ids = _id_ranges(incarnation)
         self._staging = staging = WriteBatch(disk, read_only=bool(read_only))
         self.view = view = View(name, load(staging) or initial)
@@ -182,7 +186,8 @@ class Node:
         self.trees = trees = Trees(staging)
         self.expiry = Expiry(staging, settings, node.wall)
         tombstones = Tombstones(staging)
-        self.replica = replica = Replica(node, trees, bootstrap, tombstones, self.expiry)
+        arrivals = Arrivals(lambda: self.now)
+        self.replica = replica = Replica(node, trees, bootstrap, tombstones, self.expiry, arrivals)
         self.scrub = scrub = Scrub(node, trees)
 
         # What it does with others. Each component has a range of request ids.
@@ -245,7 +250,7 @@ class Node:
         the iterable when `read_bytes` has grown too much. `wall` is this machine's clock in seconds
         since 1970; it may jump, and be wrong.
         """
-        self.wall = wall
+        self.now, self.wall = now, wall
         sent: list[Envelope] = []
         table = self.view.table
         for envelope in self._ready_envelopes(envelopes):
@@ -287,6 +292,7 @@ class Node:
         return {
             "name": self.name,
             "read_only": self.read_only,
+            "clock": wall,
             "ring": self._ring_status(),
             "members": self.members.status(),
             "requests_in_flight": self.coordinator.pending_requests,

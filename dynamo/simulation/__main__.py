@@ -1,13 +1,13 @@
 """`python -m dynamo.simulation --seed N` runs one seed and draws its ladder, or runs many seeds."""
 
 import argparse
-import os
 import signal
 import sys
 import time
 import traceback
 from collections.abc import Callable, Iterable, Sequence
 
+from dynamo.cpus import usable_cpus
 from dynamo.simulation import ladder
 from dynamo.simulation.operator import NAME as OPERATOR
 from dynamo.simulation.plan import FAULTS
@@ -52,7 +52,7 @@ def _parser() -> argparse.ArgumentParser:
         "--most", type=_positive, default=10, help="stop after this many failed seeds (10)"
     )
     parser.add_argument(
-        "--processes", type=_positive, default=os.cpu_count() or 1, help="default: one per core"
+        "--processes", type=_positive, default=usable_cpus(), help="default: one per core"
     )
     return parser
 

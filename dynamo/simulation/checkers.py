@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import permutations
 
 from dynamo.protocol.messages import Condition
+from dynamo.protocol.overtaken import CONCURRENT_S
 from dynamo.simulation.history import History, Operation
 from dynamo.simulation.writes import Violation, Writes
 from dynamo.values.cluster import ClusterState, Phase
@@ -32,6 +33,8 @@ def check(
         violations += invented_values(key, writes, gets, copies[key])
         violations += lost_writes(key, writes, gets, owners[key], w)
         violations += resurrected(key, writes, gets, owners[key], w)
+        violations += read_again(key, writes, gets, owners[key], w)
+        violations += written_twice(key, writes, gets)
         violations += false_siblings(key, writes, gets)
         violations += differing_copies(key, copies[key])
     violations += wrong_lists(history, owners, w)
@@ -98,11 +101,12 @@ def resurrected(
     key: str, writes: Writes, gets: Iterable[Operation], owners: Sequence[str], w: int
 ) -> Iterator[Violation]:
     """A get that began after a delete was acknowledged shows nothing that was deleted. The same
-    holds for what a value with a time to live has replaced, however long ago it expired."""
+    holds for what a value with a time to live has replaced, however long ago it expired, and for
+    what a blind put has replaced, however slow its writer's clock is."""
     deletes = [
         (number, op, in_owners(op, owners, w))
         for number, op in enumerate(writes.all)
-        if (op.kind == "delete" or op.expires_at)
+        if (op.kind == "delete" or op.expires_at or op.is_blind)
         and op.condition is not Condition.ABSENT
         and op.succeeded
     ]
@@ -137,9 +141,61 @@ def _deleted(
     if delete.context is not None:
         has_seen = writes.ancestors[number] >> number_of_put & 1 == 1
         return has_seen and writes.knows_all_of(number, number_of_put)
+    if not ended_before(put, delete):
+        return False
+    if put.written_at < delete.written_at:
+        return True
     # If one node stored both, a client with a slow clock has learned of the put.
     have_met = all(in_owners(op, owners, len(owners) // 2 + 1) for op in (put, delete))
-    return ended_before(put, delete) and (put.written_at < delete.times[0] or have_met)
+    return have_met and not _may_yield(delete, put)
+
+
+def _may_yield(write: Operation, newer: Operation) -> bool:
+    """True if the client of `write` may have taken `newer` for a concurrent write."""
+    return write.overtaken and write.began_at - (newer.ended_at or math.inf) < CONCURRENT_S
+
+
+def read_again(
+    key: str, writes: Writes, gets: Sequence[Operation], owners: Sequence[str], w: int
+) -> Iterator[Violation]:
+    """Read, replaced, never read again: also if the value's client still waits, or has failed."""
+    reads: dict[int, list[tuple[Operation, Version]]] = {}
+    for get, version, number in _versions_read(writes, gets):
+        if version.value is not None and not writes.all[number].ephemeral:
+            reads.setdefault(number, []).append((get, version))
+    lasting = [
+        (number, op)
+        for number, op in enumerate(writes.all)
+        if op.succeeded and op.durable and not op.ephemeral and in_owners(op, owners, w)
+    ]
+    for number, found in reads.items():
+        (first, version), (last, _) = found[0], found[-1]
+        for later, op in lasting:
+            if not (ended_before(first, op) and ended_before(op, last)):
+                continue
+            has_seen = writes.ancestors[later] >> number & 1 and writes.knows_all_of(later, number)
+            if has_seen or (op.is_blind and op.written_at > version.written_at):
+                text = f"{first} read {writes.all[number]}, {op} replaced it, and {last} read it"
+                yield Violation("read again", key, text)
+                break
+
+
+def written_twice(key: str, writes: Writes, gets: Iterable[Operation]) -> Iterator[Violation]:
+    """A put or delete gets a later time only if no get can see it with the earlier one."""
+    for get, version, number in _versions_read(writes, gets):
+        if version.written_at != writes.all[number].written_at:
+            text = f"{get} shows {version}, but {writes.all[number]} got a later time"
+            yield Violation("written twice", key, text)
+
+
+def _versions_read(
+    writes: Writes, gets: Iterable[Operation]
+) -> Iterator[tuple[Operation, Version, int]]:
+    """Each get with each version that it shows, and the number of that write."""
+    for get in gets:
+        for version in get.siblings.versions if get.siblings else ():
+            if version.written_at in writes.number:  # otherwise see `invented_values`
+                yield get, version, writes.number[version.written_at]
 
 
 def in_owners(op: Operation, owners: Sequence[str], w: int) -> bool:
@@ -209,8 +265,7 @@ def false_siblings(key: str, writes: Writes, gets: Iterable[Operation]) -> Itera
     """Siblings were written by clients that did not know each other's write.
 
     A write also appears only once, however often a client, a forwarding node or the network has
-    delivered it, and to whichever nodes. An exception is a write that its client has repeated with
-    a later time: it may be a sibling of what replaced its first try. `_are_one_delete` is another.
+    delivered it, and to whichever nodes. `_are_one_delete` is an exception.
     """
     for get in gets:
         assert get.siblings is not None

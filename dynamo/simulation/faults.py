@@ -38,6 +38,7 @@ class Faults:
             "loads": self._load,
             "pauses": self._pause,
             "clock_jumps": self._jump_clock,
+            "fast_clocks": self._set_clock_ahead,
             "bit_flips": self._flip_bit,
             "full_disks": self._fill_disk,
             "old_disks": self._keep_old_disk,
@@ -146,6 +147,11 @@ class Faults:
         machine = self._any_machine(random)
         machine.set_clock(random.choice(CLOCK_JUMPS_S))
         self._lasts(random.uniform(0.1, 3.0), lambda: machine.set_clock(0.0))
+
+    def _set_clock_ahead(self, random: Random) -> None:
+        machine = self._any_machine(random)
+        machine.set_clock(365 * 86400.0)
+        self._lasts(random.uniform(5.0, 15.0), lambda: machine.set_clock(0.0))
 
     # Disks that fail ------------------------------------------------------------------------------
 

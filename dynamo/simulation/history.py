@@ -6,8 +6,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Literal
 
-from dynamo.protocol.messages import Condition, ErrorReason, Item, Put
-from dynamo.values.contexts import MARKS, Context, mark, with_mark
+import msgspec
+
+from dynamo.protocol.messages import Condition, ErrorReason, Item, Put, PutReply
+from dynamo.values.contexts import MARKS, Context
 from dynamo.values.versions import Siblings
 
 Kind = Literal["get", "put", "delete", "list"]
@@ -43,7 +45,9 @@ class Operation:
     written_at: float = 0.0
     """By the client's clock. It is unique in the run, so it identifies the write."""
     earlier_times: tuple[float, ...] = ()
-    """Previous values of `written_at`, if the write was overtaken and repeated."""
+    """Previous values of `written_at`, if the write got a later time."""
+    overtaken: bool = False
+    """True if the client has heard of a newer write, and has not given this one a later time."""
     began_at: float = 0.0
     ended_at: float | None = None
     succeeded: bool = False
@@ -67,14 +71,6 @@ class Operation:
     def is_blind(self) -> bool:
         """True for a write without a context and a condition."""
         return self.context is None and self.condition is Condition.NONE
-
-    @property
-    def sent_context(self) -> Context | None:
-        """The context to send, which covers the earlier tries."""
-        context = self.context
-        for written_at in () if self.is_blind else self.earlier_times:
-            context = with_mark(context or {}, mark(self.value, written_at, self.ephemeral))
-        return context
 
     @property
     def times(self) -> tuple[float, ...]:
@@ -117,6 +113,18 @@ class Clocks:
         shown = [min(ended, until) + error_s for _, until, error_s in self._errors(began, ended)]
         return self.epoch_s + max(shown, default=ended)
 
+    def agreed(self, began: float, ended: float) -> float:
+        """The latest time that more than one clock reached in this period.
+
+        >>> clocks = Clocks(epoch_s=100.0)
+        >>> clocks.set("n1", 1.0, 60.0); clocks.set("n2", 5.0, 30.0)
+        >>> clocks.agreed(2.0, 4.0), clocks.agreed(2.0, 6.0)
+        (104.0, 136.0)
+        """
+        alone = [Clocks(self.epoch_s, {name: own}) for name, own in self._settings.items()]
+        reached = sorted(clock.latest(began, ended) for clock in alone)
+        return reached[-2] if len(reached) > 1 else self.epoch_s + ended
+
     def _errors(self, began: float, ended: float) -> Iterator[tuple[float, float, float]]:
         """(begin, end, clock error) for each setting of a clock that overlaps this period."""
         yield -math.inf, math.inf, 0.0
@@ -155,10 +163,16 @@ class History:
         self._stamp(operation, now + skew_s)
         self.operations.append(operation)
 
-    def write_again(self, operation: Operation, written_at: float) -> None:
-        """Record that the client repeats its write with a later time."""
+    def next_round(self, operation: Operation, reply: PutReply, put: Put | None) -> Put | None:
+        """Record that a client sends `put` after `reply`. Returns `put` with a unique time."""
+        if any(overtaker.key == operation.key for overtaker in reply.overtakers):
+            operation.overtaken = True
+        if put is None or operation.key not in put.keys or put.written_at == operation.written_at:
+            return put
+        operation.overtaken = False
         operation.earlier_times += (operation.written_at,)
-        self._stamp(operation, written_at)
+        self._stamp(operation, put.written_at)
+        return msgspec.structs.replace(put, written_at=operation.written_at)
 
     def _stamp(self, operation: Operation, written_at: float) -> None:
         while written_at in self._stamps:

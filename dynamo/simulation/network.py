@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
-from dynamo.protocol.messages import Envelope, Request, RequestLost
+from dynamo.protocol.messages import Envelope, Put, Request, RequestLost
 from dynamo.simulation.plan import Plan
 
 EVENT_LIMIT = 500_000
@@ -52,6 +52,12 @@ def both_ways(here: Collection[str], there: Collection[str]) -> list[Way]:
     [('n1', 'n2'), ('n2', 'n1'), ('n1', 'n3'), ('n3', 'n1')]
     """
     return [way for one in here for other in there for way in ((one, other), (other, one))]
+
+
+def _may_double(envelope: Envelope) -> bool:
+    """A connection delivers a message once. Duplicates stand for senders that repeat one, and no
+    sender repeats a put as a first try."""
+    return not (isinstance(envelope.message, Put) and envelope.message.first_try)
 
 
 class Process(Protocol):
@@ -128,7 +134,7 @@ class Network:
             self._end(self._clock.now, envelope, "lost")
         else:
             self._carry(envelope)
-            if not self.calm and chance() < plan.duplication:
+            if not self.calm and chance() < plan.duplication and _may_double(envelope):
                 self._carry(envelope)
 
     def _carry(self, envelope: Envelope) -> None:

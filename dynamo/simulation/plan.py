@@ -20,6 +20,7 @@ FAULTS = {
     "loads": "other programs use a machine's processor, so requests queue and each takes long",
     "pauses": "a machine is paused, as with SIGSTOP, then receives all that arrived meanwhile",
     "clock_jumps": "a machine's wall clock is wrong by seconds or hours",
+    "fast_clocks": "a machine's wall clock is a year ahead, long enough for values to be reaped",
     "bit_flips": "a bit of a stored copy changes",
     "full_disks": "a disk refuses every commit",
     "old_disks": "a machine restarts with an old copy of its disk",
@@ -28,6 +29,9 @@ FAULTS = {
     "careless": "writes ask for no fsync",
 }
 """Kinds of faults: the field of `Plan` with the amount, and a description."""
+
+REAPING_EVERY = 25
+"""One seed in this many reaps tombstones; the other runs are too short for that."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -95,6 +99,7 @@ class Plan:
     loads: int = 0
     pauses: int = 0
     clock_jumps: int = 0
+    fast_clocks: int = 0
     bit_flips: int = 0
     full_disks: int = 0
     old_disks: int = 0
@@ -119,8 +124,16 @@ class Plan:
     )
 
     @classmethod
+    def of_seed(cls, seed: int) -> "Plan":
+        """The plan that `python -m dynamo.simulation` runs for a seed."""
+        plan = cls.drawn(seed)
+        if seed % REAPING_EVERY:
+            return plan
+        return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
+
+    @classmethod
     def drawn(cls, seed: int) -> "Plan":
-        """The plan of a seed. Each kind of fault occurs in some seeds only."""
+        """A random plan. Each kind of fault occurs in some seeds only."""
         draw = stream(seed, "plan")
         r, w = draw.choice(((2, 2), (2, 2), (2, 2), (1, 3)))
         plan = cls(
@@ -174,6 +187,33 @@ class Plan:
     def scrubbed(self) -> "Plan":
         """The same plan with frequent scrubs, which find corrupt copies that no client reads."""
         return replace(self, settings=replace(self.settings, scrub_interval_s=6.0))
+
+    def soon_reaped(self) -> "Plan":
+        """A plan in which tombstones are reaped soon, and some nodes are down for longer. No
+        envelope takes as long."""
+        return replace(
+            self,
+            nodes=3,
+            keys=30,
+            clients=4,
+            operations=60,
+            pause_s=0.1,
+            outages=6,
+            faults_last_s=8.0,
+            ephemeral_keys=0,
+            crashes=0,
+            blackouts=0,
+            slow=0.0,
+            bit_flips=0,
+            slowdowns=0,
+            loads=0,
+            pauses=0,
+            duplication=0.0,
+            careless=0.0,
+            clock_jumps=0,
+            old_disks=0,
+            settings=replace(self.settings, timeout_s=0.5, reap_after_s=0.5),
+        )
 
     @property
     def faults(self) -> list[str]:

@@ -78,7 +78,7 @@ def simulate(
 ) -> Run:
     """Run a plan, or the plan of a seed, and check the result."""
     if isinstance(plan, int):
-        plan = Plan.drawn(plan)
+        plan = Plan.of_seed(plan)
     try:
         world = World(plan, node_type, machine_type)
         work(world)

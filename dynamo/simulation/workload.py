@@ -4,8 +4,9 @@ from collections.abc import Iterator, Sequence
 from itertools import count
 from random import Random
 
+import msgspec
+
 from dynamo.protocol.messages import (
-    OVERTAKEN_LIMIT,
     Condition,
     Envelope,
     ErrorReply,
@@ -17,7 +18,9 @@ from dynamo.protocol.messages import (
     Message,
     Put,
     PutReply,
+    repeated,
 )
+from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.simulation.faults import Faults, Losses
 from dynamo.simulation.history import Operation
 from dynamo.simulation.operator import Operator
@@ -65,6 +68,9 @@ class VirtualClient:
         self._clock_ahead_s = EPOCH_S + self._random.uniform(-skew_s, skew_s)
         self._operation: Operation | None = None
         self._sent: list[int] = []
+        """The ids of the requests whose replies it waits for."""
+        self._put: Put | None = None
+        """The current round of a write, as it was last sent."""
         self.working = False
         world.network.receivers[name] = self.receive
 
@@ -87,18 +93,12 @@ class VirtualClient:
             operation.siblings = message.siblings[0]
             self.readings[operation.key] = operation.siblings
             self._end(operation, True)
+        elif isinstance(message, PutReply) and self._put:
+            self._take_put_reply(operation, self._put, message)
+        elif isinstance(message, ErrorReply):
+            self._take_error(operation, message)
         else:
-            if isinstance(message, PutReply) and self._writes_again(operation, message):
-                return True
-            refused = isinstance(message, ErrorReply) and message.concerns_one_key
-            if refused and operation.with_neighbour:  # a client asks again for each key alone
-                operation.with_neighbour = False
-                self._ask(operation, "")
-                return True
-            operation.refusal = message.reason if isinstance(message, ErrorReply) else None
-            operation.nodes = message.nodes if isinstance(message, PutReply) else ()
-            operation.lists = self._world.write_lists(operation.key)
-            self._end(operation, isinstance(message, PutReply) and operation.kind != "get")
+            self._end(operation, False)
         return True
 
     def _rest(self) -> None:
@@ -113,6 +113,8 @@ class VirtualClient:
         operation.client = self.name
         self._world.history.begin(operation, self._world.clock.now, self._clock_ahead_s)
         self._operation = operation
+        self._put = self._first_try(operation) if operation.kind in ("put", "delete") else None
+        self._rounds = OvertakenPut(operation.written_at, operation.began_at, self._random.random)
         running = self._world.running
         nodes = self._random.sample(running, min(3, len(running)))
         self._nodes = [operation.at_node] if operation.at_node else nodes
@@ -126,31 +128,70 @@ class VirtualClient:
             self._end(operation, False)
             return
         id = next(self._ids)
+        if self._put and self._sent:
+            self._put = repeated(self._put)
         # A page that answers an earlier request must not be taken for this one.
         self._sent = [id] if operation.kind == "list" else [*self._sent, id]
-        other_key = self._world.neighbour_of(operation.key, same_partition=operation.kind == "get")
-        request = _request(operation, other_key, id, after, remaining_s)
+        request = self._request(operation, id, after, remaining_s)
         self._world.network.send(Envelope(self.name, self._nodes[0], request))
         self._nodes = self._nodes[1:] + self._nodes[:1]
         patience_s = min(self._world.plan.patience_s, remaining_s)
+        if self._put and self._random.random() < self._world.plan.duplication:
+            patience_s = 0.0  # as after a lost connection
         self._world.clock.after(patience_s, self._try_next_node, id, after)
 
     def _try_next_node(self, id: int, after: str) -> None:
         if self._operation is not None and self._sent and self._sent[-1] == id:
             self._ask(self._operation, after)
 
-    def _writes_again(self, operation: Operation, done: PutReply) -> bool:
-        """True if a newer write has overtaken this one. It is then repeated with a later time,
-        unless that has happened already."""
-        if not done.overtaken_by:
-            return False
-        if done.overtaken_by >= operation.written_at:
-            if len(operation.earlier_times) == OVERTAKEN_LIMIT:
-                return False
-            wall = self._world.clock.now + self._clock_ahead_s
-            self._world.history.write_again(operation, max(wall, done.overtaken_by + 2e-6))
+    def _request(self, operation: Operation, id: int, after: str, timeout_s: float) -> Message:
+        if self._put:
+            return msgspec.structs.replace(self._put, id=id, timeout_s=timeout_s)
+        key = operation.key
+        if operation.kind == "list":
+            return ListKeys(id, key, after, operation.limit, timeout_s=timeout_s)
+        other_key = self._world.neighbour_of(key, same_partition=True)
+        keys = (key, other_key) if operation.with_neighbour else (key,)
+        return Get(id, keys, r=operation.r, timeout_s=timeout_s)
+
+    def _first_try(self, operation: Operation) -> Put:
+        key = operation.key
+        other_key = self._world.neighbour_of(key, same_partition=False)
+        # The checked key comes last: nodes use the first one where one key stands for all.
+        keys = (other_key, key) if operation.with_neighbour else (key,)
+        return Put(
+            0,
+            tuple([Item(name, operation.value, operation.context) for name in keys]),
+            operation.written_at,
+            durable=operation.durable,
+            expires_at=operation.expires_at,
+            ephemeral=operation.ephemeral,
+            condition=operation.condition,
+            first_try=True,
+        )
+
+    def _take_put_reply(self, operation: Operation, put: Put, reply: PutReply) -> None:
+        if operation.key in put.keys:
+            operation.nodes = reply.nodes
+            operation.lists = self._world.write_lists(operation.key)
+        now = self._world.clock.now
+        following = self._rounds.next_round(put, reply, now, now + self._clock_ahead_s)
+        self._put = self._world.history.next_round(operation, reply, following)
+        if self._put:
+            self._sent = []
             self._ask(operation, "")
-        return True
+        else:
+            self._end(operation, operation.key not in self._rounds.unknown)
+
+    def _take_error(self, operation: Operation, error: ErrorReply) -> None:
+        if error.concerns_one_key and operation.with_neighbour:  # ask again for the key alone
+            operation.with_neighbour = False
+            if self._put:
+                self._put = msgspec.structs.replace(self._put, items=self._put.items[-1:])
+            self._ask(operation, "")
+        else:
+            operation.refusal = error.reason
+            self._end(operation, False)
 
     def _take_page(self, operation: Operation, page: ListKeysReply) -> None:
         operation.listed += page.keys
@@ -164,30 +205,6 @@ class VirtualClient:
         operation.ended_at = self._world.clock.now
         self._operation, self._sent = None, []
         self._rest()
-
-
-def _request(
-    operation: Operation, other_key: str, id: int, after: str, timeout_s: float
-) -> Message:
-    """The message for an operation. `other_key` is the one that it may also carry."""
-    key = operation.key
-    if operation.kind == "list":
-        return ListKeys(id, key, after, operation.limit, timeout_s=timeout_s)
-    if operation.kind == "get":
-        keys = (key, other_key) if operation.with_neighbour else (key,)
-        return Get(id, keys, r=operation.r, timeout_s=timeout_s)
-    # The checked key comes last: nodes use the first one where one key stands for all.
-    keys = (other_key, key) if operation.with_neighbour else (key,)
-    return Put(
-        id,
-        tuple([Item(name, operation.value, operation.sent_context) for name in keys]),
-        operation.written_at,
-        timeout_s=timeout_s,
-        durable=operation.durable,
-        expires_at=operation.expires_at,
-        ephemeral=operation.ephemeral,
-        condition=operation.condition,
-    )
 
 
 def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:

@@ -201,7 +201,7 @@ class Machine:
         self._make_node()
         self._inbox = []
         for envelope in list(self._unanswered.values()):
-            self._accept(envelope)
+            self._accept(envelope.repeated())
         self.note("replaces its node, read-only" if self._read_only else "replaces its node")
         self._step()
 

@@ -64,8 +64,8 @@ class Writes:
         own."""
         if self.delivered[number] == 1:
             return True
-        written_at, *repeated = self.all[number].times
-        if repeated or written_at in self._forgotten:
+        written_at = self.all[number].written_at
+        if written_at in self._forgotten:
             return False
         latest = max((self._marked.get(at, 0) for at in self.all[later].times), default=0)
         return latest - self._marked.get(written_at, latest) < MARKS
@@ -130,14 +130,17 @@ class Writes:
 
     def _may_be_reaped(self, before: float) -> int:
         """Deletes that reached a node long enough before this time for their tombstones to be
-        reaped. What they deleted must be gone too: see `resurrected`."""
+        reaped. What they deleted must be gone too: see `resurrected`. Also expired values,
+        but one clock is not enough for that."""
         latest = before - self._reap_after_s
         return bits(
             n
             for n, op in enumerate(self.all)
             if op.began_at <= latest
             and self.delivered[n]
-            and (op.kind == "delete" or self.may_have_expired(op, op.began_at, latest))
+            and (
+                op.kind == "delete" or 0 < op.expires_at <= self.clocks.agreed(op.began_at, latest)
+            )
         )
 
     def _may_be_dropped(self, before: float) -> int:

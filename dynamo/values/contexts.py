@@ -100,6 +100,12 @@ def newest_blind(context: Context) -> int:
     return max(context.get(BLIND, 0), context.get(BLIND + EPHEMERAL, 0))
 
 
+def has_later_mark(context: Context, written_at: float) -> bool:
+    """True if `context` has the mark of a write after `written_at`."""
+    latest = mark(None, written_at, ephemeral=True)
+    return any(name.startswith(MARK) and name > latest for name in context)
+
+
 def _with_latest_marks(context: dict[str, int]) -> dict[str, int]:
     if len(context) > MARKS:
         marks = [name for name in context if name.startswith(MARK)]

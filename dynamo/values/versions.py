@@ -12,8 +12,8 @@ So each local copy has its own actor; one for each machine is not enough: see
 `dynamo.protocol.replica.replica`.
 
 A write that is sent several times is still one event. A *blind* write, which is one without a
-context, replaces all versions written before it by the writers' clocks, on every replica. No write
-is lost because its writer's clock is slow: see `overtaken_by`.
+context, replaces all versions written before it by the writers' clocks, on every replica. A writer
+with a slow clock finds that its write is *overtaken*: see `overtakers`.
 
 Expiry. A version may have an expiry time. From then on it reads as absent and acts like a
 tombstone. *Ephemeral* actors are for data that need not last. A copy whose context has only such
@@ -133,45 +133,56 @@ def update(
     return Siblings(context, tuple(sorted(kept, key=_by_dot)))
 
 
-def overtaken_by(
-    siblings: Siblings, context: Context | None, value: bytes | None, written_at: float
-) -> float:
-    """The time of a newer write that made a write ineffective, or 0.0. `siblings` is the copy after
-    `update` with that write.
+def overtakers(
+    copy: Siblings, context: Context | None, value: bytes | None, written_at: float
+) -> list[int]:
+    """The writes in `copy` that overtake a write, each as its `clock_count`.
 
     A newer blind write replaces every older write, and an older blind write does not replace a
-    newer version. An overtaken write was delayed, and its writer may have stopped waiting long ago;
-    or its writer's clock is slow. Only a writer that still waits can tell. It writes again with a
-    later time (see `dynamo.protocol.messages.written_again`).
+    newer version. An overtaken write was delayed, or its writer's clock is slow. A writer that
+    still waits finds out which: see `dynamo.protocol.overtaken`.
     """
-    newest = newest_blind(siblings.context)
     if context is None:
-        later = [v.written_at for v in siblings.versions if v.written_at > written_at]
-        if newest > clock_count(value, written_at):
-            later.append(max(clock_time(newest), written_at))  # may be the same microsecond
-        return max(later, default=0.0)
-    newest = max(newest, newest_blind(context))
-    if not _is_older(written_at, newest):
-        return 0.0
-    had_effect = any(mark(value, written_at, kind) in siblings.context for kind in (False, True))
-    return 0.0 if had_effect else clock_time(newest)
+        return _newer_than_blind(copy, clock_count(value, written_at), written_at)
+    newest = max(newest_blind(copy.context), newest_blind(context))
+    return [newest] if _is_older(written_at, newest) else []
 
 
-def overtaken_in(copy: Siblings, received: Siblings, written_at: float) -> float:
-    """`overtaken_by` for the write of `written_at` in `received`, which comes from another replica
-    and will be merged with `copy`."""
-    newest, later = newest_blind(copy.context), 0.0
-    for version in received.versions:
-        if version.written_at != written_at:
-            continue
-        if not _is_blind(version):
-            had_effect = seen(copy.context, version.dot) or _name(version) in copy.context
-            overtaken = _is_older(written_at, newest) and not had_effect
-            return clock_time(newest) if overtaken else 0.0
-        later = max(clock_time(newest), written_at) if newest > version.dot.counter else 0.0
-        unseen = [v.written_at for v in copy.versions if not knows(received.context, v)]
-        return max([later, *(at for at in unseen if at > written_at)])
-    return 0.0
+def overtakers_of_received(
+    copy: Siblings, received: Siblings, written_at: float, blind: bool
+) -> list[int]:
+    """`overtakers` on a replica, which gets the coordinator's copy instead of the write. That copy
+    lacks the write if it was overtaken there too."""
+    if not blind:
+        return overtakers(copy, NOTHING_SEEN, None, written_at)
+    count = min(newest_blind(received.context), clock_count(None, written_at))
+    return _newer_than_blind(copy, count, written_at)
+
+
+def overtaken_by(
+    copy: Siblings, context: Context | None, value: bytes | None, written_at: float
+) -> float:
+    """The time of the newest of the `overtakers`; 0.0 if there is none."""
+    return clock_time(max(overtakers(copy, context, value, written_at), default=0))
+
+
+def new_writes(before: Siblings, after: Siblings) -> list[int]:
+    """The writes that a copy has gained, named as by `overtakers`."""
+    newest = newest_blind(after.context)
+    gained = [newest] if newest > newest_blind(before.context) else []
+    for version in after.versions:
+        if not _is_blind(version) and not knows(before.context, version):
+            gained.append(clock_count(None, version.written_at))
+    return gained
+
+
+def _newer_than_blind(copy: Siblings, count: int, written_at: float) -> list[int]:
+    newest = newest_blind(copy.context)
+    newer = [newest] if newest > count else []
+    for version in copy.versions:
+        if version.written_at > written_at and not _is_blind(version):
+            newer.append(clock_count(None, version.written_at))
+    return newer
 
 
 def _name(version: Version) -> str:

@@ -13,10 +13,10 @@ from random import Random
 from threading import Event, Lock
 
 from dynamo.errors import Overloaded, QuorumFailed, Unreachable
-from dynamo.net import router
+from dynamo.net import calls
 from dynamo.net.client import Client
-from dynamo.protocol import messages
 from dynamo.protocol.messages import Get, GetReply, Item, Message, Put, PutReply
+from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import Settings
 from dynamo.simulation.history import History, Operation
 from dynamo.values.versions import Siblings
@@ -38,21 +38,24 @@ class Recorder:
         self._clock_began_at = time.time() - time.monotonic()
         self._writes: dict[float, Operation] = {}
         """By the times that their clients have stamped on them."""
-        router.written_again = self._written_again
+        recorder = self
+
+        class RecordedRounds(OvertakenPut):
+            def next_round(self, put, reply, now, wall):
+                following = super().next_round(put, reply, now, wall)
+                with recorder._lock:
+                    operation = recorder._writes.get(self._written_at)
+                    if operation is None:  # of a client that is not recorded
+                        return following
+                    return recorder.history.next_round(operation, reply, following)
+
+        calls.OvertakenPut = RecordedRounds
 
     def begin(self, operation: Operation, skew_s: float) -> None:
         """Take in an operation that begins now, by a client whose clock is off by `skew_s`."""
         with self._lock:  # the order of the history is that of the beginnings
             self.history.begin(operation, time.monotonic(), self._clock_began_at + skew_s)
             self._writes[operation.written_at] = operation
-
-    def _written_again(self, put: Put, done: PutReply, wall: float, chance: float) -> Put:
-        """A client gives a write a later time."""
-        again = messages.written_again(put, done, wall, chance)
-        with self._lock:
-            operation = self._writes[again.written_at] = self._writes[put.written_at]
-            self.history.write_again(operation, again.written_at)
-        return again
 
     def crashed(self, since: float) -> None:
         """A node was killed at some time from `since` until now."""
@@ -70,13 +73,13 @@ class Recorder:
 
         Clients and nodes send a request again to somebody else when it has been silent for long,
         or when a node has started again and knows nothing of it. So what was answered sooner, while
-        no node was killed, was delivered once; unless it was written again with a later time.
+        no node was killed, was delivered once; unless it was overtaken.
         """
         for op in self.history.of_kind("put", "delete"):
             ended_at = op.ended_at if op.succeeded and op.ended_at else float("inf")
             killed = any(op.began_at <= to and since <= ended_at for since, to in self._kills)
             was_quick = ended_at - op.began_at < Settings().resend_s
-            once = was_quick and not killed and len(op.times) == 1
+            once = was_quick and not killed and len(op.times) == 1 and not op.overtaken
             self.history.deliveries[op.key, op.written_at] = 1 if once else OFTEN
 
 
@@ -124,7 +127,10 @@ class RecordedClient:
             (op.siblings,) = reply.siblings
         else:
             reply = self._client.ask(
-                lambda id: Put(id, (Item(op.key, op.value, op.context),), op.written_at), op
+                lambda id: Put(
+                    id, (Item(op.key, op.value, op.context),), op.written_at, first_try=True
+                ),
+                op,
             )
             assert isinstance(reply, PutReply)
         op.nodes = reply.nodes

@@ -119,9 +119,8 @@ class KeepsItsActors(BrokenReplicaNode):
 class OverwritingReplica(Replica):
     """Replaces its copy by the received one instead of merging them."""
 
-    def merge(self, key: str, siblings: Siblings, durable: bool, *arguments: Any) -> float:
+    def merge(self, key: str, siblings: Siblings, durable: bool, *arguments: Any) -> None:
         self._stage(key, Copy(self._load(key).actor, siblings), durable)
-        return 0.0
 
 
 class Overwrites(BrokenReplicaNode):
@@ -169,9 +168,9 @@ class RepeatsDelayedPuts(BrokenReplicaNode):
 class LyingReplica(Replica):
     """Acknowledges copies of keys that it has already, and does not merge them."""
 
-    def merge(self, key: str, *arguments: Any, **options: Any) -> float:
+    def merge(self, key: str, *arguments: Any, **options: Any) -> Siblings | None:
         is_new = self._load(key).siblings == versions.EMPTY
-        return super().merge(key, *arguments, **options) if is_new else 0.0
+        return super().merge(key, *arguments, **options) if is_new else None
 
 
 class AcknowledgesWithoutStoring(BrokenReplicaNode):
@@ -319,7 +318,7 @@ class ReturnsCorruptCopies(BrokenReplicaNode):
 class ReplacingReplica(Replica):
     """Replaces a corrupt copy by the next write to its key."""
 
-    def merge(self, key: str, *arguments: Any, **options: Any) -> float:
+    def merge(self, key: str, *arguments: Any, **options: Any) -> Siblings | None:
         self._replace_if_corrupt(key)
         return super().merge(key, *arguments, **options)
 

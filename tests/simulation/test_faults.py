@@ -69,7 +69,7 @@ def all_nodes_are_connected(world: World) -> bool:
 
 
 def test_each_kind_of_fault_is_a_field_of_the_plan_and_occurs_in_some_seeds() -> None:
-    drawn = [Plan.drawn(seed) for seed in range(1, 60)]
+    drawn = [Plan.of_seed(seed) for seed in range(1, 60)]
     for kind in FAULTS:
         amounts = {getattr(plan, kind) for plan in drawn}
         assert 0 in amounts

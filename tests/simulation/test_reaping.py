@@ -22,29 +22,7 @@ from tests.simulation.worlds import report
 
 
 def soon_reaped(seed: int) -> Plan:
-    """Tombstones are reaped soon, and some nodes are down for longer. No envelope takes as long."""
-    plan = replace(
-        Plan.drawn(seed),
-        nodes=3,
-        keys=30,
-        clients=4,
-        operations=60,
-        pause_s=0.1,
-        outages=6,
-        faults_last_s=8.0,
-        ephemeral_keys=0,
-        crashes=0,
-        blackouts=0,
-        slow=0.0,
-        bit_flips=0,
-        slowdowns=0,
-        pauses=0,
-        duplication=0.0,
-        careless=0.0,
-        clock_jumps=0,
-        old_disks=0,
-    )
-    return replace(plan, settings=replace(plan.settings, timeout_s=0.5, reap_after_s=0.5))
+    return Plan.drawn(seed).soon_reaped()
 
 
 class ReapsAfterAQuorum(Node):

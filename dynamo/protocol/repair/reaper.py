@@ -7,7 +7,8 @@ dropped while one of them is down or does not agree:
 
     an owner          has a copy with the same digest, and is not bootstrapping the partition
     any other node    has no copy
-    every node        has no hint for the key, and has synced its disk
+    every node        has no hint for the key, and has synced its disk; and by its own clock the
+                      values have expired, so a node whose clock is ahead drops nothing early
 
 There are two checks, at least `reap_after_s` apart. After another such interval the owners drop the
 tombstone, if it still has the same digest. No message is in flight for that long, and no request or
@@ -40,9 +41,10 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.repair.hinted_handoff import HintedHandoff
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.replica import Replica
-from dynamo.protocol.replica.tombstones import TombstoneEntry, Tombstones
+from dynamo.protocol.replica.tombstones import TombstoneEntry, Tombstones, expires_at
 from dynamo.protocol.replica.trees import digest_of
 from dynamo.values.cluster import Phase
+from dynamo.values.versions import EMPTY
 
 BATCH = 256
 """Maximum number of index entries read in one step, and of keys in one message."""
@@ -185,9 +187,7 @@ class Reaper(Requester):
         now: float,
     ) -> None:
         """Add a key to `check` if it is due for a check, or to `reap` if it can be reaped."""
-        if self._wall() < entry.deleted_at + (
-            self._settings.clock_slack_s if entry.deleted_at else 0.0
-        ):
+        if not self._has_expired(entry.deleted_at):
             return
         copy = self._replica.read(key)
         if copy is None:
@@ -201,8 +201,10 @@ class Reaper(Requester):
     def _begin_check(self, partition: int, items: dict[str, bytes], now: float) -> list[Envelope]:
         """Ask all members, including this node, whether these keys can be reaped."""
         id, me = self._next_id(), self._view.me
+        copies = {key: self._replica.read(key) or EMPTY for key in items}
+        expire_at = {key: at for key, copy in copies.items() if (at := expires_at(copy))}
         request = CheckTombstones(
-            id, self._view.table.ring_version, partition, tuple(items.items())
+            id, self._view.table.ring_version, partition, tuple(items.items()), expire_at
         )
         check = _Check(partition, items, set(self._participants()), now + self._settings.timeout_s)
         self._checks[id] = check
@@ -265,7 +267,16 @@ class Reaper(Requester):
         is_owner = self._view.me in self._view.replicas(request.partition)
         if is_owner and not self._bootstrap.is_complete(request.partition):
             return ()
-        return tuple(key for key, digest in request.items if self._can_reap(key, digest, is_owner))
+        return tuple(
+            key
+            for key, digest in request.items
+            if self._has_expired(request.expire_at.get(key, 0.0))
+            and self._can_reap(key, digest, is_owner)
+        )
+
+    def _has_expired(self, at: float) -> bool:
+        """True if the time `at` is well past by this node's clock; 0.0 stands for a tombstone."""
+        return not at or at + self._settings.clock_slack_s <= self._wall()
 
     def _can_reap(self, key: str, digest: bytes, is_owner: bool) -> bool:
         copy = self._replica.read(key)

@@ -34,10 +34,12 @@ from dynamo.protocol.messages import (
     Item,
     ListCopies,
     ListCopiesReply,
+    Overtaker,
     Put,
     StoreCopies,
     StoreCopiesReply,
 )
+from dynamo.protocol.replica.arrivals import Arrivals
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.expiry import Expiry
 from dynamo.protocol.replica.tombstones import Tombstones
@@ -62,6 +64,7 @@ class StagedWrite(NamedTuple):
     siblings: Siblings
     record: bytes
     """For the other replicas."""
+    overtakers: list[Overtaker]
 
 
 class Replica:
@@ -74,6 +77,7 @@ class Replica:
         bootstrap: Bootstrap,
         tombstones: Tombstones,
         expiry: Expiry,
+        arrivals: Arrivals,
     ) -> None:
         self._view = node.view
         self._staging = node.staging
@@ -82,6 +86,7 @@ class Replica:
         self._bootstrap = bootstrap
         self._tombstones = tombstones
         self._expiry = expiry
+        self._arrivals = arrivals
         self._incarnation = f"{node.view.me}-{node.incarnation:x}-"
         self._actor_numbers = count(1)
         self.corrupt_reads = 0
@@ -125,19 +130,31 @@ class Replica:
     def write(self, put: Put) -> list[StagedWrite]:
         """Coordinate a put: give each write its dot, and stage the results.
 
+        An overtaken item of a first try is not written, so its writer can give it a later time.
+
         Raises `CorruptData` if a local copy is corrupt, and `TooLarge` if siblings would become too
         large to send. Then nothing has changed.
         """
         items = {item.key: item for item in put.items}.values()
         before = [self._load(item.key) for item in items]
-        after = [self._updated(copy, item, put) for copy, item in zip(before, items)]
+        overtakers = [self._overtakers(copy, item, put) for copy, item in zip(before, items)]
+        after = [
+            copy if newer and put.first_try else self._updated(copy, item, put)
+            for copy, item, newer in zip(before, items, overtakers)
+        ]
         written = []
-        for item, old, new in zip(items, before, after):
+        for item, old, new, newer in zip(items, before, after, overtakers):
             sent = record.of_siblings(new.siblings)
             stored = record.encode(new) if new.actor else sent
             self._stage(item.key, new, put.durable, old.siblings, stored)
-            written.append(StagedWrite(item, new.siblings, sent))
+            written.append(StagedWrite(item, new.siblings, sent, newer))
         return written
+
+    def _overtakers(self, copy: Copy, item: Item, put: Put) -> list[Overtaker]:
+        if copy is NO_COPY and not item.context:
+            return []
+        newer = versions.overtakers(copy.siblings, item.context, item.value, put.written_at)
+        return self._arrivals.report(item.key, newer)
 
     def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
         ephemeral = put.ephemeral or _deletes_only_ephemeral(copy.siblings, item)
@@ -167,33 +184,28 @@ class Replica:
             raise TooLarge("siblings", size_bytes, limit_bytes)
 
     def merge(
-        self,
-        key: str,
-        siblings: Siblings,
-        durable: bool,
-        written_at: float = 0.0,
-        stored: bytes | None = None,
-    ) -> float:
+        self, key: str, siblings: Siblings, durable: bool, stored: bytes | None = None
+    ) -> Siblings | None:
         """Merge another replica's copy into the local one. `stored` is its record, if it was sent.
 
         Does nothing if the copy is ephemeral and expired, so that this node may have dropped it, or
-        if this node is not a member. Returns the time of a write that has overtaken the one of
-        `written_at`, or 0.0. Raises `CorruptData` if the local copy is corrupt.
+        if this node is not a member. Returns the local copy that it was merged with, if any. Raises
+        `CorruptData` if the local copy is corrupt.
         """
         if (
             versions.droppable_at(siblings) <= self._wall()
             or self._view.me not in self._view.members
         ):
-            return 0.0
+            return None
         copy, received = self._load(key), siblings
         if copy is NO_COPY:
             self._stage(key, Copy("", received), durable, stored=stored)
-            return 0.0
+            return None
         siblings = versions.reconcile([copy.siblings, received])
         # An equal local copy may lack its fsync, so a durable write is always staged.
         if durable or siblings != copy.siblings:
             self._stage(key, Copy(copy.actor, siblings), durable, copy.siblings)
-        return versions.overtaken_in(copy.siblings, received, written_at) if written_at else 0.0
+        return copy.siblings
 
     def replace_corrupt(self, key: str, siblings: Siblings) -> None:
         """Replace a corrupt copy by `siblings`, the merged copy of the other replicas."""
@@ -232,18 +244,23 @@ class Replica:
         """Handle `StoreCopies` without a hint. A corrupt local copy does not keep the others from
         being merged."""
         request: StoreCopies = envelope.message  # type: ignore[assignment]
-        overtaken_by, corrupt = 0.0, False
+        overtakers: list[Overtaker] = []
+        corrupt = False
         for key, stored in request.copies:
             try:
                 siblings = record.decode(stored).siblings
-                newer = self.merge(key, siblings, request.durable, request.written_at, stored)
+                local = self.merge(key, siblings, request.durable, stored)
             except CorruptData:
                 corrupt = True
-            else:
-                overtaken_by = max(overtaken_by, newer)
+                continue
+            if local and request.written_at:
+                newer = versions.overtakers_of_received(
+                    local, siblings, request.written_at, request.blind
+                )
+                overtakers += self._arrivals.report(key, newer)
         if corrupt:
             return envelope.refuse(ErrorReason.CORRUPT)
-        return [envelope.reply(StoreCopiesReply(request.id, overtaken_by=overtaken_by))]
+        return [envelope.reply(StoreCopiesReply(request.id, overtakers=tuple(overtakers)))]
 
     def _on_fetch(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         request: FetchCopies = envelope.message  # type: ignore[assignment]
@@ -318,6 +335,7 @@ class Replica:
         self._staging.put(copy_key(partition, key), stored, durable=durable)
         self._trees.add(partition, key, copy.siblings, durable=durable)
         self._tombstones.enter(partition, key, copy.siblings, before)
+        self._arrivals.add(key, versions.new_writes(before, copy.siblings))
         droppable_at = versions.droppable_at(copy.siblings)
         if droppable_at != math.inf:
             self._expiry.note(droppable_at, partition, key)

@@ -46,10 +46,10 @@ class Tombstones:
     def enter(self, partition: int, key: str, siblings: Siblings, before: Siblings) -> None:
         """The copy of `key` changes from `before` to `siblings`: stage its entry, or the deletion
         of its entry."""
-        deleted_at = _deleted_at(siblings)
+        deleted_at = expires_at(siblings)
         if deleted_at < math.inf:
             self.write(partition, key, TombstoneEntry(deleted_at))
-        elif _deleted_at(before) < math.inf:
+        elif expires_at(before) < math.inf:
             self.remove(partition, key)
 
     def write(self, partition: int, key: str, entry: TombstoneEntry) -> None:
@@ -82,7 +82,7 @@ def _decode_entry(sealed: bytes) -> TombstoneEntry:
         return TombstoneEntry(0.0)
 
 
-def _deleted_at(siblings: Siblings) -> float:
+def expires_at(siblings: Siblings) -> float:
     """When the last value of a copy expires; 0 if all are tombstones. Infinite for values that
     never expire, for an empty copy, and for a purely ephemeral one."""
     deleted_at = 0.0

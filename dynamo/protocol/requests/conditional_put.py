@@ -99,7 +99,7 @@ class PendingConditionalPut(PendingRead):
             return ErrorReply(0, *refusal)
         if self._condition_holds(current):
             return None
-        live = versions.as_of(current, self._ctx.wall())
+        live = versions.as_of(current, self._wall())
         return ErrorReply(0, ErrorReason.CONFLICT, context=current.context, values=len(live.values))
 
     def _condition_holds(self, current: Siblings) -> bool:
@@ -108,7 +108,7 @@ class PendingConditionalPut(PendingRead):
         A client that lost its connection repeats the put: versions from its earlier tries are not
         a conflict.
         """
-        wall = self._ctx.wall()
+        wall = self._wall()
         others = tuple(v for v in current.versions if not self._is_own(v))
         others = versions.as_of(current._replace(versions=others), wall).versions
         match self._request.condition:
@@ -119,12 +119,14 @@ class PendingConditionalPut(PendingRead):
             case Condition.NONE:
                 return True
 
+    def _wall(self) -> float:
+        """The time by which values have expired. The writer's clock limits it: a node whose clock
+        is far ahead must not take a live value for absent, and replace it."""
+        return min(self._ctx.wall(), self._request.written_at + self._ctx.settings.clock_slack_s)
+
     def _is_own(self, version: versions.Version) -> bool:
         """True if an earlier try of this put has written `version`: its value, or the tombstone
         that accompanies an ephemeral one."""
         own, item = self._request, self._item
         guards = own.ephemeral and version.value is None
-        if version.written_at == own.written_at and (guards or version.value == item.value):
-            return True
-        # With `ABSENT` the context covers nothing but the put's own earlier tries.
-        return own.condition is Condition.ABSENT and versions.knows(item.context or {}, version)
+        return version.written_at == own.written_at and (guards or version.value == item.value)

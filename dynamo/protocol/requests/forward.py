@@ -13,6 +13,7 @@ from dynamo.protocol.messages import (
     ListKeys,
     ListKeysReply,
     PutReply,
+    repeated,
 )
 from dynamo.protocol.requests.pending import (
     PendingRequest,
@@ -37,6 +38,8 @@ class PendingForward(PendingRequest):
         self._busy = ""
         """The node that may be working on the request."""
         self._asked = 0
+        self._sent = 0
+        """How often the request was sent, to any owner."""
 
     def start(self, now: float) -> Iterable[Envelope]:
         if self._ctx.request.sender in self._view.members:
@@ -54,6 +57,9 @@ class PendingForward(PendingRequest):
         self.wake_at = self._ctx.next_wake(now)
         remaining_s = self._ctx.deadline - now
         request: KeyRequest | ListKeys = self._ctx.request.message  # type: ignore[assignment]
+        if self._sent:
+            request = repeated(request)
+        self._sent += 1
         forwarded = msgspec.structs.replace(request, id=self._ctx.id, timeout_s=remaining_s)
         return [self._ctx.ask(self._busy, forwarded)]
 
@@ -61,6 +67,8 @@ class PendingForward(PendingRequest):
         message = envelope.message
         if not isinstance(message, PutReply | GetReply | ListKeysReply | ErrorReply):
             return []
+        if isinstance(message, PutReply) and message.rejected and self._sent > 1:
+            return []  # a later try may write these keys; `on_wake` asks for its reply
         refused = is_read_only(message) or is_corrupt(message)
         if refused and self._asked < len(self._owners):
             return self._ask_next(now)

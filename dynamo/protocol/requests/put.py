@@ -12,7 +12,7 @@ from dynamo.protocol.messages import (
     Envelope,
     ErrorReason,
     ErrorReply,
-    Item,
+    Overtaker,
     Put,
     PutReply,
     StoreCopies,
@@ -26,7 +26,7 @@ from dynamo.protocol.requests.pending import (
 )
 from dynamo.protocol.requests.quorum import WriteQuorum
 from dynamo.values.ring import Placement
-from dynamo.values.versions import Siblings, is_ephemeral, overtaken_by
+from dynamo.values.versions import Siblings, is_ephemeral
 
 
 class PendingPut(PendingRequest):
@@ -56,7 +56,9 @@ class PendingPut(PendingRequest):
         """Owners that refuse the copy until their own corrupt one is repaired. The copy is sent
         again."""
         self._answered = False
-        self._overtaken_by = 0.0
+        self._blind = any(item.context is None for item in self._put.items)
+        self._overtakers: list[Overtaker] = []
+        self._rejected: tuple[str, ...] = ()
 
     def _preference_lists(self) -> list[tuple[str, ...]]:
         lists = [self._view.write_preference_lists(key, self._n) for key in self._keys]
@@ -95,7 +97,7 @@ class PendingPut(PendingRequest):
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         if isinstance(envelope.message, StoreCopiesReply):
-            self._overtaken_by = max(self._overtaken_by, envelope.message.overtaken_by)
+            self._overtakers += envelope.message.overtakers
             self._quorum.add(envelope.sender, envelope.message.hint_for)
             self._corrupt.discard(envelope.sender)
             return self._answer_or_end() + self._fail_if_unreachable(now)
@@ -200,14 +202,16 @@ class PendingPut(PendingRequest):
             if refusal:
                 return ErrorReply(0, *refusal)
         written = self._replica.write(put)
-        self._copies = tuple([(item.key, copy) for item, _, copy in written])
-        self._overtaken_by = max([overtaken(put, item, siblings) for item, siblings, _ in written])
+        self._copies = tuple([(write.item.key, write.record) for write in written])
+        self._overtakers = [newer for write in written for newer in write.overtakers]
+        if self._overtakers and put.first_try:
+            self._rejected = tuple([write.item.key for write in written if write.overtakers])
         return None
 
     def _copy_for(self, node: str, hint_for: str) -> Envelope:
         put = self._put
         copies = StoreCopies(
-            self._ctx.id, self._copies, put.durable, hint_for, written_at=put.written_at
+            self._ctx.id, self._copies, put.durable, hint_for, put.written_at, self._blind
         )
         return self._ctx.ask(node, copies)
 
@@ -216,7 +220,8 @@ class PendingPut(PendingRequest):
         sent = []
         if not self._answered and self._quorum.enough(self._writable):
             self._answered = True
-            sent.append(self._ctx.answer(PutReply(0, self._quorum.answered, self._overtaken_by)))
+            reply = PutReply(0, self._quorum.answered, tuple(self._overtakers), self._rejected)
+            sent.append(self._ctx.answer(reply))
         if self._answered and not self._awaits_replicas():
             self.wake_at = None
         return sent
@@ -227,11 +232,6 @@ class PendingPut(PendingRequest):
         answered = quorum.answered
         awaited += [node for node, hint_for in self._asked if hint_for and node not in answered]
         return bool(awaited) and self._ctx.may_outlive_reply()
-
-
-def overtaken(put: Put, item: Item, written: Siblings) -> float:
-    """The time of a newer write in `written`, if that made the item ineffective, or 0.0."""
-    return overtaken_by(written, item.context, item.value, put.written_at)
 
 
 def ephemeral_conflict(copy: Siblings | None) -> tuple[ErrorReason, str] | None:

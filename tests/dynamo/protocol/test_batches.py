@@ -2,8 +2,6 @@
 
 from dataclasses import replace
 
-import pytest
-
 from dynamo.disk.contract import Write, copy_key
 from dynamo.protocol.messages import (
     Envelope,
@@ -99,7 +97,7 @@ def test_a_newer_write_without_a_context_wins_and_the_writer_hears_of_it() -> No
     sent = bench.hears(PUT)
     assert values(bench) == [(b"1",), (b"newer",), (b"3",)]
     [done] = bench.hears(StoreCopiesReply(sent[0].message.id), sender="n2")
-    assert done.message.overtaken_by == pytest.approx(9.0)
+    assert [(one.key, round(one.written_at)) for one in done.message.overtakers] == [(B, 9)]
 
 
 def test_a_replica_tells_that_it_has_seen_a_newer_write() -> None:
@@ -109,7 +107,7 @@ def test_a_replica_tells_that_it_has_seen_a_newer_write() -> None:
         store_copies(1, ((B, update(EMPTY, None, "n3-1-1", b"newer", 9.0)),)), sender="n3"
     )
     [ack] = replica.hears(store, sender="n1")
-    assert ack.message.overtaken_by == pytest.approx(9.0)
+    assert [(one.key, round(one.written_at)) for one in ack.message.overtakers] == [(B, 9)]
     assert replica.copy(B).values == (b"newer",)
 
 

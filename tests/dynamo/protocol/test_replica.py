@@ -32,7 +32,7 @@ def actors(siblings: Siblings) -> list[str]:
 def write(
     bench: Bench, key: str, value: bytes | None, context: Context | None, at: float
 ) -> Siblings:
-    [(_, siblings, _)] = bench.node.replica.write(Put(1, (Item(key, value, context),), at))
+    [(_, siblings, _, _)] = bench.node.replica.write(Put(1, (Item(key, value, context),), at))
     return siblings
 
 

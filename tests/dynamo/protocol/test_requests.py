@@ -24,6 +24,7 @@ from dynamo.protocol.messages import (
     ListKeys,
     ListKeysReply,
     Message,
+    Overtaker,
     Put,
     PutReply,
     RequestLost,
@@ -135,9 +136,10 @@ def test_the_writer_hears_that_a_newer_write_has_overtaken_its_put(context: Cont
     bench = Bench()
     [store, _] = bench.hears(Put(7, (Item("colour", b"green", context),), 1.0))
     assert store.message.written_at == PUT.written_at
-    [done] = bench.hears(StoreCopiesReply(store.message.id, overtaken_by=9.0), sender="n2")
+    newer = (Overtaker("colour", 9.0, 0.5),)
+    [done] = bench.hears(StoreCopiesReply(store.message.id, overtakers=newer), sender="n2")
     assert isinstance(done.message, PutReply)
-    assert done.message.overtaken_by == 9.0
+    assert (done.message.overtakers, done.message.rejected) == (newer, ())
 
 
 def test_a_write_lost_in_a_crash_after_its_copy_was_sent_shares_its_dot_with_no_later_one() -> None:

@@ -1,0 +1,130 @@
+"""What nodes report about an overtaken put, and what its writer makes of that."""
+
+import math
+
+import pytest
+
+from dynamo.protocol.messages import (
+    Item,
+    Overtaker,
+    Put,
+    PutReply,
+    RequestLost,
+    StoreCopiesReply,
+    repeated,
+)
+from dynamo.protocol.overtaken import REWRITES, ROUNDS, OvertakenPut
+from dynamo.protocol.replica import arrivals
+from dynamo.values.versions import EMPTY, NOTHING_SEEN, update
+from tests.dynamo.protocol.bench import Bench, key_owned_by, ring_of
+from tests.dynamo.protocol.records import store_copies
+
+PUT = Put(1, (Item("door", b"open"),), 100.0, first_try=True)
+
+
+def holding(context=None, name="n1"):
+    """A node that got a newer write three seconds ago."""
+    bench = Bench(name)
+    newer = update(EMPTY, context, "n3-1-1", b"shut", 200.0)
+    bench.hears(store_copies(1, (("door", newer),)), sender="n3")
+    bench.now = 3.0
+    return bench
+
+
+def reply_to(bench, put):
+    [store, _] = bench.hears(put)
+    [reply] = bench.hears(StoreCopiesReply(store.message.id), sender="n2")
+    return reply.message
+
+
+def rounds():
+    return OvertakenPut(PUT.written_at, began_at=0.0, chance=lambda: 0.5)
+
+
+@pytest.mark.parametrize("context", [None, NOTHING_SEEN])
+def test_an_overtaken_first_try_is_not_written(context):
+    bench = holding(context)
+    reply = reply_to(bench, PUT)
+    assert reply.rejected == ("door",)
+    assert [one.held_s for one in reply.overtakers] == [3.0]
+    assert bench.copy("door").values == (b"shut",)
+    assert reply_to(bench, repeated(PUT)).rejected == ()
+
+
+def test_a_replica_reports_a_newer_write_that_the_coordinator_has_too():
+    [store, _] = holding().hears(repeated(PUT))
+    [reply] = holding(name="n2").hears(store.message, sender="n1")
+    assert [one.held_s for one in reply.message.overtakers] == [3.0]
+
+
+def test_a_write_from_before_a_restart_never_counts_as_a_new_arrival():
+    bench = holding()
+    bench.restart(incarnation=2)
+    bench.hears(store_copies(2, (("door", bench.copy("door")),)), sender="n3")
+    assert [one.held_s for one in reply_to(bench, PUT).overtakers] == [math.inf]
+
+
+def test_old_arrivals_are_forgotten(monkeypatch):
+    monkeypatch.setattr(arrivals, "REMEMBERED", 2)
+    known = arrivals.Arrivals(lambda: 7.0)
+    for write in range(5):
+        known.add("door", [write])
+    assert [one.held_s for one in known.report("door", range(5))] == [math.inf] * 2 + [0.0] * 3
+
+
+def test_a_node_that_has_forwarded_a_put_twice_passes_on_no_rejection():
+    ring = ring_of(4)
+    bench, key = Bench("n1", ring), key_owned_by(ring, "n2", "n3", "n4")
+    [first] = bench.hears(Put(1, (Item(key, b""),), 1.0, first_try=True))
+    id = first.message.id
+    [second] = bench.hears(RequestLost(id), sender="n2")
+    assert (first.message.first_try, second.message.first_try) == (True, False)
+    assert bench.hears(PutReply(id, (), (Overtaker(key, 2.0, 0.0),), (key,)), sender="n2") == []
+    [reply] = bench.hears(PutReply(id, ("n3", "n4")), sender="n3")
+    assert reply.receiver == "client"
+
+
+def test_each_key_of_a_batch_is_decided_alone():
+    keys = ("plain", "rejected", "raced", "older", "forgotten", "unclear")
+    put = Put(1, tuple(Item(key, None) for key in keys), 100.0, first_try=True)
+    held_s = {"rejected": 9.0, "raced": 0.01, "older": 9.0, "forgotten": math.inf, "unclear": 0.5}
+    found = tuple(Overtaker(key, 100.25, held_s[key]) for key in held_s)
+    writer = rounds()
+    later = writer.next_round(put, PutReply(1, (), found, ("rejected",)), 1.0, 101.0)
+    assert (later.keys, later.written_at, later.first_try) == (("rejected",), 101.0, True)
+    same = writer.next_round(later, PutReply(1, ()), 2.0, 102.0)
+    assert (same.keys, same.written_at, same.first_try) == (("unclear",), 100.0, False)
+    last = PutReply(1, (), (Overtaker("unclear", 100.25, 1.6),))
+    assert writer.next_round(same, last, 2.1, 102.1) is None
+    assert writer.unknown == {"older": 0.25, "forgotten": 0.25}
+
+
+def test_a_late_rejection_of_a_put_that_was_sent_again_gives_it_no_later_time():
+    reply = reply_to(holding(), PUT)
+    assert rounds().next_round(repeated(PUT), reply, 1.0, 101.0) == repeated(PUT)
+
+
+def test_a_faster_clock_gets_no_margin_and_the_rounds_end():
+    writer, put, sent = rounds(), PUT, 0
+    while put:
+        reply = PutReply(1, (), (Overtaker("door", 200.0, sent + 0.001),))
+        sent += 1
+        put = writer.next_round(put, reply, sent, 100.0 + sent)
+    assert (sent, writer.unknown) == (ROUNDS, {"door": 100.0})
+
+
+def test_a_put_is_not_rejected_without_end():
+    writer, put = rounds(), PUT
+    for _ in range(REWRITES):
+        newer = Overtaker("door", put.written_at + 1, 0.0)
+        put = writer.next_round(put, PutReply(1, (), (newer,), ("door",)), 0.0, 100.0)
+        assert put.written_at > newer.written_at
+    assert not put.first_try
+
+
+@pytest.mark.parametrize(("context", "rewritten"), [(None, True), (NOTHING_SEEN, False)])
+def test_a_put_never_yields_silently_if_its_writer_has_read_a_newer_write(context, rewritten):
+    read = holding(context).copy("door").context
+    put, writer = Put(1, (Item("door", b"open", read),), 100.0), rounds()
+    later = writer.next_round(put, PutReply(1, (), (Overtaker("door", 100.1, 0.0),)), 1.0, 101.0)
+    assert (later is not None, not writer.unknown) == (rewritten, rewritten)
