@@ -168,7 +168,7 @@ def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) 
     assert "succeeded" in done(mapreduce("run_job", "redone", "--wait")).stdout
     words = done(mapreduce("output", "redone")).stdout
     failed(mapreduce("run_job", "redone"), 2, "replace it with `mapreduce run_job redone --update`")
-    done(new_job(mapreduce, "redone", WORDCOUNT, "--replace"))  # its output goes with it
+    done(new_job(mapreduce, "redone", WORDCOUNT, "--replace"))
     done(mapreduce("run_job", "redone", "--wait"))
     assert done(mapreduce("output", "redone")).stdout == words
     done(mapreduce("rm", "redone", "--output"))

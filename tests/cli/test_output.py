@@ -11,6 +11,7 @@ from dynamo.errors import RequestError
 from mapreduce.data import formats
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.jobs.specs import StepSpec
+from mapreduce.runners.output_decoder import OutputDecoder
 from tests.mapreduce.specs import job_spec
 
 REFUSED: dict[str, tuple[dict[str, Any], dict[str, Any], str]] = {
@@ -63,5 +64,6 @@ def test_keys_of_several_fields_are_merged_as_such(
     step = StepSpec(reducers=2)
     spec = msgspec.structs.replace(job_spec(output_format=output_format), steps=(step,))
     folder = FolderOutput(tmp_path)
-    lines = b"".join(_merged(folder, dict.fromkeys(names, 1), spec, lambda moved: None))
+    decoder = OutputDecoder(spec.output, spec.output_format)
+    lines = b"".join(_merged(folder, dict.fromkeys(names, 1), spec, decoder, lambda moved: None))
     assert lines == b"a\t" + first + b"\t1\na\t8\t1\na\t9\t1\na\t10\t1\na\t11\t1\n"
