@@ -2,6 +2,7 @@
 
 import functools
 import itertools
+import threading
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum
@@ -109,7 +110,8 @@ class TaskContext:
 
     def taken(self) -> list[Pair]:
         """The pairs written since the last call."""
-        pairs, self._pairs = self._pairs, []
+        pairs = self._pairs.copy()
+        del self._pairs[: len(pairs)]  # a thread may have written more meanwhile
         return pairs
 
     def streamed(self, run: Callable[["TaskContext"], object]) -> Generator[Pair, None, None]:
@@ -117,7 +119,13 @@ class TaskContext:
         are processed. If the generator is closed early, an exception ends `run`, and pairs that it
         writes after that are lost."""
         running = greenlet.greenlet(run)
-        self._pause = lambda: running.parent.switch()
+        thread = threading.get_ident()
+
+        def pause() -> None:
+            if threading.get_ident() == thread:  # other threads can't switch to its greenlets
+                running.parent.switch()
+
+        self._pause = pause
         try:
             while not running.dead:
                 running.parent = greenlet.getcurrent()

@@ -15,10 +15,11 @@ from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
-from mapreduce.usercode import randomness, shipping, sidefiles
+from mapreduce.usercode import pools, randomness, shipping, sidefiles
 from mapreduce.usercode.shipping import Program
 from mapreduce.usercode.sidefiles import SideFiles
 from mapreduce.usercode.taskcode import TaskCode
+from mapreduce.usercode.working_folder import current_folder
 
 
 def run(
@@ -40,14 +41,18 @@ def run(
         driver = LocalDriver(spec, code, store, work, limit=limit, progress=progress)
         side_files = SideFiles(driver.spec, driver.spec.name, "local", store, work)
         with sidefiles.importable(side_files.modules()):
-            environment = AttemptEnvironment(store, store, "local", work, side_files)
+            environment = AttemptEnvironment(
+                store, store, "local", work, side_files, folder=current_folder()
+            )
 
             def load() -> Program:
                 return program or shipping.load(driver.spec, code, spec.name)
 
             is_running = program is not None
+            for_pools = pools.code_importable(driver.spec, code, spec.name, work)
             with (
                 driver,
+                contextlib.nullcontext() if is_running else for_pools,
                 randomness.kept(),
                 contextlib.closing(TaskCode(spec, load, is_running=is_running)) as task_code,
             ):

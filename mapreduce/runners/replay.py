@@ -28,7 +28,7 @@ from mapreduce.snapshots import snapshot
 from mapreduce.tasks import attempts, mapping
 from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
-from mapreduce.usercode import calling, shipping, sidefiles
+from mapreduce.usercode import calling, pools, shipping, sidefiles
 from mapreduce.usercode.sidefiles import SideFiles
 from mapreduce.usercode.taskcode import TaskCode
 
@@ -47,6 +47,7 @@ def replay(store: Store, record: Record, task: TaskName) -> Iterator[Pair]:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
         side_files = SideFiles(spec, record["run"], "store", store, scratch)
         resources.enter_context(sidefiles.importable(side_files.modules()))
+        resources.enter_context(pools.code_importable(spec, code, record["run"], scratch))
         load = functools.partial(shipping.load, spec, code, record["run"])
         task_code = resources.enter_context(contextlib.closing(TaskCode(spec, load)))
         pieces = PackStore(scratch / "pieces")

@@ -15,20 +15,22 @@ from typing import Any
 
 import msgspec
 
-from mapreduce.api import Context, Pair, check_partition_reducer, is_partition_reducer
+from mapreduce.api import Pair, check_partition_reducer, is_partition_reducer
 from mapreduce.data import outputs, shuffle
+from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
 from mapreduce.jobs.progress import ProgressReporter
 from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
-from mapreduce.tasks import mapping, shuffle_io, totalorder
+from mapreduce.tasks import input_types, mapping, shuffle_io, totalorder
 from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.record_selection import Selection
 from mapreduce.usercode import calling
 from mapreduce.usercode.shipping import Program
 from mapreduce.usercode.streaming import ExecutableTask
+from mapreduce.usercode.task_context import RunningContext
 
 
 def run(
@@ -77,7 +79,7 @@ def opened(
     output: AttemptOutput,
 ) -> AttemptContext:
     """The context of an attempt that is about to run."""
-    context = Context(
+    context = RunningContext(
         subjob.spec.name,
         str(task_spec.attempt),
         run=subjob.run,
@@ -134,6 +136,8 @@ def _output(
 ) -> Iterator[AttemptOutput]:
     """The output of the attempt. That of a probe is not used, so it goes to a temporary folder."""
     files, paths = environment.files, (subjob.output, subjob.spec.output)
+    if files == "local":
+        paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
     with contextlib.ExitStack() as stack:
         if task_spec.probe is not None:
             unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
@@ -151,7 +155,7 @@ def _run_task(task: AttemptContext) -> TaskResult:
         case "map", True:
             return TaskResult(pieces=totalorder.sample_keys(task))
         case _, False:
-            task.output.write(reduced(task))
+            task.output.write(reduced(task), input_types.encoder_factory(task))
             return TaskResult()
         case _:
             return TaskResult(heavy_keys=totalorder.store_split_points(task))
@@ -179,7 +183,7 @@ def map_task(task: AttemptContext) -> tuple[Piece, ...]:
 def stored(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
     """Store the pairs of a map task, as pieces or as output."""
     if task.step.reducer is None:
-        task.output.write(pairs)
+        task.output.write(pairs, input_types.encoder_factory(task))
         return ()
     partitioner = shuffle_io.partitioner_of(task.step)
     if task.step.total_order and task.step.reducers > 1:

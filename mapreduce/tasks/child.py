@@ -42,11 +42,17 @@ from mapreduce.scheduling.events import TaskId
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.loaded_code import CodeLoader
+from mapreduce.usercode import pools
 from mapreduce.usercode.ownership import has_own_thread
 from mapreduce.usercode.taskcode import LoadedOnce
+from mapreduce.usercode.working_folder import current_folder
 
 _PACKAGE = str(Path(__file__).parents[1]) + os.sep
 """Tracebacks are shown from the first frame outside of this folder."""
+_THREAD_LEFT = (
+    "warning: a thread still runs the job's code after its task has ended, and what it emits is "
+    "lost: join it in cleanup()"
+)
 
 _messages: msgspec.msgpack.Decoder[list[Message]] = msgspec.msgpack.Decoder(list[Message])
 
@@ -116,7 +122,7 @@ class Child:
         self._scratch = Path(scratch)
         self._store: Store | None = None
         self._subjob: SubjobSpec | None = None
-        self._code = CodeLoader(config.files, self._scratch)
+        self._code = CodeLoader(config.files, self._scratch, can_restart=True)
         self._threads = 0
         """The number of threads before user code has started any."""
         self._updates: deque[MapOutputUpdate] = deque()
@@ -131,7 +137,7 @@ class Child:
                     case TaskSpec():
                         assert self._subjob is not None
                         outcome = self._attempt(self._subjob, message)
-                        if threading.active_count() > self._threads and has_own_thread():
+                        if not self._clean_up():
                             outcome = msgspec.structs.replace(outcome, spent=True)
                         _flush()
                         self._send(outcome)
@@ -165,10 +171,20 @@ class Child:
         except BaseException as error:
             # Also SystemExit: later tasks need this process.
             return Outcome(attempt=task_spec.attempt, error=self._described(error))
-        finally:
-            if killing.kill_descendants():
-                self._code.unload()  # its modules may depend on the killed processes
         return Outcome(attempt=task_spec.attempt, result=result)
+
+    def _clean_up(self) -> bool:
+        """Kill the processes that a task has left. Returns True if this one can run more tasks."""
+        has_thread = threading.active_count() > self._threads and has_own_thread()
+        if has_thread:
+            with contextlib.suppress(OSError, ValueError):  # user code may have closed the stream
+                print(_THREAD_LEFT, file=sys.stderr)
+        if killing.kill_descendants():
+            self._code.unload()  # its modules may depend on the killed processes
+            if pools.may_have_servers():
+                pools.remove_leftovers()
+                return False
+        return not has_thread
 
     def _result(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
         if self._store is None:
@@ -185,6 +201,7 @@ class Child:
             self._scratch,
             loaded.side_files,
             self._next_update,
+            folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
             return attempts.run(subjob, task_spec, program, environment, self._reporter)

@@ -10,8 +10,9 @@ from mapreduce.data.inputs import Files
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import SubjobSpec
-from mapreduce.usercode import shipping, sidefiles
+from mapreduce.usercode import pools, shipping, sidefiles
 from mapreduce.usercode.ownership import forget_modules
+from mapreduce.usercode.shadowing import shadowed_by
 from mapreduce.usercode.sidefiles import SideFiles
 from mapreduce.usercode.taskcode import LoadedOnce, TaskCode
 
@@ -29,14 +30,19 @@ class CodeLoader:
     """Loads the code of a run at its first task, and unloads it when a task of another run comes.
 
     `files` says whether side files are local or in the store. `scratch` is a folder for them.
+    `can_restart` is True if the caller gets a new process after `LoadedOnce`.
     """
 
-    def __init__(self, files: Files, scratch: Path) -> None:
+    def __init__(self, files: Files, scratch: Path, *, can_restart: bool = False) -> None:
+        self._can_restart = can_restart
+        self._has_shadowed = False
         self._files = files
         self._scratch = scratch
         self._loaded: Loaded | None = None
         self._loaded_before: set[str] = set()
         """The runs whose code was loaded in this process at some time."""
+        self._runs: set[str] = set()
+        """These, and the runs whose code has failed to load."""
 
     def load(self, subjob: SubjobSpec, store: Store) -> Loaded:
         """The code of the subjob's run. Raises `LoadedOnce` if that needs a new process."""
@@ -51,7 +57,11 @@ class CodeLoader:
             raise JobError(f"the store has no code for job {spec.name!r}; was it deleted?")
         side_files = SideFiles(spec, run, self._files, store, self._scratch)
         with contextlib.ExitStack() as imports:
-            imports.enter_context(sidefiles.importable(side_files.modules()))
+            imports.callback(side_files.forget)
+            modules = side_files.modules()
+            self._check_versions(run, modules)
+            imports.enter_context(sidefiles.importable(modules))
+            imports.enter_context(pools.code_importable(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
             try:
                 task_code = TaskCode(spec, lambda: shipping.load(spec, code, run))
@@ -68,4 +78,11 @@ class CodeLoader:
         if self._loaded:
             loaded, self._loaded = self._loaded, None
             loaded.imports.close()
-            loaded.side_files.forget()
+
+    def _check_versions(self, run: str, modules: list[str]) -> None:
+        """Let a run with its own version of an installed package share no process with other runs.
+        Other packages keep the version that they have imported, and C code can't be unloaded."""
+        self._runs.add(run)
+        self._has_shadowed |= bool(shadowed_by(modules))
+        if self._can_restart and self._has_shadowed and len(self._runs) > 1:
+            raise LoadedOnce("two jobs need different versions of a package")

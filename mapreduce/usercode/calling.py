@@ -204,6 +204,7 @@ def _as_iterable_method(
         if pairs is None:
             pairs = _NO_PAIRS
         elif not hasattr(pairs, "__iter__"):
+            _check_has_run(method, pairs)
             pairs = _of_table(pairs)
         elif type(pairs) not in SAFE_TYPES:
             pairs = _of_table(pairs) if _is_table(pairs) else guarded(pairs)
@@ -231,7 +232,7 @@ def _of_table(returned: Any) -> Iterable[Pair]:
 
 def _drained(context: Context) -> list[Pair]:
     emitted = context.emitted.copy()
-    context.emitted.clear()
+    del context.emitted[: len(emitted)]  # a thread may have emitted more meanwhile
     return emitted
 
 
@@ -245,6 +246,7 @@ def _check_yielded(method: Callable[..., Any], context: Context) -> None:
 
 
 def _set_up(user: Any) -> None:
+    _check_hooks(user)
     if _is_idle(user.setup):
         return
     if _is_generator(user.setup):
@@ -253,17 +255,45 @@ def _set_up(user: Any) -> None:
             "pairs, only the other methods can"
         )
     with _during(user.setup, user.context):
-        user.setup()
+        _check_has_run(user.setup, user.setup())
+
+
+def _check_hooks(user: Any) -> None:
+    """Raise `JobError` if `setup` or `cleanup` of a class or an object is async."""
+    for method in (user.setup, user.cleanup):
+        _check_not_async(method)
+
+
+def _check_not_async(method: Callable[..., Any]) -> None:
+    if inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method):
+        raise _async_error(method)
+
+
+def _check_has_run(method: Callable[..., Any], returned: object) -> None:
+    """Raise `JobError` for the result of an async method, which a decorator may have hidden."""
+    if inspect.iscoroutine(returned):
+        returned.close()  # or Python warns that it was never awaited
+    if inspect.iscoroutine(returned) or inspect.isasyncgen(returned):
+        raise _async_error(method)
+
+
+def _async_error(method: Callable[..., Any]) -> JobError:
+    return JobError(
+        f"{place_of(method)} is async, and tasks await nothing: define it with a plain def, and "
+        "call asyncio.run(...) in it"
+    )
 
 
 def check_class(kind: type, base: type[Mapper] | type[Reducer]) -> None:
     """Raise `JobError` for a class that is not a mapper or reducer, whose constructor needs
-    arguments, or whose methods have the wrong parameters."""
+    arguments, or whose methods are async or have the wrong parameters."""
     name = check_methods(kind, base)
     check_takes(kind)
+    _check_hooks(kind)
     check_takes(as_of_object(kind, name), *_ARGUMENTS[name])
     if issubclass(kind, PartitionReducer):
         check_takes(as_of_object(kind, "reduce"), "a piece")
+        _check_not_async(kind.output)
 
 
 def as_of_object(kind: type, name: str) -> Callable[..., Any]:
@@ -274,8 +304,9 @@ def as_of_object(kind: type, name: str) -> Callable[..., Any]:
 
 
 def check_takes(method: Callable[..., Any], *arguments: str) -> None:
-    """Raise `JobError` if `method` can't be called with these arguments, given as descriptions.
+    """Raise `JobError` if `method` is async, or can't be called with the described arguments.
     Without this check the call would fail in C code, and the error would not name user code."""
+    _check_not_async(method)
     if _plainly_takes(method, len(arguments)):
         return
     try:

@@ -21,6 +21,7 @@ from typing import Any, BinaryIO, cast
 from mapreduce.api import Step
 from mapreduce.usercode.namespaces import Names, Parts, names_in
 from mapreduce.usercode.ownership import forget_modules, is_own
+from mapreduce.usercode.randomness import is_generator
 from mapreduce.usercode.sharing import CODE, PLAIN, Pickler, SavedPickle, Unpickler, is_shared
 from mapreduce.usercode.shipping import Program
 
@@ -62,6 +63,8 @@ class CodeState:
         """The places of objects that can change."""
         self.uncopied: list[str] = []
         """The names of objects that can't be copied, and may have been changed."""
+        self.generators: list[tuple[str, Any]] = []
+        """The random generators among the objects, each with the name that leads to it."""
         self._save(self._program, {"program"})
         while self._todo:
             self._follow(self._todo.popleft())
@@ -104,7 +107,9 @@ class CodeState:
                 names.put(place, value)
 
     def _put_copies(self) -> None:
-        copies = Unpickler(io.BytesIO(self._saved.data or b""), self._shared).load()
+        *copies, self.generators = Unpickler(
+            io.BytesIO(self._saved.data or b""), self._shared
+        ).load()
         for (names, place), value in zip(self._changeable, copies, strict=True):
             names.put(place, value)
         if self._unchanged is self._saved:
@@ -113,12 +118,10 @@ class CodeState:
     def _pickled(self) -> SavedPickle:
         """A pickle of the current state of all objects that can change."""
         pickled = SavedPickle(self._kept_bytes)
+        objects = [names.objects[place] for names, place in self._changeable]
         with contextlib.suppress(Exception):  # a task may have stored an object without a pickle
-            self._dump([names.objects[place] for names, place in self._changeable], pickled)
+            Pickler(cast(BinaryIO, pickled), self._is_shared).dump([*objects, self.generators])
         return pickled
-
-    def _dump(self, value: Any, file: SavedPickle) -> None:
-        Pickler(cast(BinaryIO, file), self._is_shared).dump(value)
 
     def _forget_modules(self) -> None:
         """Forget the user's modules that a task was the first to import: the next imports them."""
@@ -144,11 +147,23 @@ class CodeState:
         try:
             if name in _PYTHON_NAMES or self._is_constant(value):
                 return
-            self._dump(value, SavedPickle(self._kept_bytes))
+            self._explore(name, value)
         except Exception:  # an object's own methods may raise any error when it is pickled
             self.uncopied.append(name)
         else:
             self._changeable.append((names, place))
+
+    def _explore(self, name: str, value: Any) -> None:
+        """Pickle an object, to find the code and the random generators in it."""
+        generators = []
+
+        def is_shared_part(part: Any) -> bool:
+            if not (shared := self._is_shared(part)) and is_generator(part):
+                generators.append((name, part))
+            return shared
+
+        Pickler(cast(BinaryIO, SavedPickle(self._kept_bytes)), is_shared_part).dump(value)
+        self.generators += generators
 
     def _is_constant(self, value: Any) -> bool:
         """True if the object itself can't change. Code that it refers to is followed."""

@@ -22,7 +22,7 @@ from pathlib import Path
 from types import CodeType, FunctionType
 
 from mapreduce.errors import SourceError
-from mapreduce.usercode.sidefiles import is_fixed
+from mapreduce.usercode.shadowing import is_fixed
 from mapreduce.usercode.source_check import names_in, parsed
 
 _IMPORT = dis.opmap["IMPORT_NAME"]

@@ -93,7 +93,9 @@ def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple
     file = io.BytesIO()
     pickler = _Pickler(file)
     # The sources come last, as they are collected while the rest is pickled.
-    pickler.dump((tuple(program), others | needed, pickler.sources))
+    pickler.dump(
+        (tuple(program), others | _by_name(code_pickler.functions) | needed, pickler.sources)
+    )
     return file.getvalue(), code_pickler
 
 
@@ -105,6 +107,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def __init__(self, file: BinaryIO) -> None:
         super().__init__(file, protocol=5)
         self.sources: dict[str, str] = {}
+        self.functions: list[FunctionType] = []
+        """The functions that are pickled by value."""
         self.imports: set[str] = set()
         self.names = {"__doc__"}
         """The names that functions with imports may use from the imported modules. `__doc__` makes
@@ -120,6 +124,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return shipping.make_code, (name, make, parts)
         reduced = super().reducer_override(value)
         is_sent = isinstance(value, FunctionType) and reduced is not NotImplemented
+        if is_sent:
+            self.functions.append(value)
         if is_sent and (imported := set(imported_by(value))):
             self.imports |= imported
             self.names.update(*(code.co_names for code in codes_in(value.__code__)))
@@ -194,6 +200,15 @@ def _classes_in(modules: Iterable[ModuleType]) -> dict[tuple[str, str], Any]:
         for module in modules
         for name, value in list(vars(module).items())
         if isinstance(value, type) and value.__module__ == module.__name__ and _is_small(value)
+    }
+
+
+def _by_name(functions: Iterable[FunctionType]) -> dict[tuple[str, str], Any]:
+    """The functions at the top level of their modules. A process pool looks them up there."""
+    return {
+        (function.__module__, function.__name__): function
+        for function in functions
+        if getattr(_module_of(function), function.__name__, None) is function
     }
 
 

@@ -1,8 +1,7 @@
-"""Saves and restores the state of a process that tasks may change: the current folder, environment
-variables, signal handlers, and other settings that Python has once for each process."""
+"""Saves and restores the state of a process that tasks may change: environment variables, signal
+handlers, and other settings that Python has once for each process."""
 
 import _signal  # type: ignore[import-not-found]
-import contextlib
 import copy
 import decimal
 import functools
@@ -45,19 +44,6 @@ class ProcessState:
         for read, write, value in self._saved:
             if read() != value:
                 write(value)
-
-
-def _folder() -> str | None:
-    try:
-        return os.getcwd()  # noqa: PTH109 - five times as fast
-    except FileNotFoundError:
-        return None
-
-
-def _set_folder(folder: str | None) -> None:
-    if folder is not None:
-        with contextlib.suppress(FileNotFoundError):  # it has been deleted
-            os.chdir(folder)
 
 
 _environment: dict[bytes, bytes] = vars(os.environ)["_data"]
@@ -139,8 +125,27 @@ def _set_loggers(saved: list[tuple[logging.Logger, list[logging.Handler], int]])
         logger.setLevel(level)
 
 
+def _event_loop() -> tuple[Any, dict[str, Any], bool]:
+    """asyncio's policy, its state for this thread, and whether the current loop is closed. The
+    public functions would create a loop, and importing asyncio takes longer than a small task."""
+    policy = getattr(sys.modules.get("asyncio.events"), "_event_loop_policy", None)
+    state = dict(vars(policy._local)) if policy and hasattr(policy, "_local") else {}
+    loop = state.get("_loop")
+    return policy, state, loop is not None and loop.is_closed()
+
+
+def _set_event_loop(saved: tuple[Any, dict[str, Any], bool]) -> None:
+    """Restore the current loop. A new one replaces it if a task has closed it."""
+    policy, state, _ = saved
+    vars(sys.modules["asyncio.events"])["_event_loop_policy"] = policy
+    if hasattr(policy, "_local"):
+        vars(policy._local).clear()
+        vars(policy._local).update(state)
+    if (loop := state.get("_loop")) and loop.is_closed():
+        policy.set_event_loop(policy.new_event_loop())
+
+
 _SETTINGS: tuple[tuple[Callable[[], Any], Callable[[Any], object]], ...] = (
-    (_folder, _set_folder),
     (lambda: _environment, _set_environment),
     (_umask, os.umask),
     (_handlers, _set_handlers),
@@ -157,5 +162,6 @@ _SETTINGS: tuple[tuple[Callable[[], Any], Callable[[Any], object]], ...] = (
     (gc.isenabled, lambda enabled: gc.enable() if enabled else gc.disable()),
     (gc.get_threshold, lambda thresholds: gc.set_threshold(*thresholds)),
     (_loggers, _set_loggers),
+    (_event_loop, _set_event_loop),
 )
 """A function that reads each setting, and one that sets it."""

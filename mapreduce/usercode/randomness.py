@@ -5,6 +5,7 @@ A map may run again after some reducers have read its first output. The new outp
 """
 
 import contextlib
+import pickle
 import random
 import re
 import sys
@@ -94,6 +95,18 @@ def kept() -> Iterator[None]:
                 _set_state(module, states[module])
             else:
                 module.seed()
+
+
+def is_generator(value: Any) -> bool:
+    """True for a generator of `random` or numpy whose numbers follow from its state."""
+    numpy = sys.modules.get(_NUMPY)
+    kinds = (random.Random, numpy.Generator, numpy.RandomState) if numpy else random.Random
+    return issubclass(type(value), kinds) and not isinstance(value, random.SystemRandom)
+
+
+def state_of(generator: Any) -> object:
+    """A value that changes when a number is drawn from the generator."""
+    return generator.getstate() if isinstance(generator, random.Random) else pickle.dumps(generator)
 
 
 def _imported() -> list[ModuleType]:

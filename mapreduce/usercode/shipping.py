@@ -26,6 +26,11 @@ class Program(NamedTuple):
     steps: tuple[Step, ...]
 
 
+def module_name(run: str) -> str:
+    """The name of the module that a run's source file becomes. A dot would mean a package."""
+    return f"mapreduce_job_{run.replace('.', '_')}"
+
+
 def load_source(source: bytes, filename: str, name: str) -> ModuleType:
     """Run a source file as the module `name`. Tracebacks show `filename` and the lines."""
     spec = importlib.util.spec_from_loader(name, loader=None, origin=filename)
@@ -69,7 +74,7 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
     if spec.code.kind == "executables":
         steps = tuple(streaming.step(spec.code.lines, step) for step in spec.steps)
         return Program((steps[0].mapper,), steps)
-    module = load_source(data, spec.code.filename, f"mapreduce_job_{run}")
+    module = load_source(data, spec.code.filename, module_name(run))
     if spec.code.job is not None:
         job = job_in(module, spec.code, _accepted_params(module, spec))
         return Program(mappers_of(job.steps, job.inputs), job.steps)

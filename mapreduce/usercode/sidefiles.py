@@ -13,7 +13,6 @@ import shutil
 import sys
 import zipfile
 from collections.abc import Iterable, Iterator, Sequence
-from importlib.machinery import BuiltinImporter, FrozenImporter
 from pathlib import Path
 from types import ModuleType
 
@@ -27,11 +26,10 @@ from mapreduce.data.locations import JOBS
 from mapreduce.errors import InputMissing, JobError
 from mapreduce.jobs.specs import JobSpec, SideFile
 from mapreduce.usercode.ownership import location_of
+from mapreduce.usercode.shadowing import shadowed_by
 
 FOLDER = f"/{JOBS}"
 """The folder of all side files in the store. Each job has its own folder in it."""
-_SHARED = ("mapreduce", "dynamo")
-"""Packages that a job shares with the process that runs it."""
 
 
 # Where the job is submitted ----------------------------------------------------------------------
@@ -171,7 +169,9 @@ def importable(paths: Sequence[str]) -> Iterator[None]:
     At the end of the `with` block they are removed, and so are the modules imported from them, as
     the next job may have another module of the same name.
     """
-    replaced = _replaced_by(paths)
+    shadowed = shadowed_by(paths)
+    loaded = list(sys.modules.items())
+    replaced = {name: module for name, module in loaded if name.partition(".")[0] in shadowed}
     for name in replaced:
         del sys.modules[name]
     sys.path[:0] = paths
@@ -185,20 +185,6 @@ def importable(paths: Sequence[str]) -> Iterator[None]:
         sys.modules.update(replaced)
         for path in paths:
             sys.path.remove(path)
-
-
-def _replaced_by(paths: Sequence[str]) -> dict[str, ModuleType]:
-    """The loaded modules of Python's library that the modules in `paths` replace."""
-    new = {file.name.partition(".")[0] for path in paths for file in Path(path).iterdir()}
-    names = {name for name in new & sys.stdlib_module_names if not is_fixed(name)}
-    loaded = list(sys.modules.items())
-    return {name: module for name, module in loaded if name.partition(".")[0] in names}
-
-
-def is_fixed(name: str) -> bool:
-    """True for a module that a job can't replace."""
-    spec = BuiltinImporter.find_spec(name) or FrozenImporter.find_spec(name)
-    return name in _SHARED or spec is not None
 
 
 def _comes_from(module: ModuleType, paths: Sequence[str]) -> bool:

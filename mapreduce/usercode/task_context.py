@@ -3,15 +3,15 @@
 Threads can emit and count. Other processes can't, because the task would never see what they add.
 """
 
-import functools
 import os
 import threading
 import weakref
+from collections import Counter
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
-from mapreduce.api import Context
+from mapreduce.api import Context, Pair
 from mapreduce.errors import JobError
 
 _DESCRIPTION = (
@@ -27,7 +27,7 @@ _DESCRIPTION = (
 )
 """The fields that are also valid in another process."""
 
-_contexts: "weakref.WeakValueDictionary[int, Context]" = weakref.WeakValueDictionary()
+_contexts: "weakref.WeakValueDictionary[int, RunningContext]" = weakref.WeakValueDictionary()
 """The contexts of this process's tasks, by id."""
 
 
@@ -52,6 +52,11 @@ class RunningContext(Context):
         description = {name: getattr(self, name) for name in _DESCRIPTION}
         return _copy, (description, {name: self.file(name) for name in self.file_names})
 
+    def make_read_only(self) -> None:
+        """Refuse pairs and counts from now on. Until then, `emit` needs no check for each pair."""
+        self.emitted, self.counters, self.write_named = _NoPairs(), _NoCounts(), _refuse
+        self._counting = threading.RLock()  # a thread may have held it during the fork
+
 
 def _locked(function: Callable[..., Any]) -> Callable[..., Any]:
     lock = threading.RLock()
@@ -64,27 +69,29 @@ def _locked(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _copy(description: Mapping[str, Any], files: Mapping[str, Path]) -> Context:
-    context = Context(**description, find_file=files.__getitem__)
-    _make_read_only(context)
+    context = RunningContext(**description, find_file=files.__getitem__)
+    context.make_read_only()
     return context
 
 
-def _make_read_only(context: Context) -> None:
-    """Replace the methods, so that those of the task's own process need no check for each pair."""
-    for method in ("emit", "count"):
-        setattr(context, method, functools.partial(_refuse, method))
-
-
-def _refuse(method: str, *arguments: object, **options: object) -> NoReturn:
+def _refuse(*arguments: object) -> NoReturn:
     raise JobError(
-        f"context.{method}() was called in another process than the task's, where it would have no "
-        f"effect: return the results from that process, and {method} them in the task"
+        "emit() and count() have no effect in another process than the task's: return the results "
+        "from that process, and emit or count them in the task"
     )
+
+
+class _NoPairs(list[Pair]):
+    append = _refuse
+
+
+class _NoCounts(Counter[str]):
+    __setitem__ = _refuse
 
 
 def _after_fork() -> None:
     for context in _contexts.values():
-        _make_read_only(context)
+        context.make_read_only()
 
 
 os.register_at_fork(after_in_child=_after_fork)

@@ -12,22 +12,23 @@ from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
 from mapreduce.usercode.codestate import KEPT_BYTES, CodeState
 from mapreduce.usercode.ownership import forget_modules
 from mapreduce.usercode.processstate import ProcessState
-from mapreduce.usercode.randomness import Randomness
+from mapreduce.usercode.randomness import Randomness, state_of
 from mapreduce.usercode.shipping import Program
+from mapreduce.usercode.working_folder import current_folder, working_in
 
 SLOW_S = 0.2
 """If code that takes longer to load is loaded again for a task, the task's log explains why."""
 
 
 class LoadedOnce(JobError):
-    """The job's code can't be loaded a second time in the same process."""
+    """The job's code needs a new process, because of what this one has loaded before."""
 
 
 class TaskCode:
     """The program that `load` returns, used by one task after the other.
 
     Changes of a task are undone before the next one. If they can't be undone or detected, the code
-    is loaded again.
+    is loaded again. Between tasks, the current folder is that of the caller.
     """
 
     def __init__(
@@ -41,6 +42,7 @@ class TaskCode:
         self._load = load
         self._is_running = is_running
         self._is_used = False
+        self._has_warned = False
         self._resources = contextlib.ExitStack()
         self._modules = set(sys.modules)
         self._before = ProcessState()
@@ -59,18 +61,41 @@ class TaskCode:
             self._reload()
         self._is_used = True
         self._randomness.begin(subjob, task_spec)
+        states = self._generator_states()
         try:
-            yield self._code.program
+            with working_in(self._folder):
+                yield self._code.program
         finally:
             self._process.restore()
+        self._warn_of_generators(states)
 
     def close(self) -> None:
         """Restore the state of the process from before the code was loaded."""
         self._resources.close()
 
+    def _generator_states(self) -> list[tuple[str, object]]:
+        generators = () if self._has_warned else self._code.generators
+        return [(name, state_of(generator)) for name, generator in generators]
+
+    def _warn_of_generators(self, before: list[tuple[str, object]]) -> None:
+        """Warn once if a task has drawn from a generator of the code. It is not seeded again, as
+        some jobs need equal numbers in all tasks, for example for hash functions."""
+        both = zip(before, self._generator_states(), strict=True)
+        if names := sorted({name for (name, old), (_, new) in both if old != new}):
+            self._has_warned = True
+            print(
+                f"warning: the random generator in {', '.join(names)} is reset for each task, so "
+                "tasks repeat each other's numbers: create it in setup(), with the seed "
+                "random.getrandbits(64)",
+                file=sys.stderr,
+            )
+
     def _load_code(self) -> None:
         self._randomness.loading()
-        self._code = CodeState(self._load(), math.inf if self._is_running else KEPT_BYTES)
+        with working_in(current_folder()):
+            program = self._load()
+            self._folder = current_folder()  # the code may have changed it for its tasks
+        self._code = CodeState(program, math.inf if self._is_running else KEPT_BYTES)
         self._process = ProcessState()
         self._is_used = False
 

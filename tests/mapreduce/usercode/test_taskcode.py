@@ -195,7 +195,7 @@ def test_a_thread_that_goes_on_ends_with_its_task(bench: Bench) -> None:
         "threading.Thread(target=tick, daemon=True).start()\n"
         "print(os.getpid(), sum(one.name.endswith('(tick)') for one in threading.enumerate()))"
     )
-    told = [bench.run(setup, index=index).output.split() for index in range(2)]
+    told = [bench.run(setup, index=index).output.split()[:2] for index in range(2)]
     assert [count for _, count in told] == ["1", "1"]
     assert told[0] != told[1]
 

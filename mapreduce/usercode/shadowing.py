@@ -1,0 +1,44 @@
+"""Finds the modules of this machine that a job replaces with versions of its own."""
+
+import filecmp
+import importlib.util
+import inspect
+from collections.abc import Sequence
+from importlib.machinery import BuiltinImporter, FrozenImporter
+from pathlib import Path
+
+_SHARED = ("mapreduce", "dynamo")
+"""Packages that a job shares with the process that runs it."""
+
+
+def is_fixed(name: str) -> bool:
+    """True for a module that a job can't replace."""
+    spec = BuiltinImporter.find_spec(name) or FrozenImporter.find_spec(name)
+    return name in _SHARED or spec is not None
+
+
+def shadowed_by(folders: Sequence[str]) -> set[str]:
+    """The top-level modules in `folders` of which `import` now finds another version."""
+    paths = (path for folder in folders for path in Path(folder).iterdir())
+    sent = ((path.name if path.is_dir() else inspect.getmodulename(path), path) for path in paths)
+    return {name for name, path in sent if name and _has_other_version(name, path)}
+
+
+def _has_other_version(name: str, sent: Path) -> bool:
+    if not name.isidentifier() or is_fixed(name):
+        return False
+    try:
+        spec = importlib.util.find_spec(name)
+    except ValueError:  # it is imported, but has no location
+        return False
+    if spec is None:
+        return False
+    locations = spec.submodule_search_locations or [str(spec.origin)]
+    return not any(_is_copy(sent, Path(location)) for location in locations)
+
+
+def _is_copy(sent: Path, present: Path) -> bool:
+    """True if `present` has all that the file or folder `sent` has."""
+    if sent.is_dir():
+        return all(_is_copy(path, present / path.name) for path in sent.iterdir())
+    return present.is_file() and filecmp.cmp(sent, present, shallow=False)

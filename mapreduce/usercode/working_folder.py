@@ -1,0 +1,30 @@
+"""The current folder of the process, which user code may change and even delete."""
+
+import contextlib
+import os
+from collections.abc import Iterator
+
+
+def current_folder() -> str:
+    """The current folder; "" if it has been deleted."""
+    try:
+        return os.getcwd()  # noqa: PTH109 - five times as fast
+    except FileNotFoundError:
+        return ""
+
+
+@contextlib.contextmanager
+def working_in(folder: str) -> Iterator[None]:
+    """Like `contextlib.chdir`, but stays where it is if this machine does not have a folder."""
+    before = current_folder()
+    _change_to(folder)
+    try:
+        yield
+    finally:
+        _change_to(before)
+
+
+def _change_to(folder: str) -> None:
+    if folder != current_folder():
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+            os.chdir(folder)
