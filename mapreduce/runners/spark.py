@@ -5,7 +5,9 @@ steps and commits are those of `LocalRun`.
 """
 
 import contextlib
+import hashlib
 import re
+import shutil
 import tempfile
 import time
 import uuid
@@ -58,6 +60,7 @@ def run(
         tempfile.TemporaryDirectory(prefix="mapreduce-") as folder,
         SparkRun(spec, code, Path(folder)) as job,
         spark_context.opened(spec, master, settings or {}) as spark,
+        spark_context.own_processes(spark),
     ):
         return job.run(spark, progress or (lambda status: None))
 
@@ -70,7 +73,6 @@ class SparkRun(LocalRun):
         self._folder = f"{spec.output.rstrip('/')}/{TEMPORARY}/{self._id}"
         super().__init__(spec, code, MemoryStore(), scratch, between=self._folder)
         self._code = code
-        self._scratch = scratch
         self._split_points: dict[str, bytes] = {}
 
     def run(self, spark: "SparkContext", progress: Progress) -> RunResult:
@@ -105,10 +107,7 @@ class SparkRun(LocalRun):
         """Send the side files and modules to all machines. Returns the job with their new names."""
 
         def sent(side: SideFile) -> SideFile:
-            link = self._scratch / uuid.uuid4().hex  # a name that no file of another job has
-            link.symlink_to(side.path)
-            spark.addFile(link.as_uri())
-            return msgspec.structs.replace(side, path=link.name)
+            return msgspec.structs.replace(side, path=_add_file(spark, Path(side.path)))
 
         return msgspec.structs.replace(
             self.spec,
@@ -164,6 +163,25 @@ class SparkRun(LocalRun):
             if error := future.exception():
                 raise JobFailed(self.spec.name, "failed", _explained(error)) from None
             return future.result()
+
+
+def _add_file(spark: "SparkContext", path: Path) -> str:
+    """Send a file to all executors. Returns its name for `SparkFiles.get`: a hash of its content.
+
+    Spark can't forget a file, and a new executor fails unless it can fetch all. So Spark gets a
+    copy in its own folder, which it deletes when the context stops.
+    """
+    from pyspark import SparkFiles
+
+    with path.open("rb") as file:
+        name = hashlib.file_digest(file, "sha256").hexdigest()
+    copy = Path(SparkFiles.getRootDirectory(), "side-files", name).absolute()
+    if not copy.exists():
+        copy.parent.mkdir(exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=copy.parent) as unfinished:
+            Path(shutil.copy(path, unfinished)).replace(copy)
+    spark.addFile(copy.as_uri())
+    return name
 
 
 def _shuffled(mapped: "RDD[tuple[int, Record]]", partitions: int) -> "RDD[Record]":

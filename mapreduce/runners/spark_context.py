@@ -34,6 +34,7 @@ _ONLY_OURS = {
 _LOGGING = f"-Dlog4j2.configurationFile={Path(__file__).with_name('spark-log4j2.properties')}"
 _QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
 """Java's optimizing compiler takes more processor time than it saves: tasks run in Python."""
+_OWN_PROCESSES = "MAPREDUCE_SPARK_TASKS"
 DEFAULTS = JobSpec(name="", inputs=(), output="")
 _LOCAL = re.compile(r"local(\[([^],]+)(, *(\d+))?\])?")
 """Spark's masters in this process: local, local[4], local[*], and local[4,3] for three attempts."""
@@ -56,6 +57,7 @@ def opened(spec: JobSpec, master: str | None, settings: Settings) -> "Iterator[S
     cores of this machine. Raises `JobError` if the context contradicts the job.
     """
     _check_installed()
+    _check_not_connect(master, settings)
     from pyspark import SparkContext
 
     if running := SparkContext._active_spark_context:
@@ -79,6 +81,36 @@ def opened(spec: JobSpec, master: str | None, settings: Settings) -> "Iterator[S
 def _check_installed() -> None:
     if importlib.util.find_spec("pyspark") is None:
         raise JobError("the runner spark needs PySpark: pip install 'pyspark>=4.0,<4.4'")
+
+
+def _check_not_connect(master: str | None, settings: Settings) -> None:
+    import pyspark
+
+    url = master or settings.get("spark.master", "")
+    has_context = getattr(getattr(pyspark, "SparkContext", None), "_active_spark_context", None)
+    signs = {
+        f"the master is {url.partition(';')[0]}": url.startswith("sc://"),  # a token may follow
+        "spark.remote is set": "spark.remote" in settings,
+        "SPARK_REMOTE is set": "SPARK_REMOTE" in os.environ,
+        "this program uses it": "SPARK_CONNECT_MODE_ENABLED" in os.environ,
+        "only its client is installed": not hasattr(pyspark, "SparkContext"),
+    }
+    if not has_context and (found := [sign for sign, holds in signs.items() if holds]):
+        raise JobError(
+            f"the runner spark does not support Spark Connect ({found[0]}), which has no RDDs: use "
+            "a master such as spark://host:7077 or yarn, or start the program with spark-submit"
+        )
+
+
+@contextlib.contextmanager
+def own_processes(spark: "SparkContext") -> Iterator[None]:
+    """Run the RDDs of the block in other Python processes than those of the program, which must not
+    see a job's modules. Spark reuses a process only for tasks with the same environment."""
+    spark.environment[_OWN_PROCESSES] = "1"
+    try:
+        yield
+    finally:
+        spark.environment.pop(_OWN_PROCESSES, None)
 
 
 @contextlib.contextmanager

@@ -28,6 +28,7 @@ from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.child import collect_seldom, describe
 from mapreduce.tasks.loaded_code import CodeLoader
+from mapreduce.usercode.working_folder import current_folder, working_in
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
@@ -153,9 +154,11 @@ class _Attempt:
         """Run the task. Its error is the text that users see, between two `MARK`s."""
         self._flush()
         try:
-            with _working_directory(self._common.folder):
+            # First, because Spark's paths are relative to the folder where it starts processes.
+            subjob = _with_local_files(self._common.subjob)
+            with working_in(self._common.folder):
                 check_paths(self._common.output, task_spec)
-                result = self._run(msgspec.structs.replace(task_spec, attempt=self.id))
+                result = self._run(subjob, msgspec.structs.replace(task_spec, attempt=self.id))
         except BaseException as error:  # also SystemExit of user code
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
@@ -163,13 +166,17 @@ class _Attempt:
             raise RuntimeError(f"{MARK}{told}{MARK}") from None
         return Ended(self.id.task, result, time.time(), self._new_split_points())
 
-    def _run(self, task_spec: TaskSpec) -> TaskResult:
-        subjob = self._common.subjob
+    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
         for key, data in self._common.split_points.items():
             self._pieces.put(key, data)
-        loaded = _code_loader().load(_with_local_files(subjob), self._pieces)
+        loaded = _code_loader().load(subjob, self._pieces)
         environment = AttemptEnvironment(
-            self._pieces, self._pieces, "local", self._scratch, loaded.side_files
+            self._pieces,
+            self._pieces,
+            "local",
+            self._scratch,
+            loaded.side_files,
+            folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
             return attempts.run(subjob, task_spec, program, environment)
@@ -180,11 +187,6 @@ class _Attempt:
             return {}
         key = store_keys.split_points(self._common.subjob.run, self._common.subjob.step)
         return {key: self._pieces.get(key).value or b""}
-
-
-def _working_directory(folder: str) -> contextlib.AbstractContextManager[None]:
-    """Change to a folder if this machine has it: Spark starts its processes elsewhere."""
-    return contextlib.chdir(folder) if Path(folder).is_dir() else contextlib.nullcontext()
 
 
 def check_paths(output: str, task_spec: TaskSpec) -> None:

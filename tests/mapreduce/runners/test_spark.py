@@ -77,6 +77,28 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
         pass
 
 
+@spark.needs_spark
+@pytest.mark.parametrize(
+    ("master", "settings", "variable"),
+    [
+        ("sc://127.0.0.1/;token=secret", {}, ""),
+        (None, {"spark.remote": "local"}, ""),
+        (None, {}, "SPARK_REMOTE"),
+        (None, {}, "SPARK_CONNECT_MODE_ENABLED"),  # as a session of Spark Connect sets it
+    ],
+)
+def test_spark_connect_is_refused(master, settings, variable, monkeypatch) -> None:
+    monkeypatch.delattr(spark_context, "_started")  # nothing may start
+    if variable:
+        monkeypatch.setenv(variable, "local")
+    with (
+        pytest.raises(JobError, match="does not support Spark Connect") as refused,
+        spark_context.opened(spark_context.DEFAULTS, master, settings),
+    ):
+        pass
+    assert "secret" not in str(refused.value)
+
+
 def test_a_machine_without_the_local_files_says_so(tmp_path: Path) -> None:
     (tmp_path / "here").touch()
     local = [Slice(str(tmp_path / name), 0, 1, source="local") for name in ("here", "there")]
@@ -170,6 +192,56 @@ def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: 
     assert written == {f"lines-m-{n:05d}": f"{line}\t1\n" for n, line in enumerate(lines)}
     assert {path.name for path in (tmp_path / "marks").iterdir()} == {lines[n] for n in (2, 5, 8)}
     assert not list(tmp_path.rglob("mapreduce-*"))  # folders of tasks, also of killed ones
+
+
+OWN_CONTEXT = """
+import importlib.util, multiprocessing, os, signal, sys
+from pathlib import Path
+from pyspark import SparkConf, SparkContext, TaskContext
+from mapreduce import Job, Mapper
+
+def shout(line):
+    return line.upper()
+
+class Reads(Mapper):
+    def map(self, key, line):
+        import unit
+        os.chdir("/")
+        with multiprocessing.get_context("spawn").Pool(1) as pool:
+            yield pool.apply(shout, [line]), f"{self.context.file('note').read_text()} {unit.NAME}"
+
+def has_module(_):
+    return importlib.util.find_spec("unit") is not None
+
+def on_a_new_executor(number):
+    if TaskContext.get().attemptNumber() == 0:
+        daemon = Path(f"/proc/{os.getppid()}/stat").read_text()
+        os.kill(int(daemon.rpartition(")")[2].split()[1]), signal.SIGKILL)
+    return number
+
+conf = SparkConf().setMaster(sys.argv[1]).set("spark.cores.max", 1).set("spark.ui.enabled", "false")
+with SparkContext(appName="own", conf=conf) as context:
+    for name in ("first", "second"):
+        os.mkdir(name)
+        os.chdir(name)
+        for file, text in {"in": name, "note": name, "unit.py": f"NAME = {name!r}"}.items():
+            Path(file).write_text(text)
+        job = Job("reads", mapper=Reads, files=["note"], modules=["unit.py"])
+        pairs = list(job.run("in", output="out", runner="spark"))
+        assert pairs == [(name.upper(), f"{name} {name}")], pairs
+        os.remove("note")
+    assert context.parallelize([1], 1).map(has_module).collect() == [False]
+    assert context.parallelize([7], 1).map(on_a_new_executor).collect() == [7]
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@spark.needs_spark
+def test_a_cluster_gets_files_and_modules_and_the_programs_context_goes_on(tmp_path: Path) -> None:
+    (tmp_path / "program.py").write_text(OWN_CONTEXT)
+    with spark.standalone_cluster(tmp_path) as url:
+        run_command(tmp_path, sys.executable, "program.py", url)
 
 
 SUBMITTED = """
