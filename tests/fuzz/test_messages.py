@@ -27,7 +27,7 @@ from dynamo.protocol.messages import (
     Put,
     Reply,
 )
-from mapreduce.cluster.master import _spec
+from mapreduce.cluster import plain_spec
 from mapreduce.cluster.messages import decode_report
 from tests.dynamo.protocol.bench import SETTINGS, Bench, ring_of
 
@@ -127,7 +127,7 @@ FIELDS = [
 @given(st.dictionaries(st.sampled_from(FIELDS) | st.text(max_size=5), PLAIN))
 def test_a_job_is_understood_or_refused(fields: dict[str, object]) -> None:
     try:
-        _spec(fields)
+        plain_spec.read(fields, "")
     except RequestError as error:
         assert str(error)
 
@@ -135,7 +135,7 @@ def test_a_job_is_understood_or_refused(fields: dict[str, object]) -> None:
 @given(st.binary(max_size=100))
 def test_a_report_is_understood_or_refused(data: bytes) -> None:
     try:
-        decode_report(data)
+        decode_report(wire.VERSION + data)
     except RequestError as error:
         assert "not a worker's report" in str(error)
 
