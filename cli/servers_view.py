@@ -51,11 +51,16 @@ def _node_rows(config: ClusterConfig) -> list[Row]:
     with open_store(config, may_be_down=True) as store:
         found = node_view.statuses(store, config)
     return [
-        ("node", node.name, node.address, "up", "; ".join(answer.get("incompatible", {}).values()))
+        ("node", node.name, node.address, "up", _node_details(answer))
         if isinstance(answer := found[node.name], dict)
         else ("node", node.name, node.address, "no answer", str(answer))
         for node in config.nodes
     ]
+
+
+def _node_details(status: dict[str, Any]) -> str:
+    problems = *status.get("incompatible", {}).values(), node_view.clock_skew(status)
+    return "; ".join(filter(None, problems))
 
 
 def _master_and_worker_rows(config: ClusterConfig) -> list[Row]:
