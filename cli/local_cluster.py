@@ -1,9 +1,9 @@
 """Writes a cluster.ini with free ports of this machine, for demos, tests and benchmarks."""
 
-import socket
 from pathlib import Path
 
 from dynamo.cli import cluster_keys
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
 
 
@@ -40,19 +40,3 @@ def write_config(
     if config.keys is not None:
         cluster_keys.create(config.keys, config.name)
     return config
-
-
-def free_ports(count: int) -> list[int]:
-    """Free ports of 127.0.0.1, each given once: the system keeps a port whose connection has just
-    ended for a minute (TIME_WAIT), except from servers that ask for it, as ours do."""
-    return [_reserved_port() for _ in range(count)]
-
-
-def _reserved_port() -> int:
-    with socket.socket() as server:
-        server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        server.bind(("127.0.0.1", 0))
-        server.listen(1)
-        with socket.create_connection(server.getsockname()):
-            server.accept()[0].close()  # who closes first keeps the port
-        return int(server.getsockname()[1])

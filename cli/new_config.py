@@ -6,13 +6,13 @@ masters, each on its own host: they survive the loss of one. Two would be worse 
 
 import ipaddress
 import itertools
-import random
 import socket
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from dynamo.cli import cluster_keys
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
 from dynamo.config.keys import check_reach, name_of
 from dynamo.errors import RequestError
@@ -22,8 +22,6 @@ MOST_NODES = 64
 """The default of `partitions`, of which each node needs one."""
 FIRST_PORT = 7400
 """On several hosts, where it is not known which ports are free, and firewalls need to know them."""
-SERVER_PORTS = range(10_000, 32_768)
-"""Systems give higher ports to clients, which could take that of a stopped server."""
 
 HEADER = """\
 # `mapreduce up` starts these servers, `mapreduce down` stops them.
@@ -88,7 +86,7 @@ def text(nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEY
             "fewer, then write a larger `partitions` and the other nodes into cluster.ini"
         )
     masters = MASTERS if len(hosts) >= MASTERS else 1
-    ports = itertools.count(FIRST_PORT) if hosts else iter(_free_ports(nodes + masters))
+    ports = itertools.count(FIRST_PORT) if hosts else iter(free_ports(nodes + masters))
     places = list(itertools.islice(itertools.cycle(hosts or [THIS_MACHINE]), nodes))
     return "".join(
         [
@@ -112,24 +110,6 @@ def _server(title: str, host: Host, ports: Iterator[int], has_election: bool = F
     lines += [f"election = {host.ip}:{next(ports)}"] if has_election else []
     lines += [f"host = {host.name}"] if host.name != host.ip else []
     return "\n".join([*lines, ""])
-
-
-def _free_ports(count: int) -> list[int]:
-    """Consecutive free ports of this machine, at random: a stopped cluster may have the first."""
-    while True:
-        start = random.randrange(SERVER_PORTS.start, SERVER_PORTS.stop - count)
-        ports = list(range(start, start + count))
-        if all(map(_is_free, ports)):
-            return ports
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as one:
-        try:
-            one.bind((THIS_MACHINE.ip, port))
-        except OSError:
-            return False
-    return True
 
 
 def find_hosts(names: Iterable[str]) -> list[Host]:
