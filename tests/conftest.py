@@ -10,7 +10,10 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests import running
 from tests.waiting import wait_until
+
+pytest_plugins = ["tests.skips"]
 
 # The simulations make millions of small objects and hardly a circle of them: to look for circles
 # less often saves a twentieth of their time.
@@ -27,7 +30,8 @@ settings.register_profile("short", settings.get_profile("repeatable"), max_examp
 def pytest_configure(config: pytest.Config) -> None:
     """`make test` leaves out slow tests, and most examples of the others."""
     is_short = "not slow" in config.option.markexpr
-    settings.load_profile("short" if is_short else "repeatable")
+    default = "short" if is_short else "repeatable"
+    settings.load_profile(config.getoption("--hypothesis-profile") or default)
     if examples := os.environ.get("FUZZ_EXAMPLES"):  # `make fuzz`
         settings.register_profile(
             "long",
@@ -84,3 +88,11 @@ def no_process_is_left() -> Iterator[None]:
         lambda: Counter(child_processes().values()) <= before,
         what=f"the end of this test's child processes {child_processes()}",
     )
+
+
+@pytest.fixture(autouse=True)
+def shared_clusters_are_restored(no_process_is_left: None) -> Iterator[None]:
+    """A test that fails halfway must not fail the next ones."""
+    yield
+    for config in running.clusters:
+        running.restore(config)

@@ -1,17 +1,55 @@
-"""Runs the servers of a cluster.ini for as long as a test needs them."""
+"""Runs the servers of a cluster.ini for as long as tests need them, and restores shared ones."""
 
+import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
-from dynamo.cli.cluster_processes import ClusterProcesses
+from dynamo import keyfiles
+from dynamo.cli.cluster_processes import ClusterProcesses, servers
 from dynamo.config import ClusterConfig
+from mapreduce.cluster.connection import Connection
+from tests.waiting import DEADLINE_S, wait_until
+
+clusters: list[ClusterConfig] = []
+"""Those that run now. One that outlives a test is shared, and conftest.py restores it."""
 
 
 @contextmanager
 def running(config: ClusterConfig) -> Iterator[ClusterProcesses]:
     cluster = ClusterProcesses(config)
+    clusters.append(config)
     try:
         cluster.up(say=lambda line: None)
         yield cluster
     finally:
+        clusters.remove(config)
         cluster.down(say=lambda line: None)
+
+
+def restore(config: ClusterConfig) -> None:
+    """Undo what a test may have left: stopped or ended servers, running jobs, drained workers."""
+    cluster = ClusterProcesses(config)
+    alive = cluster.running()
+    for process in alive.values():
+        process.signal(signal.SIGCONT)
+    if len(alive) < len(servers(config)):
+        cluster.up(say=lambda line: None)
+    if config.masters:
+        key = str(config.keys / keyfiles.SERVER_KEY) if config.keys else ""
+        addresses = config.master_addresses.values()
+        with closing(Connection(addresses, timeout_s=DEADLINE_S, key=key)) as master:
+            free_workers(master)
+
+
+def free_workers(master: Connection) -> None:
+    """Kill all running jobs, and wait until every worker is idle and takes tasks."""
+    for job in master.jobs():
+        if job["state"] == "running":
+            master.kill_job(job["name"])
+    for worker in master.workers():
+        if worker["draining"]:
+            master.drain_worker(worker["name"], False)
+    wait_until(
+        lambda: not any(worker["running"] or worker["draining"] for worker in master.workers()),
+        "idle workers",
+    )

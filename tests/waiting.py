@@ -2,6 +2,9 @@
 
 import time
 from collections.abc import Callable
+from typing import TypeVar
+
+T = TypeVar("T")
 
 # Only a hang reaches it, however busy the machine is. To show that something ends without waiting
 # for a timeout, a test makes that timeout `FOREVER_S`.
@@ -11,23 +14,24 @@ LONGEST_POLL_S = 0.25
 
 
 def wait_until(
-    condition: Callable[[], object],
+    condition: Callable[[], T],
     what: str,
     *,
     poll_s: float = 0.01,
     sleep: Callable[[float], object] = time.sleep,
-) -> None:
-    """Return as soon as `condition()` is true; raise AssertionError with `what` at the deadline.
+) -> T:
+    """Return the first true value of `condition()`; raise AssertionError at the deadline.
 
     Polls are `poll_s` apart at first and become rarer, because they slow down the servers that
     they ask.
     """
     began_at = time.monotonic()
-    while not condition():
+    while not (value := condition()):
         waited_s = time.monotonic() - began_at
         if waited_s > DEADLINE_S:
             raise AssertionError(f"waited {DEADLINE_S:.0f} s in vain for: {what}")
         sleep(max(poll_s, min(waited_s / 10, LONGEST_POLL_S)))
+    return value
 
 
 def yield_until(condition: Callable[[], object], what: str) -> None:
@@ -35,3 +39,9 @@ def yield_until(condition: Callable[[], object], what: str) -> None:
     import gevent  # some processes that wait here must not load it
 
     wait_until(condition, what, poll_s=0.002, sleep=gevent.sleep)
+
+
+def stall(seconds: float, sleep: Callable[[float], T] = time.sleep) -> T:
+    """Play a slow or stopped party. The delay is the fault that the test injects, never a wait for
+    something: the test must also pass if it lasts much longer."""
+    return sleep(seconds)

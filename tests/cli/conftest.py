@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from dynamo.cli.cluster_processes import ClusterProcesses
 from dynamo.cli.dynamo import main as dynamo_main
 from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig
 from dynamo.store import MemoryStore
+from tests.running import running
 
 TEXT = "to be or not to be\nthat is the question\n" * 50
 ONE_NODE = "[node n1]\naddress = 127.0.0.1:7401\n"
@@ -46,15 +46,11 @@ def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
     """A cluster that runs, with a file at /texts/hamlet."""
     folder = tmp_path_factory.mktemp("cluster")
     config = write_config(folder, workers=2, slots=1)
-    cluster = ClusterProcesses(config)
-    try:
-        cluster.up(lambda line: None)
+    with running(config):
         (folder / "hamlet").write_text(TEXT)
         arguments = ["put", str(folder / "hamlet"), "/texts/", "--config", str(config.path)]
         assert CliRunner().invoke(dynamo_main, arguments).exit_code == 0
         yield config
-    finally:
-        cluster.down(lambda line: None)
 
 
 @pytest.fixture

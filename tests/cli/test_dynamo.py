@@ -4,7 +4,6 @@ import json
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -15,7 +14,7 @@ from dynamo import files
 from dynamo.cli.dynamo import main
 from dynamo.cli.local_cluster import write_config
 from dynamo.store import MemoryStore
-from tests.waiting import wait_until
+from tests.waiting import FOREVER_S, wait_until
 
 Dynamo = Callable[..., Result]
 
@@ -387,20 +386,16 @@ def test_help_does_not_load_what_it_does_not_need(command: str) -> None:
         "try: c.main(['--help'])\nexcept SystemExit: pass\n"
         "print({'gevent', 'zerorpc', 'plyvel', 'rich', 'cloudpickle'} & set(sys.modules))"
     )
-    began = time.monotonic()
     output = subprocess.run(
         [sys.executable, "-c", code], capture_output=True, text=True, check=True
     )
     assert output.stdout.endswith("set()\n")
-    assert time.monotonic() - began < 5  # about 0.2 s on a machine with nothing else to do
 
 
 def test_a_command_says_at_once_that_no_node_listens(tmp_path: Path) -> None:
-    config = write_config(tmp_path)
-    began = time.monotonic()
+    config = write_config(tmp_path, settings=f"timeout_s = {FOREVER_S}")
     result = CliRunner().invoke(main, ["get", "key", "--config", str(config.path)])
     assert result.exit_code == 1
     assert re.fullmatch(
         r"Error: no store node listens at .*; start them with `mapreduce up`\n", result.stderr
     )
-    assert time.monotonic() - began < config.timeout_s / 2

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from tests.cli.conftest import failed
-from tests.mapreduce.jsonwire.site import Scripted, free_port
+from tests.mapreduce.jsonwire.site import Scripted, free_master_port
 
 
 @pytest.mark.parametrize("command", ["", "master", "worker", "submit", "shutdown"])
@@ -32,7 +32,7 @@ def test_what_they_import_is_light() -> None:
 
 
 def test_submit_and_shutdown_send_the_messages_of_the_text() -> None:
-    master = Scripted(free_port())
+    master = Scripted(free_master_port())
     try:
         port = str(master.port)
         options = ["--mapper", "./m", "--reducer", "./r", "--mappers", "4", "--reducers", "3"]
@@ -54,7 +54,7 @@ def test_submit_and_shutdown_send_the_messages_of_the_text() -> None:
 
 
 def test_without_a_master_they_say_how_to_start_one() -> None:
-    port = str(free_port())
+    port = str(free_master_port())
     result = CliRunner().invoke(main, ["json", "shutdown", port])
     failed(result, 1, f"start one with `mapreduce json master {port}`")
 
@@ -87,7 +87,7 @@ def test_a_second_master_at_the_same_port_changes_nothing(
     monkeypatch.chdir(tmp_path)
     (tmp_path / "var").mkdir()
     (tmp_path / "var" / "kept").touch()
-    port = free_port()
+    port = free_master_port()
     kind = socket.SOCK_STREAM if taken == "TCP" else socket.SOCK_DGRAM
     with socket.socket(type=kind) as first:
         first.bind(("127.0.0.1", port if taken == "TCP" else port - 1))
@@ -97,7 +97,7 @@ def test_a_second_master_at_the_same_port_changes_nothing(
 
 
 def test_a_worker_whose_port_is_taken_says_so() -> None:
-    port = free_port()
+    port = free_master_port()
     with socket.socket() as first:
         first.bind(("127.0.0.1", port))
         result = CliRunner().invoke(main, ["json", "worker", str(port + 1), str(port)])

@@ -1,7 +1,6 @@
 """`dynamo ring` and `dynamo explain`: what they say of rings and replicas that are given."""
 
 import re
-import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from dynamo.errors import CorruptData, DynamoError, Unreachable
 from dynamo.protocol.messages import GetRingReply
 from dynamo.values.ring import claim
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, Siblings, update
+from tests.waiting import FOREVER_S
 
 SVG = "{http://www.w3.org/2000/svg}"
 
@@ -207,14 +207,12 @@ def test_the_table_has_a_row_for_each_version(capsys: pytest.CaptureFixture[str]
 
 @pytest.mark.parametrize("arguments", [["ring"], ["ring", "--json"], ["explain", "colour"]])
 def test_a_cluster_that_is_down_answers_at_once(tmp_path: Path, arguments: list[str]) -> None:
-    config = write_config(tmp_path)
-    began = time.monotonic()
+    config = write_config(tmp_path, settings=f"timeout_s = {FOREVER_S}")
     result = CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
     assert (result.exit_code, result.stdout) == (1, "")
     assert re.fullmatch(
         r"Error: no store node listens at .*; start them with `mapreduce up`\n", result.stderr
     )
-    assert time.monotonic() - began < config.timeout_s / 2
 
 
 @pytest.mark.parametrize(

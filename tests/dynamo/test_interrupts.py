@@ -4,7 +4,6 @@ import signal
 import socket
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -26,26 +25,36 @@ def in_notebook(call: Callable[[], object]) -> list[str]:
     """What IPython prints if Ctrl-C is pressed while `call` waits."""
     main = threading.get_ident()
     began = threading.Event()
+    interrupts: list[int] = []
 
     def is_waiting() -> bool:
         return sys._current_frames()[main].f_code is threading.Condition.wait.__code__
 
+    def interrupt() -> bool:
+        signal.pthread_kill(main, signal.SIGINT)
+        return bool(interrupts)
+
+    def raise_once(number: int, frame: object) -> None:
+        interrupts.append(number)
+        if len(interrupts) == 1:
+            raise KeyboardInterrupt
+
     def press() -> None:
         began.wait(DEADLINE_S)
         wait_until(is_waiting, "the call to wait for the server")
-        time.sleep(0.05)  # `wait` blocks a moment later, and a signal before that goes unnoticed
-        signal.pthread_kill(main, signal.SIGINT)
+        # A signal that comes just before `wait` blocks goes unnoticed.
+        wait_until(interrupt, "the interrupt")
 
     presses = threading.Thread(target=press)
     presses.start()
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may ignore it
+    before = signal.signal(signal.SIGINT, raise_once)
     try:
         with pytest.raises(KeyboardInterrupt) as caught:
             began.set()
             call()
     finally:
+        presses.join()
         signal.signal(signal.SIGINT, before)
-    presses.join()
     lines: list[str] = caught.value._render_traceback_()  # type: ignore[attr-defined]
     return lines
 

@@ -38,9 +38,9 @@ from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners import inline
 from mapreduce.usercode import source_check
 from tests.mapreduce.specs import job_spec
+from tests.running import free_workers
 from tests.waiting import wait_until
 
-"""How long anything may take, on a busy machine."""
 LOOK_S = 0.1
 """How often what costs the cluster calls is looked at."""
 MAPS, REDUCES = 4, 3
@@ -173,10 +173,21 @@ class JobCluster:
     ) -> None:
         self._open.close()
 
+    def restore(self) -> None:
+        """Undo all that a test has done to the servers, and end its jobs."""
+        self.let_commits_go_on()
+        self._continue_all()
+        self.start()
+        free_workers(self.master)
+        self.wait_for_workers()
+
     def _end(self) -> None:
+        self._continue_all()
+        self.processes.down(lambda line: None)
+
+    def _continue_all(self) -> None:
         for process in self.processes.running().values():
             process.signal(signal.SIGCONT)
-        self.processes.down(lambda line: None)
 
     # What may happen to it -----------------------------------------------------------------------
 
@@ -208,8 +219,7 @@ class JobCluster:
     @property
     def leader(self) -> str:
         """The master that leads."""
-        wait_until(self._leaders, "a master that leads")
-        return self._leaders()[0]
+        return wait_until(self._leaders, "a master that leads")[0]
 
     def _leaders(self) -> list[str]:
         return [said["master"] for said in self.master.leader_infos().values() if said["leads"]]

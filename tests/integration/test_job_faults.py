@@ -37,12 +37,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[JobCluster]:
 @pytest.fixture
 def cluster(running: JobCluster) -> Iterator[JobCluster]:
     yield running
-    running.let_commits_go_on()
-    for record in running.master.jobs():
-        if record["state"] == "running":
-            running.master.kill_job(record["name"])
-    running.start()
-    running.wait_for_workers()
+    running.restore()
 
 
 def held_in(phase: str, cluster: JobCluster, folder: Path, name: str) -> HeldJob:
@@ -74,7 +69,7 @@ TELLING = {
     ("node", "fetch"), ("node", "commit"),
     ("master", "fetch"),
 }  # fmt: skip
-"""What `make test-all` tries, beside tests/mapreduce/cluster/test_masters.py; `make faults` tries
+"""What plain `pytest` tries, beside tests/mapreduce/cluster/test_masters.py; `make faults` tries
 the rest."""
 
 

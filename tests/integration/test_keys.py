@@ -3,7 +3,6 @@
 import contextlib
 import os
 import socket
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -27,17 +26,16 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.errors import JobError
 from tests.mapreduce.specs import job_spec
 from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 pytestmark = pytest.mark.slow
 
-"""How long it may take on a busy machine until all servers know of a change. It takes 2 s."""
 JOB = b"""
 import time
 from mapreduce import Mapper
 class MyMapper(Mapper):
     def map(self, key, value):
-        time.sleep(60)
+        time.sleep(600)
 """
 
 
@@ -197,9 +195,7 @@ def test_who_has_no_valid_key_is_told_so_at_once(cluster: Keyed, tmp_path: Path,
         keyfiles.write(tmp_path / "a.key", new_key("a", Role.ADMIN, cluster="x", servers=servers))
         key = str(tmp_path / "a.key")
     with cluster.client(key) as store, pytest.raises(NotPermitted):
-        began = time.monotonic()
-        store.get("colour")
-    assert time.monotonic() - began < 20  # the timeout is 30 s
+        store.get("colour", timeout_s=FOREVER_S)
 
 
 def listening(pids: list[int]) -> dict[str, str]:

@@ -17,7 +17,7 @@ import pytest
 from mapreduce.scheduling import fairness
 from mapreduce.scheduling.stages import Job
 from tests.simulation.jobs.__main__ import main
-from tests.simulation.jobs.plan import BIG_EVERY, TROUBLE, Plan, crowded, walled
+from tests.simulation.jobs.plan import BIG_EVERY, TROUBLE, JobPlan, Plan, crowded, walled
 from tests.simulation.jobs.world import World, simulate, simulate_seed
 
 SEEDS = 500
@@ -45,6 +45,24 @@ def test_without_trouble_each_job_succeeds_unless_its_input_is_bad() -> None:
         for name, record in run.world.records.items():
             expected = "failed" if record.plan.must_fail else "succeeded"
             assert record.state.value == expected, (name, run.report)
+
+
+@pytest.mark.parametrize("seed", range(1, 21))
+def test_the_attempts_of_a_killed_job_are_gone_within_two_seconds(seed: int) -> None:
+    job = JobPlan(name="job", starts_at=0.0, salt=0, map_nodes=((),) * 50, reduce_nodes=((),))
+    world = World(Plan(seed=seed, workers=Plan.drawn(seed).workers, jobs=(job,), task_s=1000.0))
+    attempts: list[int] = []
+
+    def count() -> None:
+        attempts.append(sum(len(worker.running) for worker in world.workers.values()))
+
+    killed_at = 3.0 + seed / 20
+    world.at(killed_at, count)
+    world.at(killed_at, lambda: world.users.kill(world.records["job"]))
+    world.at(killed_at + 2.0, count)
+    world.run()
+    before, after = attempts
+    assert before > after == 0
 
 
 def test_pieces_that_one_worker_can_not_reach_are_read_by_another_and_not_recomputed() -> None:

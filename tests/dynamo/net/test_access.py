@@ -1,7 +1,7 @@
 """A server with keys, in this process: how it changes its key while it serves."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
@@ -18,8 +18,7 @@ from dynamo.net.access import AccessControl, caller
 from dynamo.net.connection import Connection, ConnectionLost, KeyRefused
 from dynamo.net.rpc import Server
 from dynamo.net.sockets import SocketContext, new_key
-
-SOON_S = 10.0
+from tests.waiting import DEADLINE_S, yield_until
 
 
 class Service:
@@ -41,11 +40,11 @@ def _read() -> tuple[bytes, ...]:
 
 
 @contextmanager
-def serving(file: Path) -> Iterator[str]:
+def serving(file: Path, read: Callable[[], tuple[bytes, ...]] = _read) -> Iterator[str]:
     """The address of a server with this key file."""
     [port] = free_ports(1)
     with SocketContext(keyfiles.read(file)) as context:
-        access = AccessControl(context.key, context, _read)
+        access = AccessControl(context.key, context, read)
         server = Server(Service(), 1 << 20, context=context, access=access)
         server.listen(f"127.0.0.1:{port}")
         running = gevent.spawn(server.run)
@@ -58,15 +57,8 @@ def serving(file: Path) -> Iterator[str]:
 
 
 def who(address: str, context: SocketContext) -> str:
-    with closing(Connection(address, 2.0, context)) as connection:
+    with closing(Connection(address, DEADLINE_S, context)) as connection:
         return connection("who")
-
-
-def wait_for(condition) -> None:
-    deadline = time.monotonic() + SOON_S
-    while not condition():
-        assert time.monotonic() < deadline
-        gevent.sleep(0.05)
 
 
 def is_refused(address: str, key: KeyFile | None) -> bool:
@@ -86,11 +78,18 @@ def is_refused(address: str, key: KeyFile | None) -> bool:
 def test_servers_get_a_new_key_without_a_pause(file: Path) -> None:
     old, new = keyfiles.read(file), new_key("server", cluster="test")
     both = replace(old, servers=(old.public, new.public))
-    with serving(file) as address, SocketContext(keyfiles.read(file)) as context:
+    refreshes = 0
+
+    def read() -> tuple[bytes, ...]:
+        nonlocal refreshes
+        refreshes += 1  # the server has just looked at its key file
+        return _read()
+
+    with serving(file, read) as address, SocketContext(keyfiles.read(file)) as context:
         for step in both, replace(new, servers=(new.public, old.public)), new:
             keyfiles.replace(file, step)
-            until, lost = time.monotonic() + 3, 0
-            while time.monotonic() < until:
+            until, lost = refreshes + 2, 0
+            while refreshes < until:
                 try:
                     assert who(address, context) == "server (server)"
                 except ConnectionLost:  # while the port is opened again, with another key
@@ -109,15 +108,15 @@ def test_a_cluster_gets_keys_while_clients_without_keys_continue(file: Path) -> 
         serving(file) as address,
         SocketContext(None) as plain,
         SocketContext(keyfiles.read(file)) as keyed,
-        closing(Connection(address, 2.0, plain)) as open_before,
+        closing(Connection(address, DEADLINE_S, plain)) as open_before,
     ):
         assert open_before("who") == who(address, plain) == " (server)"
-        wait_for(lambda: not is_refused(address, rolling))
+        yield_until(lambda: not is_refused(address, rolling), "the key to be accepted")
         keyfiles.replace(file, replace(rolling, accepts_plain=False))
-        wait_for(lambda: is_refused(address, None))
+        yield_until(lambda: is_refused(address, None), "a refusal")
         with pytest.raises(ConnectionLost):
             open_before("who")
-        wait_for(lambda: not is_refused(address, key))
+        yield_until(lambda: not is_refused(address, key), "the key to be accepted")
         assert who(address, keyed) == "server (server)"
 
 
@@ -137,15 +136,15 @@ def test_a_person_s_key_file_learns_the_servers_new_key(file: Path, tmp_path: Pa
             known = keyfiles.read(tmp_path / "ann.key").servers
             return known == tuple(server.public for server in servers)
 
-        wait_for(lambda: has_learned(old, new))
+        yield_until(lambda: has_learned(old, new), "the new key")
         keyfiles.replace(file, new)
-        wait_for(lambda: has_learned(new))
+        yield_until(lambda: has_learned(new), "the new key")
 
 
 @pytest.mark.slow
-def test_a_damaged_key_file_leaves_the_server_as_it_was(file: Path) -> None:
+def test_a_damaged_key_file_leaves_the_server_as_it_was(file: Path, caplog) -> None:
     key = keyfiles.read(file)
     with serving(file) as address, SocketContext(key) as context:
         file.write_text("{")
-        gevent.sleep(2.5)
+        yield_until(lambda: "the previous key stays in use" in caplog.text, "the warning")
         assert who(address, context) == "server (server)"

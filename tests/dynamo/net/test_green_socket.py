@@ -10,7 +10,7 @@ from zmq.error import Again, ZMQError
 
 from dynamo.net.green_socket import GreenSocket
 from dynamo.net.sockets import SocketContext
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, yield_until
 
 Pair = tuple[GreenSocket, GreenSocket]
 
@@ -50,7 +50,7 @@ def test_a_slow_reader_stops_the_sender_and_no_other_greenlet(pair: Pair) -> Non
             sent.append(number)
 
     sender = gevent.spawn(send)
-    gevent.sleep(0.01)
+    yield_until(lambda: sent, "the sender to block")
     assert len(sent) < 200
     assert [int(theirs.recv_multipart()[0]) for _ in range(1000)] == list(range(1000))
     sender.get()

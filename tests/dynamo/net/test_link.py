@@ -20,7 +20,7 @@ from dynamo.net.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, StoreCopiesReply
 from dynamo.values import versions
 from tests.dynamo.protocol.records import store_copies
-from tests.waiting import yield_until
+from tests.waiting import stall, yield_until
 
 
 class Server:
@@ -179,7 +179,7 @@ def test_a_node_whose_exchanges_take_long_is_waited_for(
     server.may_answer.clear()
     caller.send(1)
     yield_until(lambda: server.frames, "the first exchange")
-    gevent.sleep(2 * link.HOLD_S)
+    stall(2 * link.HOLD_S, gevent.sleep)
     server.may_answer.set()
     yield_until(lambda: caller.replies, "the answer")
     assert caller.lost == []

@@ -26,7 +26,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.node import Node, Step
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import initial_state
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, yield_until
 
 
 class WatchedDisk(MemoryDisk):
@@ -51,9 +51,7 @@ class Bench:
         """Why each node that was made takes no writes, "" where it takes them."""
         self.loop = NodeLoop(self.make_node, self.disk)
         self.running = gevent.spawn(self.loop.run)
-        with gevent.Timeout(DEADLINE_S):
-            while not self.disk.commits:  # its first note of the cluster
-                gevent.sleep(0.001)
+        yield_until(lambda: self.disk.commits, "its first note of the cluster")
         self.disk.commits.clear()
 
     def make_node(self, read_only: str) -> Node:
@@ -193,9 +191,7 @@ def test_a_disk_that_recovers_takes_writes_again_and_says_so_once(
     for id in (1, 2, 3):
         assert [type(reply) for reply in bench.exchange(put(id))] == [ErrorReply]
     bench.disk.refuses = ""
-    with gevent.Timeout(DEADLINE_S):
-        while bench.loop.status()["read_only"]:
-            gevent.sleep(0.005)
+    yield_until(lambda: not bench.loop.status()["read_only"], "a writable node")
     assert [type(reply) for reply in bench.exchange(put(4))] == [PutReply]
     assert len(bench.lives) == 3
     told = [record.getMessage() for record in caplog.records]
@@ -246,9 +242,7 @@ def test_callers_that_never_fetch_their_answers_share_one_bound(
         bench.loop._submit(f"client {number}", [Envelope(f"client {number}", "n1", get)])
         for number, get in enumerate(Get(1, ("key 1",)) for _ in range(50))
     ]
-    with gevent.Timeout(DEADLINE_S):
-        while any(session.in_progress for session in sessions):
-            gevent.sleep(0.005)
+    yield_until(lambda: not any(session.in_progress for session in sessions), "all answers")
     assert bench.loop._answers.used_bytes < 21 << 20
     monkeypatch.setattr(loop, "SESSION_TIMEOUT_S", -1.0)
     [read] = bench.exchange(Get(2, ("key 1",)), caller="a new one")
@@ -298,9 +292,7 @@ def test_a_request_that_a_link_has_lost_is_news_to_the_node() -> None:
     at_work = NodeLoop(lambda read_only: node, disk)
     running = gevent.spawn(at_work.run)
     at_work._on_lost([Envelope("n1", "n2", Put(5, (Item("key", b""),), 1.0))], Unreachable("gone"))
-    with gevent.Timeout(DEADLINE_S):
-        while "n2" in node.members.up:
-            gevent.sleep(0.005)
+    yield_until(lambda: "n2" not in node.members.up, "n2 to be considered down")
     assert at_work.status()["members"] == {"n2": False}
     at_work.stop()
     running.join(timeout=DEADLINE_S)

@@ -1,5 +1,7 @@
 """Bounded queues and sessions: nothing grows without end, and every refusal is told."""
 
+from types import SimpleNamespace
+
 import gevent
 import pytest
 
@@ -92,14 +94,17 @@ def test_a_session_without_room_answers_overloaded_instead(monkeypatch: pytest.M
     assert refused.reason is ErrorReason.OVERLOADED
 
 
-def test_what_is_forced_in_comes_first_in_its_order_and_the_wait_is_that_of_the_first() -> None:
+def test_what_is_forced_in_comes_first_in_its_order_and_the_wait_is_that_of_the_first(
+    monkeypatch,
+) -> None:
+    now = 10.0
+    monkeypatch.setattr("dynamo.net.queue.time", SimpleNamespace(monotonic=lambda: now))
     filled = EnvelopeQueue()
     assert filled.waiting_s == 0.0
     assert filled.put([put(1)])
-    gevent.sleep(0.01)
-    waited_s = filled.waiting_s
-    assert waited_s > 0.0
+    now += 3.0
+    assert filled.waiting_s == 3.0
     filled.force([put(2), put(3)])
-    assert filled.waiting_s < waited_s
+    assert filled.waiting_s == 0.0
     assert [e.message.id for e in filled.take(1 << 20)] == [2, 3, 1]
     assert filled.bytes == 0

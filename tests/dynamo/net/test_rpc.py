@@ -10,26 +10,40 @@ import gevent
 import msgpack
 import pytest
 import zerorpc
+from gevent.event import Event
 from gevent.socket import create_connection, socket
 from zmq.sugar.frame import Frame
 
 from dynamo.cli.local_cluster import free_ports
 from dynamo.net import rpc
 from dynamo.net.rpc import Server
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, yield_until
 
 LIMIT_BYTES = 100_000
 
 
 class Service:
-    """Answers at once, after some time, or at length."""
+    """Answers at once, when the test allows it, or at length."""
+
+    def __init__(self) -> None:
+        self._held = 0
+        self._may_answer = Event()
 
     def echo(self, value: object) -> object:
         return value
 
-    def slow(self, seconds: float) -> str:
-        gevent.sleep(seconds)
+    def held(self) -> str:
+        self._held += 1
+        self._may_answer.wait()
+        self._held -= 1
         return "done"
+
+    def _release(self, calls: int) -> None:
+        """Wait for this many calls of `held`, and answer them."""
+        yield_until(lambda: self._held == calls, "the calls")
+        self._may_answer.set()
+        yield_until(lambda: not self._held, "their end")
+        self._may_answer.clear()
 
     def fail(self) -> None:
         raise ValueError(os.fsdecode(b"no file \xff"))
@@ -39,9 +53,14 @@ class Service:
 
 
 @pytest.fixture
-def address() -> Iterator[str]:
+def service() -> Service:
+    return Service()
+
+
+@pytest.fixture
+def address(service: Service) -> Iterator[str]:
     address = f"127.0.0.1:{free_ports(1)[0]}"
-    server = Server(Service(), LIMIT_BYTES)
+    server = Server(service, LIMIT_BYTES)
     server.bind(f"tcp://{address}")
     running = gevent.spawn(server.run)
     yield address
@@ -49,7 +68,7 @@ def address() -> Iterator[str]:
     server.close()
 
 
-def connect(address: str, timeout_s: float = 30.0) -> rpc.Client:
+def connect(address: str, timeout_s: float = DEADLINE_S) -> rpc.Client:
     client = rpc.Client(timeout_s)
     client.connect(address)
     return client
@@ -57,7 +76,7 @@ def connect(address: str, timeout_s: float = 30.0) -> rpc.Client:
 
 @pytest.fixture
 def client(address: str) -> Iterator[rpc.Client]:
-    client = connect(address, timeout_s=DEADLINE_S)
+    client = connect(address)
     yield client
     client.close()
 
@@ -70,21 +89,21 @@ def greenlets() -> int:
     return sum(each.parent is gevent.get_hub() and not each.dead for each in found)
 
 
-def test_a_call_leaves_no_greenlet_however_it_ends(client: rpc.Client) -> None:
+def test_a_call_leaves_no_greenlet_however_it_ends(client: rpc.Client, service: Service) -> None:
     client("echo", 1)
     before = greenlets()
     for _ in range(2 * rpc.SPARE):
         with pytest.raises(ZeroDivisionError):
-            call = gevent.spawn(client, "slow", 0.01)
-            gevent.sleep(0.001)
+            call = gevent.spawn(client, "held")
+            yield_until(lambda: service._held, "the call")
             call.kill(ZeroDivisionError, block=False)
             call.get()
         with pytest.raises(zerorpc.TimeoutExpired):
-            client("slow", 0.01, timeout=0.001)
+            client("held", timeout=0.001)
         with pytest.raises(zerorpc.RemoteError, match="missing 1 required"):
             client("echo")
-    gevent.sleep(0.05)  # the server works on until then
-    assert greenlets() <= before + rpc.SPARE
+        service._release(2)
+    yield_until(lambda: greenlets() <= before + rpc.SPARE, "the end of the greenlets")
 
 
 def test_an_error_with_any_text_reaches_the_caller(client: rpc.Client) -> None:
@@ -92,45 +111,47 @@ def test_an_error_with_any_text_reaches_the_caller(client: rpc.Client) -> None:
         client("fail")
 
 
-def test_a_closed_client_leaves_nothing_to_the_garbage_collector(address: str) -> None:
+def test_a_closed_client_leaves_nothing_to_the_garbage_collector(
+    address: str, service: Service
+) -> None:
     """A node tries each second to reach a member that is down, and its collector runs seldom."""
 
     def use_and_close() -> None:
         client = connect(address)
+        client("echo", 1)
         with pytest.raises(zerorpc.TimeoutExpired):
-            client("slow", 0.01, timeout=0.001)
+            client("held", timeout=0.001)
+        yield_until(lambda: service._held, "the call")
         client.close()
+        service._release(1)
 
     use_and_close()
-    gevent.sleep(0.05)
     gc.collect()
     gc.disable()
     try:
         use_and_close()
-        gevent.sleep(0.05)  # the server works on until then
         assert gc.collect() == 0
     finally:
         gc.enable()
 
 
-def test_a_server_that_is_stopped_ends_its_calls_and_all_its_greenlets() -> None:
+def test_a_server_that_is_stopped_ends_its_calls_and_all_its_greenlets(service: Service) -> None:
     before = greenlets()
     address = f"127.0.0.1:{free_ports(1)[0]}"
-    server = Server(Service(), LIMIT_BYTES)
+    server = Server(service, LIMIT_BYTES)
     server.listen(address)
     running = gevent.spawn(server.run)
-    client = connect(address, timeout_s=DEADLINE_S)
+    client = connect(address)
     assert client("echo", 1) == 1
-    calls = [gevent.spawn(client, "slow", 0.05) for _ in range(3)]
-    gevent.sleep(0.02)
-    running.kill()
+    calls = [gevent.spawn(client, "held") for _ in range(3)]
+    yield_until(lambda: service._held == 3, "the calls")
+    running.kill(block=False)
+    service._release(3)
+    running.join()
     assert [call.get() for call in calls] == ["done"] * 3
     server.close()
     client.close()
-    with gevent.Timeout(DEADLINE_S, False):  # on a busy machine the last one ends a little later
-        while greenlets() > before:
-            gevent.sleep(0.01)
-    assert greenlets() <= before
+    yield_until(lambda: greenlets() <= before, "the end of the greenlets")
 
 
 def test_calls_above_the_limit_wait_for_the_others() -> None:
@@ -143,13 +164,14 @@ def test_calls_above_the_limit_wait_for_the_others() -> None:
         def count(self) -> None:
             self.running += 1
             at_once.append(self.running)
-            gevent.sleep(0.001)
+            yield_until(lambda: len(at_once) >= 3, "as many calls as are allowed")
+            gevent.idle()  # further calls would begin now
             self.running -= 1
 
     server = Server(Counting(), LIMIT_BYTES, calls_at_once=3)
     server.listen(address)
     running = gevent.spawn(server.run)
-    client = connect(address, timeout_s=DEADLINE_S)
+    client = connect(address)
     gevent.joinall([gevent.spawn(client, "count") for _ in range(50)], raise_error=True)
     assert (len(at_once), max(at_once)) == (50, 3)
     client.close()
@@ -157,10 +179,20 @@ def test_calls_above_the_limit_wait_for_the_others() -> None:
     server.close()
 
 
-def test_a_plain_client_keeps_a_call_for_longer_than_its_heartbeats_last(address: str) -> None:
-    plain = zerorpc.Client(f"tcp://{address}", heartbeat=0.1)
+def test_the_heartbeats_of_a_plain_client_are_answered_during_its_call(
+    address: str, service: Service
+) -> None:
+    """It would give up the call otherwise."""
+    plain = zerorpc.Client(f"tcp://{address}", timeout=DEADLINE_S, heartbeat=None)
     try:
-        assert plain.slow(0.6) == "done"
+        call = plain._multiplexer.channel()
+        call.emit("held", ())
+        yield_until(lambda: service._held, "the call")
+        for _ in range(3):
+            call.emit("_zpc_hb", (0,))
+            assert call.recv(DEADLINE_S).name == "_zpc_hb"
+        service._release(1)
+        assert call.recv(DEADLINE_S).args == ["done"]
         assert plain.echo([None, b"\x00", {"a": 1.5}]) == [None, b"\x00", {"a": 1.5}]
     finally:
         plain.close()
@@ -173,7 +205,7 @@ def test_a_call_over_the_limit_is_refused_with_the_reason(client: rpc.Client) ->
 
 
 def test_what_is_no_call_is_ignored_and_makes_no_server_deaf(
-    client: rpc.Client, capfd: pytest.CaptureFixture[str]
+    client: rpc.Client, service: Service, capfd: pytest.CaptureFixture[str]
 ) -> None:
     header = {"message_id": b"1", "v": 3}
     events: list[object] = [
@@ -186,12 +218,13 @@ def test_what_is_no_call_is_ignored_and_makes_no_server_deaf(
         [{**header, "message_id": [1]}, 7, [1]],
         *[[{"response_to": b"1"}, "more", [1]]] * 200,
     ]
-    slow = gevent.spawn(client, "slow", 0.05)
+    slow = gevent.spawn(client, "held")
     for event in events:
         client.socket.send_multipart([b"", msgpack.packb(event)])
     for data in b"\xc1 is no msgpack", b"\x93\x80\xa1\x80\x90", b"\x93\x80\xa1e" + b"\x91" * 50_000:
         client.socket.send_multipart([b"", data])  # the second has a name that is not UTF-8
     assert client("echo", b"heard") == b"heard"
+    service._release(1)
     assert slow.get() == "done"
     assert "Traceback" not in capfd.readouterr().err
 
@@ -225,8 +258,7 @@ def test_an_answer_that_nobody_reads_is_not_kept_for_ever(raw: socket) -> None:
     call = msgpack.packb([{"message_id": b"1", "v": 3}, "large", []])
     raw.sendall(b"\x01\x00\x00" + bytes([len(call)]) + call)
     port = raw.getpeername()[1]
-    while connections(port):
-        gevent.sleep(0.01)
+    yield_until(lambda: not connections(port), "the end of the connection")
 
 
 def connections(port: int) -> int:
@@ -243,5 +275,4 @@ def test_no_message_is_kept_until_the_next_one_comes(client: rpc.Client) -> None
 
     before = messages()  # of other tests
     assert client("echo", b"x" * 50_000)
-    gevent.sleep(0.01)
-    assert messages() <= before
+    yield_until(lambda: messages() <= before, "the message to be freed")

@@ -11,7 +11,6 @@ import pytest
 
 from dynamo import config
 from dynamo import files as store_files
-from dynamo.cli.cluster_processes import ClusterProcesses
 from dynamo.cli.local_cluster import free_ports
 from dynamo.net.client import Client
 from mapreduce import Input, Job, Reducer
@@ -25,6 +24,7 @@ from tests.mapreduce.battery.jobs import BATTERY, ON_CLUSTER, ON_LOCAL
 from tests.mapreduce.battery.jobs.common import SPILLING, Case, Sum, Words
 from tests.mapreduce.battery.jobs.orders import TEXT, Swap, Unswap
 from tests.mapreduce.battery.sequential import Expected
+from tests.running import running
 from tests.waiting import wait_until
 
 
@@ -153,7 +153,6 @@ INI = """
 name = battery
 fsync = no
 data = data
-timeout_s = 5
 
 [node n1]
 address = 127.0.0.1:{}
@@ -178,12 +177,8 @@ slots = 1
 def ini(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     path = tmp_path_factory.mktemp("cluster") / "cluster.ini"
     path.write_text(INI.format(*free_ports(3)))
-    processes = ClusterProcesses(config.load(path))
-    processes.up(lambda line: None)
-    try:
+    with running(config.load(path)):
         yield path
-    finally:
-        processes.down(lambda line: None)
 
 
 @pytest.fixture(scope="module")

@@ -18,9 +18,7 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster
 @pytest.fixture
 def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
     yield shared_cluster
-    for job in shared_cluster.connection.jobs():
-        if job["state"] == "running":  # of a test that failed; the next ones need the workers
-            shared_cluster.connection.kill_job(job["name"])
+    shared_cluster.restore()
 
 
 @pytest.fixture

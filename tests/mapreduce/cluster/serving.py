@@ -25,7 +25,8 @@ from mapreduce.cluster import master, worker
 from mapreduce.cluster.connection import Connection
 from mapreduce.runners.folderstore import FolderStore
 from mapreduce.scheduling.scheduler import Policy
-from tests.waiting import DEADLINE_S, wait_until
+from tests.running import free_workers
+from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 ROOT = Path(__file__).parents[3]
 TEXT = "".join(f"line {n} of to be or not to be, n{n % 7}\n" for n in range(1000))
@@ -65,13 +66,10 @@ class Cluster:
         self.address = self.places["m1"][0]
         self.connection = Connection([address for address, _ in self.places.values()])
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self._workers = [f"w{number}" for number in range(1, workers + 1)]
+        self._slots = slots
         try:
-            for name in self.places:
-                self.start_master(name)
-            self.wait_for_leader()
-            for number in range(1, workers + 1):
-                self.start_worker(f"w{number}", slots)
-            self.wait_for_workers(workers)
+            self._start_missing()
         except BaseException:
             self.end_all()
             raise
@@ -87,6 +85,27 @@ class Cluster:
     ) -> None:
         self.end_all()
 
+    def restore(self) -> None:
+        """Undo all that a test has done to the servers, and end its jobs."""
+        self.let_commits_go_on()
+        for name, process in list(self.processes.items()):
+            process.send_signal(signal.SIGCONT)
+            if process.poll() is not None or name not in (*self.places, *self._workers):
+                self.end(name, signal.SIGTERM)
+        self._start_missing()
+        free_workers(self.connection)
+
+    def _start_missing(self) -> None:
+        for name in self.places:
+            if name not in self.processes:
+                self.start_master(name)
+        wait_until(lambda: len(self.connection.leader_infos()) == len(self.places), "all masters")
+        self.wait_for_leader()
+        for name in self._workers:
+            if name not in self.processes:
+                self.start_worker(name, self._slots)
+        self.wait_for_workers(len(self._workers))
+
     def end_all(self) -> None:
         for name in sorted(self.processes, reverse=True):
             self.end(name, signal.SIGTERM)
@@ -96,8 +115,7 @@ class Cluster:
 
     def wait_for_leader(self) -> str:
         """The name of the master that leads, as soon as one does."""
-        wait_until(lambda: self.leaders(), "a master that leads")
-        return self.leaders()[0]
+        return wait_until(self.leaders, "a master that leads")[0]
 
     def leaders(self) -> list[str]:
         """The masters that say of themselves that they lead."""
@@ -108,7 +126,7 @@ class Cluster:
         (self.folder.parent / "hold").touch()
 
     def let_commits_go_on(self) -> None:
-        (self.folder.parent / "hold").unlink()
+        (self.folder.parent / "hold").unlink(missing_ok=True)
 
     def start_worker(self, name: str, slots: int = 2, cut_off_from: str = "") -> None:
         """A worker, of which one master may be out of reach."""
@@ -160,7 +178,9 @@ def main(kind: str, name: str, *arguments: str) -> None:
     if kind == "master":
         masters = master_configs(places, Path(folder))
         me = next(master for master in masters if master.name == name)
-        policy = Policy(worker_timeout_s=2.0, backup_after_s=60.0)  # tasks that wait are not slow
+        # Neither a busy machine nor a task that waits is a fault. A killed worker is noticed by
+        # its closed connection.
+        policy = Policy(worker_timeout_s=DEADLINE_S / 4, backup_after_s=FOREVER_S)
         master.serve(me, masters, OneNode(folder), lambda: None, policy)
     else:
         open_store = functools.partial(FolderStore, folder)

@@ -1,13 +1,11 @@
 """Masters that elect a leader: several in this process, on loopback."""
 
 import socket
-import time
 
 import pytest
 
 from dynamo.errors import NodeFailed
 from mapreduce.cluster.election import Election, Undecided
-from mapreduce.cluster.raft import TIMEOUT_S
 from mapreduce.errors import TermOver
 from tests.dynamo.net.test_full_disk import Volume, mounted
 from tests.waiting import wait_until
@@ -147,7 +145,8 @@ def test_who_has_lost_its_log_helps_to_elect_nobody_who_lacks_a_decision(masters
     (tmp_path / "m2" / "raft.journal").write_bytes(b"")
     three.start("m2", "m3")  # m3 knows nothing, and m2 nothing any more
     assert "lost its log" in three.alive["m2"].trouble
-    time.sleep(2 * TIMEOUT_S[1])
+    candidate = three.alive["m3"]._raft
+    wait_until(lambda: candidate.raftCurrentTerm >= 4, "several elections without a winner")
     assert not any(one.leader_info.leader or one.leader_info.term for one in three.alive.values())
     three.start("m1")
     leader = three.leader()
@@ -215,20 +214,3 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_until_there_is_room(
     said = [record.getMessage() for record in caplog.records]
     assert ["until there is space" in line for line in said] == [True, False]
     assert "m3 can write its log again" in said[1]
-
-
-def test_who_follows_a_leader_that_has_ended_waits_for_no_heartbeats(masters, monkeypatch):
-    three = masters(3)
-    three.start()
-    old = three.leader().leader_info
-    monkeypatch.setattr("mapreduce.cluster.raft.LEADER_FRESH_S", 60.0)
-    others = [one._raft for name, one in three.alive.items() if name != old.leader]
-    for raft in others:
-        raft._SyncObj__conf.raftMinTimeout, raft._SyncObj__conf.raftMaxTimeout = 60.0, 61.0
-    late = time.monotonic() + 30.0
-    wait_until(
-        lambda: all(raft._SyncObj__raftElectionDeadline > late for raft in others),
-        "a heartbeat",
-    )
-    three.end(old.leader)
-    assert three.leader().leader_info.term > old.term

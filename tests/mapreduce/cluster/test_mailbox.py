@@ -7,7 +7,7 @@ from mapreduce.cluster.messages import ReportReply
 from mapreduce.jobs.specs import SubjobSpec, TaskSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
 from tests.mapreduce.specs import job_spec
-from tests.waiting import DEADLINE_S
+from tests.waiting import DEADLINE_S, FOREVER_S
 
 PHASE = SubjobSpec(name="wc.1", spec=job_spec(), run="wc")
 
@@ -40,17 +40,25 @@ def test_a_kill_follows_an_order_that_was_given():
 
 def test_a_held_report_gets_orders_as_soon_as_they_come():
     box = Mailbox()
-    held = gevent.spawn(box.collect, 5.0)
+    held = gevent.spawn(box.collect, FOREVER_S)
     gevent.idle()
     box.run(PHASE, order(1))
     assert held.get(timeout=DEADLINE_S) == ReportReply(phases=(PHASE,), run=(order(1),))
 
 
+def test_a_held_report_gets_a_kill_as_soon_as_it_comes():
+    box = Mailbox()
+    held = gevent.spawn(box.collect, FOREVER_S)
+    gevent.idle()
+    box.kill(order(1).attempt)
+    assert held.get(timeout=DEADLINE_S) == ReportReply(kill=(order(1).attempt,))
+
+
 def test_a_newer_report_gets_the_orders_and_the_older_is_let_go_at_once():
     box = Mailbox()
-    older = gevent.spawn(box.collect, 5.0)
+    older = gevent.spawn(box.collect, FOREVER_S)
     gevent.idle()
-    newer = gevent.spawn(box.collect, 5.0)
+    newer = gevent.spawn(box.collect, FOREVER_S)
     gevent.idle()
     box.run(PHASE, order(1))
     assert older.get(timeout=DEADLINE_S) == ReportReply()

@@ -76,11 +76,7 @@ def processes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def cluster(processes: Cluster) -> Iterator[Cluster]:
     yield processes
-    for name in processes.places.keys() - processes.processes.keys():
-        processes.start_master(name)
-    wait_until(lambda: len(processes.connection.leader_infos()) == 3, "all masters")
-    processes.wait_for_leader()
-    processes.wait_for_workers(2)
+    processes.restore()
 
 
 @pytest.mark.slow
@@ -96,8 +92,6 @@ def test_a_worker_that_reaches_only_masters_that_stand_by_does_its_work(cluster,
     assert [w["done"] for w in board if w["name"] == "far"] == [MAPS + REDUCES]
     assert cluster.end("far", signal.SIGTERM) == 0
     cluster.wait_for_workers(2)  # it has said goodbye
-    for name in ("w1", "w2"):
-        cluster.connection.drain_worker(name, False)
 
 
 class GatedJob:
@@ -190,7 +184,7 @@ def test_who_stands_by_says_who_leads_and_where(cluster):
 
 
 @pytest.mark.parametrize("stage", ["map", pytest.param("reduce", marks=pytest.mark.slow)])
-def test_a_leader_is_killed_and_another_goes_on_within_three_seconds(cluster, tmp_path, stage):
+def test_a_leader_is_killed_and_another_goes_on(cluster, tmp_path, stage):
     job = GatedJob(cluster, tmp_path, f"killed-in-{stage}", stage)
     first = f"{stage}-00000"
     wait_until(lambda: first in job.lines("done"), "the first task")

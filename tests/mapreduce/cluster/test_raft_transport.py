@@ -23,7 +23,7 @@ from mapreduce.cluster.election import Undecided
 from mapreduce.errors import TermOver
 from tests.mapreduce.cluster.elections import Masters
 from tests.mapreduce.cluster.serving import Cluster
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 SERVER = new_key("server", cluster="example")
 VISITORS: dict[str, KeyFile | None] = {
@@ -124,13 +124,18 @@ def test_200_strangers_leave_an_election_as_it_was(three: Masters) -> None:
     files = len(os.listdir("/proc/self/fd"))  # noqa: PTH208
     greetings = (b"", b"GET / HTTP/1.1\r\n\r\n", pickle.dumps([1]), b"\xff" + bytes(8) + b"\x7f")
     with ExitStack() as open_sockets:
-        for number in range(200):
-            stranger = open_sockets.enter_context(socket.create_connection((host, int(port))))
-            stranger.sendall(greetings[number % len(greetings)])
+        strangers = [
+            open_sockets.enter_context(socket.create_connection((host, int(port)), DEADLINE_S))
+            for _ in range(200)
+        ]
+        for number, stranger in enumerate(strangers):
+            with suppress(ConnectionError):
+                stranger.sendall(greetings[number % len(greetings)])
         three.alive[name].decide("end:a", "commit", term)
-        for _ in range(20):
-            time.sleep(0.1)
-            assert state(three) == before
+        for stranger in strangers:
+            with suppress(ConnectionError), stranger.makefile("rb") as answer:
+                answer.read()  # until the master closes the connection
+        assert state(three) == before
     wait_until(lambda: len(os.listdir("/proc/self/fd")) <= files, "the end of connections")  # noqa: PTH208
 
 

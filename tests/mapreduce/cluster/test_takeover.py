@@ -34,7 +34,7 @@ from tests.mapreduce.cluster.succession import (
     with_texts,
 )
 from tests.mapreduce.specs import job_spec
-from tests.waiting import DEADLINE_S, yield_until
+from tests.waiting import DEADLINE_S, stall, yield_until
 
 
 @pytest.fixture
@@ -180,7 +180,7 @@ def test_a_loser_is_deleted_only_when_the_journal_names_the_winner(masters, stor
     both = set(store.list("file:")) - chunks
     worker.report(first, loser)
     yield_until(lambda: store.waiting, "the journal")
-    gevent.sleep(0.05)
+    stall(0.05, gevent.sleep)  # the store
     assert set(store.list("file:")) - chunks == both
     store.open()
     yield_until(lambda: len(set(store.list("file:")) - chunks) == 1, "the loser's chunk to go")

@@ -43,10 +43,10 @@ TEXT = "to be or not to be\n"
 
 
 @contextmanager
-def served(service: object) -> Iterator[str]:
+def served(service: object, address: str = "") -> Iterator[str]:
     """The address at which `service` answers."""
     server = zerorpc.Server(service, heartbeat=None)
-    address = f"127.0.0.1:{free_ports(1)[0]}"
+    address = address or f"127.0.0.1:{free_ports(1)[0]}"
     server.bind(f"tcp://{address}")
     answering = gevent.spawn(server.run)
     try:
@@ -152,11 +152,18 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
 
 
 def test_without_any_master_it_goes_on_asking(tmp_path, capfd):
-    with working(tmp_path, *(f"127.0.0.1:{port}" for port in free_ports(2))) as worker:
-        del worker
-        silent = "no master answers at"
-        seen: list[str] = []
-        yield_until(lambda: seen.append(capfd.readouterr().err) or silent in "".join(seen), "it")
+    addresses = [f"127.0.0.1:{port}" for port in free_ports(2)]
+    log: list[str] = []
+
+    def has_tried_all() -> bool:
+        log.append(capfd.readouterr().err)
+        return "no master answers at" in "".join(log)
+
+    with working(tmp_path, *addresses):
+        yield_until(has_tried_all, "the worker's complaint")
+        late = Played(ReportReply(term=1))
+        with served(late, addresses[1]):
+            yield_until(lambda: len(late.heard) > 2, "reports to the master that started late")
 
 
 @pytest.fixture(autouse=True)

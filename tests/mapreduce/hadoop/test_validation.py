@@ -58,7 +58,7 @@ def test_all_that_is_wrong_is_told_at_once_before_anything_is_sent() -> None:
 
 
 @pytest.mark.parametrize("runner", ["local", "inline", "cluster", "spark"])
-def test_every_runner_of_ordinary_jobs_runs_them(runner: Runner, book: Path) -> None:
+def test_validation_accepts_every_runner_of_ordinary_jobs(runner: Runner, book: Path) -> None:
     job = Job("idle", runner=runner)
     job.add_input_path(book)
     job.set_output_path(book.parent / "out")

@@ -7,20 +7,18 @@ import contextlib
 import json
 import os
 import queue
-import random
 import signal
 import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from dynamo.cli.ports import free_ports
 from tests.waiting import DEADLINE_S, wait_until
 
-"""How long anything may take, on a busy machine."""
 HEARTBEAT_S = 0.2
 HOST = "127.0.0.1"
 Json = dict[str, Any]
@@ -44,11 +42,9 @@ exec {command} "$@"
 class Site:
     """A folder with input, a mapper and a reducer, and the processes that were started in it."""
 
-    heartbeat_s = HEARTBEAT_S
-
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.port = free_port()
+        self.port = free_master_port()
         self.master: subprocess.Popen[bytes] | None = None
         self.workers: list[subprocess.Popen[bytes]] = []
         self.program("map.py", MAP)
@@ -77,7 +73,7 @@ class Site:
 
     def _start(self, what: str, *arguments: str) -> subprocess.Popen[bytes]:
         command = [sys.executable, "-m", "dynamo.cli.mapreduce", "json", what, *arguments]
-        command += ["--heartbeat", str(self.heartbeat_s)]
+        command += ["--heartbeat", str(HEARTBEAT_S)]
         path = f"{self.folder / 'bin'}{os.pathsep}{os.environ['PATH']}"
         environment = {**os.environ, "PATH": path} if what == "worker" else None
         with (self.folder / f"{what}.log").open("ab") as log:
@@ -130,22 +126,9 @@ def site_in(folder: Path) -> Iterator[Site]:
         site.close()
 
 
-def free_port() -> int:
-    """A port that is free with that below it for UDP, and some above it. It is none of those that
-    the system gives to connections, so it stays free."""
-    while True:
-        port = random.randrange(20_000, 32_000)
-        if _free(socket.SOCK_DGRAM, port - 1) and all(
-            _free(socket.SOCK_STREAM, one) for one in range(port, port + 5)
-        ):
-            return port
-
-
-def _free(kind: socket.SocketKind, port: int) -> bool:
-    with socket.socket(type=kind) as made, contextlib.suppress(OSError):
-        made.bind((HOST, port))
-        return True
-    return False
+def free_master_port() -> int:
+    """A free port, with one below it for heartbeats and four above it for workers."""
+    return free_ports(6)[1]
 
 
 def tell(port: int, **message: object) -> None:
@@ -280,8 +263,3 @@ def end(process: subprocess.Popen[bytes]) -> int:
 
 def kill(pid: int) -> None:
     os.kill(pid, signal.SIGKILL)
-
-
-def pause(seconds: float) -> None:
-    """A foreign worker's slowness, which is what is tried there."""
-    time.sleep(seconds)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.jsonwire.site import end, free_port
+from tests.mapreduce.jsonwire.site import end, free_master_port
 from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
@@ -28,7 +28,7 @@ class Shell:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.port = free_port()
+        self.port = free_master_port()
         self.background: list[subprocess.Popen[bytes]] = []
         self.log = folder / "log"
 

@@ -1,7 +1,6 @@
 """Programs over files, and sorted files: what a worker does for a task, also if it goes wrong."""
 
 import asyncio
-import contextlib
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -167,13 +166,14 @@ class TestRunning:
         """So many turns of the loop after the task has begun; in the last one the program comes
         far, and the loop has not heard of it yet."""
         name = script("sleep 1000 & echo $! > new; mv new child; wait")
+        before = child_processes()
 
         async def cut_short() -> None:
             order = NewWorkerJob(["in/a"], name, "out/x", 7)
             task = asyncio.create_task(Executor(print, GUARD).perform(order))
             for _ in range(turns):
                 await asyncio.sleep(0)
-            with contextlib.suppress(AssertionError):
+            if child_processes().keys() - before.keys():
                 wait_until(Path("child").exists, "the program")
             task.cancel()
             with pytest.raises(asyncio.CancelledError):

@@ -6,6 +6,7 @@ from collections import Counter
 
 import pytest
 
+from dynamo.cli import json_commands
 from mapreduce.jsonwire.actions import (
     CopyOutput,
     Drop,
@@ -219,6 +220,10 @@ class TestTheQueue:
 
 
 class TestDeath:
+    def test_the_command_waits_twelve_seconds_for_a_heartbeat_by_default(self):
+        options = json_commands.master.make_context("master", ["6000"]).params
+        assert Master(options["heartbeat_s"], options["missed"]).timeout_s == 12.0
+
     def test_after_five_missed_heartbeats_a_worker_lives_and_after_more_it_is_dead(self):
         play = Play(1, 2)
         given = play.given(JOB)

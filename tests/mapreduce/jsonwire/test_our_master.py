@@ -14,9 +14,9 @@ from tests.mapreduce.jsonwire.site import (
     ScriptedWorker,
     Site,
     end,
-    pause,
     site_in,
 )
+from tests.waiting import stall
 
 Hire = Callable[..., ScriptedWorker]
 
@@ -93,7 +93,7 @@ def test_a_worker_that_begins_to_listen_late_gets_its_ack_and_its_tasks(
 ) -> None:
     worker = hire(listening=False)
     site.job(num_mappers=1, num_reducers=1)
-    pause(0.5)
+    stall(HEARTBEAT_S)
     worker.listen()
     assert worker.acknowledged() == {
         "message_type": "register_ack",
@@ -158,7 +158,7 @@ def test_heartbeats_without_a_break_keep_a_slow_worker_s_task_its_own(
     slow, other = hire(), hire()
     site.job(num_mappers=1, num_reducers=1)
     task = slow.next("new_worker_job")
-    pause(8 * HEARTBEAT_S)
+    stall(8 * HEARTBEAT_S)
     assert other.messages.empty()
     slow.answer(task, site.folder)
     assert "dead" not in site.said("master")

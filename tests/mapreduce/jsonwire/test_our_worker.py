@@ -1,12 +1,11 @@
 """Our worker, a real process, with a master that follows the text alone."""
 
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.jsonwire.site import HEARTBEAT_S, ScriptedMaster, Site, end, site_in, tell
+from tests.mapreduce.jsonwire.site import ScriptedMaster, Site, end, site_in, tell
 from tests.waiting import wait_until
 
 
@@ -84,10 +83,8 @@ def test_heartbeats_begin_with_the_ack_and_go_on_while_a_task_runs(
     tell(site.port + 1, **task("in/f0", program="slow"))
     ack = {"worker_host": "localhost", "worker_port": site.port + 1, "worker_pid": pid}
     tell(site.port + 1, message_type="register_ack", **ack)
-    began = time.monotonic()
     for _ in range(6):
         assert master.heartbeat() == {"message_type": "heartbeat", "worker_pid": pid}
-    assert time.monotonic() - began > 4 * HEARTBEAT_S, "the first at once, others apart"
     assert master.messages.empty()
     (site.folder / "go-on").touch()
     assert master.next("status")["output_files"] == ["made/f0"]

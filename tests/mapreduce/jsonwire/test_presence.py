@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from mapreduce.jsonwire.processes import MasterLiveness
-from tests.mapreduce.jsonwire.site import HOST, free_port
+from tests.mapreduce.jsonwire.site import HOST, free_master_port
 
 pytestmark = pytest.mark.skipif(
     not Path("/proc/net/udp").exists(), reason="this system does not list its sockets"
 )
-PORT = free_port()
+PORT = free_master_port()
 
 
 class Sockets:

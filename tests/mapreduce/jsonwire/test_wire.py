@@ -11,6 +11,7 @@ from mapreduce.jsonwire import wire
 from mapreduce.jsonwire.actions import Report, Send, Undelivered
 from mapreduce.jsonwire.messages import Heartbeat, NewSortJob, NewWorkerJob, Shutdown, encode
 from mapreduce.jsonwire.wire import Heartbeats, Inbox, Outbox, bind
+from tests.waiting import DEADLINE_S, stall
 
 HOST = "127.0.0.1"
 BIG = NewWorkerJob([f"input/file-{i:07}" for i in range(20_000)], "map.py", "out", 7)
@@ -29,12 +30,12 @@ class Site:
         return await Inbox(self.heard.append).listen(self.socket)
 
     async def until(self, count: int) -> list[object]:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(DEADLINE_S):
             while len(self.heard) < count:
                 await asyncio.sleep(0.005)
         return self.heard
 
-    def send(self, message: object, timeout_s: float = 10.0) -> None:
+    def send(self, message: object, timeout_s: float = DEADLINE_S) -> None:
         self.outbox.send(Send(HOST, self.port, message, timeout_s))  # type: ignore[arg-type]
 
 
@@ -71,7 +72,7 @@ def test_a_message_may_come_in_many_segments_and_end_without_the_stream() -> Non
         for at in range(0, len(data), 3):
             writer.write(data[at : at + 3])
             await writer.drain()
-            await asyncio.sleep(0.001)
+            await stall(0.001, asyncio.sleep)
         assert await site.until(1) == [Heartbeat(7)]
         assert await reader.read() == b"", "the connection is closed without an answer"
         writer.close()
@@ -143,10 +144,28 @@ def test_more_than_anybody_means_is_refused(monkeypatch: pytest.MonkeyPatch) -> 
     on_a_site(play)
 
 
-def test_a_message_is_tried_again_until_somebody_listens() -> None:
+@pytest.fixture
+def failures(monkeypatch: pytest.MonkeyPatch) -> asyncio.Queue[OSError]:
+    """The error of each attempt to send that fails."""
+    errors: asyncio.Queue[OSError] = asyncio.Queue()
+    send_once = wire.send_once
+
+    async def recorded(action: Send) -> None:
+        try:
+            await send_once(action)
+        except OSError as error:
+            errors.put_nowait(error)
+            raise
+
+    monkeypatch.setattr(wire, "send_once", recorded)
+    return errors
+
+
+def test_a_message_is_tried_again_until_somebody_listens(failures) -> None:
     async def play(site: Site) -> None:
         site.send(Shutdown())
-        await asyncio.sleep(2.5 * wire.RETRY_S)
+        for _ in range(2):
+            assert isinstance(await failures.get(), ConnectionRefusedError)
         server = await site.listen()
         assert await site.until(1) == [Shutdown()]
         server.close()
@@ -175,6 +194,7 @@ def test_an_address_that_nobody_has_is_told_like_one_where_nobody_listens(host: 
 
 
 def test_who_listens_and_is_busy_gets_its_message_however_long_that_takes(
+    failures,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Its queue of connections is full, as of one that does its tasks before it accepts the next:
@@ -185,7 +205,8 @@ def test_who_listens_and_is_busy_gets_its_message_however_long_that_takes(
         site.socket.listen(0)
         _, first = await asyncio.open_connection(HOST, site.port)
         site.send(Shutdown(), timeout_s=0.0)
-        await asyncio.sleep(2 * (wire.CONNECT_S + wire.RETRY_S))
+        for _ in range(2):
+            assert isinstance(await failures.get(), TimeoutError)
         assert site.heard == []
         server = await site.listen()
         first.close()
@@ -205,20 +226,20 @@ def test_who_accepts_and_reads_later_gets_a_large_message_once(
     async def play(site: Site) -> None:
         site.socket.listen(5)
         site.send(message)
-        await asyncio.sleep(4 * wire.CONNECT_S)
+        await stall(4 * wire.CONNECT_S, asyncio.sleep)
         server = await site.listen()
         assert await site.until(1) == [message]
-        await site.outbox.flush(10.0)
+        await site.outbox.flush(DEADLINE_S)
         assert site.heard == [message]
         server.close()
 
     on_a_site(play, listening=False)
 
 
-def test_what_is_dropped_never_comes() -> None:
+def test_what_is_dropped_never_comes(failures) -> None:
     async def play(site: Site) -> None:
         site.send(NewSortJob([], "old", 7))
-        await asyncio.sleep(wire.RETRY_S / 2)  # it has been refused, and will be tried again
+        await failures.get()  # it has been refused, and will be tried again
         site.outbox.drop(HOST, site.port)
         site.send(NewSortJob([], "new", 7))
         server = await site.listen()
@@ -232,7 +253,7 @@ def test_flushing_waits_for_what_is_on_its_way_but_not_for_ever() -> None:
     async def play(site: Site) -> None:
         for _ in range(20):
             site.send(Shutdown())
-        await site.outbox.flush(10.0)
+        await site.outbox.flush(DEADLINE_S)
         assert await site.until(20) == [Shutdown()] * 20
         site.outbox.send(Send(HOST, 1, Shutdown(), timeout_s=1000.0))
         await site.outbox.flush(0.1)

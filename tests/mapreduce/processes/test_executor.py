@@ -192,7 +192,7 @@ def test_slots_run_at_the_same_time(tmp_path: Path) -> None:
     with bench.executor:
         meet = (
             "{mine}\n"
-            "end = time.monotonic() + 20\n"
+            f"end = time.monotonic() + {DEADLINE_S}\n"
             "while not os.path.exists({other!r}) and time.monotonic() < end: time.sleep(0.01)\n"
             "assert os.path.exists({other!r})"
         )

@@ -241,10 +241,10 @@ def test_kill_leaves_no_process(boxed: Bench) -> None:
 
 
 @pytest.mark.systems
-def test_what_forks_faster_than_anybody_can_look_ends_at_once(boxed: Bench) -> None:
+def test_what_forks_faster_than_anybody_can_look_is_killed_too(boxed: Bench) -> None:
     phase, order = boxed.order(
         f"open({str(boxed.folder / 'store' / 'begun')!r}, 'w').close()\n"
-        "end = time.time() + 20\n"
+        f"end = time.time() + {2 * DEADLINE_S}\n"
         "for _ in range(6): os.fork()\n"
         "while time.time() < end:\n    if os.fork(): os._exit(0)\n    time.sleep(0.002)\n"
         "os._exit(0)"

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from dynamo import config, files
-from dynamo.cli.cluster_processes import ClusterProcesses
 from dynamo.cli.local_cluster import free_ports
 from dynamo.errors import ConfigError
 from dynamo.net.client import Client
@@ -20,6 +19,7 @@ from mapreduce.runners.handle import JobHandle
 from mapreduce.runners.replay import replay
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.tasknames import parse_task
+from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
 INI = """
@@ -27,7 +27,6 @@ INI = """
 name = runner
 fsync = no
 data = data
-timeout_s = 5
 
 [node n1]
 address = 127.0.0.1:{0}
@@ -79,14 +78,10 @@ class Raises(Mapper):
 def ini(tmp_path_factory):
     path = tmp_path_factory.mktemp("cluster") / "cluster.ini"
     path.write_text(INI.format(*free_ports(2)))
-    processes = ClusterProcesses(config.load(path))
-    processes.up(lambda line: None)
-    try:
+    with running(config.load(path)):
         with open_store(path) as store:
             files.write(store, "/books/hamlet.txt", io.BytesIO(b"to be or\nnot to be\n"))
         yield path
-    finally:
-        processes.down(lambda line: None)
 
 
 def open_store(ini: Path) -> Client:

@@ -133,7 +133,7 @@ class TestTheExecutor:
         self, bench: Bench, attempt: int
     ) -> None:
         """A new leader sends all pieces again, and a map that is lost runs again."""
-        phase, busy = bench.order("time.sleep(0.5)")
+        phase, busy = bench.order("time.sleep(600)")
         bench.executor.start(phase, busy)
         pieces = [piece(number) for number in range(3)]
         waiting = TaskSpec(attempt=REDUCE, pieces=(pieces[2],), maps_left=2, known_maps=1)

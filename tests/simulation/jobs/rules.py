@@ -228,7 +228,6 @@ class Watch:
         if self._is_early(attempt):
             self._world.counted["early"] += 1
             self._check_early(attempt, job)
-            self._check_early(attempt, job)
 
     def _locality(self, task: TaskId, worker: WorkerReported) -> Locality:
         job = self._jobs[task.job]

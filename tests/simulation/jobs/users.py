@@ -34,13 +34,13 @@ class Users:
         running = [r for r in self._world.records.values() if not r.state.ended]
         if running and self._world.leader:
             record = self._dice.choice(running)
-            self._dice.choice((self._kill, self._pause, self._kill_task, self._drain))(record)
+            self._dice.choice((self.kill, self._pause, self._kill_task, self._drain))(record)
 
     def resume_all(self) -> None:
         for record in self._world.records.values():
             self._resume(record)
 
-    def _kill(self, record: Record) -> None:
+    def kill(self, record: Record) -> None:
         record.kill_requested = True
         self._request(JobKilled(record.plan.name))
 

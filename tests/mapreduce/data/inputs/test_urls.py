@@ -6,7 +6,6 @@ import os
 import socket
 import sys
 import threading
-import time
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +21,7 @@ from mapreduce.data.locations import is_url
 from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce import s3
 from tests.mapreduce.data.inputs.places import WithoutRanges, WithRanges, served
+from tests.waiting import stall
 
 
 def plan(url: str, split_bytes: int = 1 << 20) -> list[inputs.Split]:
@@ -62,14 +62,19 @@ def test_a_server_that_has_gone_is_not_taken_for_a_change(tmp_path: Path) -> Non
 
 
 def test_a_file_that_ends_too_early_is_told(tmp_path: Path) -> None:
-    path = tmp_path / "a.txt"
-    path.write_bytes(b"line\n" * 20)
-    [split] = plan(f"file://{path}")
-    reader = inputs.open_reader(MemoryStore())
-    reader.prepare(split.slices)
-    path.write_bytes(b"line\n")
-    with pytest.raises(JobError, match="cut off: the last 95 bytes did not arrive"):
-        list(reader.read(split.slices[0], 0, 100))
+    class Short(WithRanges):
+        def do_GET(self) -> None:  # noqa: N802
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"line\n")
+
+    (tmp_path / "a.txt").write_bytes(b"line\n" * 20)
+    with served(Short, tmp_path) as address:
+        [split] = plan(f"{address}/a.txt")
+        reader = inputs.open_reader(MemoryStore())
+        reader.prepare(split.slices)
+        with pytest.raises(JobError, match="cut off: the last 95 bytes did not arrive"):
+            list(reader.read(split.slices[0], 0, 100))
 
 
 def test_a_file_is_read_in_ranges_if_its_server_never_sends_it_whole(tmp_path: Path) -> None:
@@ -160,7 +165,7 @@ def test_a_stream_may_take_longer_than_requests_do(
         reader.prepare(split.slices)
         blocks = reader.read(split.slices[0], 0, 10_000_000)
         size_bytes = len(next(blocks))
-        time.sleep(0.2)  # what a slow mapper does
+        stall(0.2)  # what a slow mapper does
         assert size_bytes + sum(map(len, blocks)) == 10_000_000
 
 

@@ -1,0 +1,114 @@
+"""The masters' real election on a simulated clock, over a network in memory instead of ZeroMQ."""
+
+import functools
+from collections import deque
+from collections.abc import Callable
+from pathlib import Path
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+from pysyncobj import SyncObjConf
+from zmq import POLLOUT, Again
+
+from mapreduce.cluster.election import Election
+
+STEP_S = 0.01
+LONGEST_S = 60.0
+
+Network = dict[str, deque[bytes]]
+"""The address of each master that listens -> the messages that it has not read."""
+
+
+class Socket:
+    """What the transport uses of a ZeroMQ socket."""
+
+    fd = -1
+
+    def __init__(self, network: Network) -> None:
+        self._network = network
+        self._bound = self._peer = ""
+
+    def bind(self, address: str) -> None:
+        if address.startswith("tcp://"):
+            self._bound, self._network[address] = address, deque()
+
+    def connect(self, address: str) -> None:
+        self._peer = address
+
+    @property
+    def events(self) -> int:
+        return POLLOUT if self._peer in self._network else 0
+
+    def send(self, data: bytes, flags: int) -> None:
+        if not self.events:
+            raise Again
+        self._network[self._peer].append(data)
+
+    def recv_multipart(self, flags: int) -> list[bytes]:
+        if not self._network.get(self._bound):
+            raise Again
+        return [self._network[self._bound].popleft()]
+
+    def close(self, linger: int) -> None:
+        pass
+
+
+class SimulatedMasters:
+    """Masters that take a step only in `run_until`. The seed chooses their timeouts and turns."""
+
+    def __init__(self, folder: Path, count: int, seed: int, patch: pytest.MonkeyPatch) -> None:
+        self.now = 1000.0
+        self._dice = Random(seed)
+        self._network: Network = {}
+        self._replace_the_outside(patch)
+        self._addresses = {f"m{n}": f"127.0.0.1:{n}" for n in range(1, count + 1)}
+        self._all = {
+            name: Election(name, self._addresses, folder / name) for name in self._addresses
+        }
+        self._running = dict(self._all)
+
+    def _replace_the_outside(self, patch: pytest.MonkeyPatch) -> None:
+        def ignore(*args: object, **options: object) -> None:
+            pass
+
+        clock = SimpleNamespace(
+            monotonic=lambda: self.now, monotonic_ns=lambda: int(self.now * 1e9)
+        )
+        context = SimpleNamespace(socket=lambda kind: Socket(self._network), destroy=ignore)
+        poller = SimpleNamespace(subscribe=ignore, unsubscribe=ignore, poll=ignore)
+        for module in ("election", "raft", "raft_transport"):
+            patch.setattr(f"mapreduce.cluster.{module}.time", clock)
+        patch.setattr("mapreduce.cluster.raft_transport.Context", lambda: context)
+        without_thread = functools.partial(SyncObjConf, autoTick=False)
+        patch.setattr("mapreduce.cluster.raft.SyncObjConf", without_thread)
+        patch.setattr("pysyncobj.syncobj.monotonicTime", clock.monotonic)
+        patch.setattr("pysyncobj.syncobj.random", self._dice)
+        patch.setattr("pysyncobj.syncobj.createPoller", lambda kind: poller)
+        patch.setattr("pysyncobj.syncobj.PIPE_NOTIFIER_ENABLED", False)
+
+    def close(self) -> None:
+        for election in self._all.values():
+            election._raft.destroy()
+
+    def leader(self) -> str:
+        """The running master that leads; "" if none does."""
+        return next((name for name, one in self._running.items() if one.leader_info.term), "")
+
+    def pause(self, name: str) -> None:
+        """Its connections stay open, as when its machine loses power."""
+        del self._running[name]
+
+    def kill(self, name: str) -> None:
+        self.pause(name)
+        del self._network[f"tcp://{self._addresses[name]}"]
+
+    def run_until(self, condition: Callable[[], object]) -> float:
+        """Return how many simulated seconds it took."""
+        began_at = self.now
+        while not condition():
+            assert self.now - began_at < LONGEST_S
+            self.now += STEP_S
+            for election in self._dice.sample(list(self._running.values()), len(self._running)):
+                election._raft.doTick()
+        return self.now - began_at

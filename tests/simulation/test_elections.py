@@ -1,0 +1,29 @@
+"""How soon another master leads, on the simulated clock."""
+
+from contextlib import closing
+
+import pytest
+
+from mapreduce.cluster.raft import HEARTBEAT_S, TIMEOUT_S
+from tests.simulation.elections import SimulatedMasters
+
+pytestmark = [pytest.mark.parametrize("seed", range(10)), pytest.mark.parametrize("count", [3, 5])]
+
+
+@pytest.fixture
+def masters(tmp_path, monkeypatch, count, seed):
+    with closing(SimulatedMasters(tmp_path, count, seed, monkeypatch)) as masters:
+        masters.run_until(masters.leader)
+        settled_at = masters.now + 1.0 + seed * HEARTBEAT_S / 10
+        masters.run_until(lambda: masters.now > settled_at)
+        yield masters
+
+
+def test_a_silent_leader_is_replaced_within_three_seconds(masters):
+    masters.pause(masters.leader())
+    assert TIMEOUT_S[0] - HEARTBEAT_S < masters.run_until(masters.leader) < 3.0
+
+
+def test_a_killed_leader_is_replaced_before_any_election_timeout(masters):
+    masters.kill(masters.leader())
+    assert 0.0 < masters.run_until(masters.leader) < TIMEOUT_S[0] - HEARTBEAT_S
