@@ -5,7 +5,7 @@ import os
 import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.compression import compr
@@ -147,6 +147,19 @@ class DynamoFileSystem(FileTree):
             self.store, path, mode, autocommit=autocommit, published=self.invalidate_cache
         )
 
+    def pipe_file(self, path: str, value: Any, mode: str = "overwrite", **options: Any) -> None:
+        path = self._strip_protocol(path)
+        if mode == "create" or options or self._intrans:
+            with self.open(path, "xb" if mode == "create" else "wb", **options) as file:
+                file.write(value)
+        else:  # it checks the path once, and an open file twice
+            self._write(path, io.BytesIO(files.as_bytes(value)))
+
+    def _write(self, path: str, source: BinaryIO) -> None:
+        self._check_not_made(path)
+        files.write(self.store, path, source)
+        self.invalidate_cache()
+
     def _manifest(self, path: str) -> files.Manifest:
         try:
             return files.stat(self.store, path)
@@ -274,8 +287,7 @@ class DynamoFileSystem(FileTree):
                 if source in self._made:  # it may be empty
                     self.makedirs(target)
             elif autocommit:
-                files.write(self.store, target, FileReader(self.store, manifests[source]))
-                self.invalidate_cache()
+                self._write(target, FileReader(self.store, manifests[source]))
             else:
                 with self.open(target, "wb") as file:
                     shutil.copyfileobj(FileReader(self.store, manifests[source]), file)

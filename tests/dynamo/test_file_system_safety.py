@@ -92,6 +92,7 @@ def test_a_move_removes_only_what_it_has_copied(fs, monkeypatch):
     write = files.write
 
     def write_beside_another_program(*arguments):
+        monkeypatch.undo()
         write(*arguments)
         fs.pipe({"/d/1": b"newer", "/d/3": b"new"})
 
