@@ -33,9 +33,11 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
     has_rows_by_name = not read.pairs and not written.keys
     if not (written.takes_input_types or has_rows_by_name or _only_copies(task)):
         return None
-    reader = inputs.open_reader(task.environment.store)
+    reader = inputs.open_reader(task.environment.store, task.environment.folder)
     reader.prepare([first])
-    for file, its_reader in inputs.files_of(_in_ranges(first), reader, read):
+    for file, its_reader in inputs.files_of(
+        _in_ranges(first), reader, read, task.environment.folder
+    ):
         row_type = read.row_type(file, its_reader)
         return functools.partial(written.encoder_like, row_type, by_position=read.pairs)
     return None

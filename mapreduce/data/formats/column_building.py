@@ -9,7 +9,8 @@ import functools
 import sys
 from collections import defaultdict
 from collections.abc import Sequence, ValuesView
-from datetime import datetime, time, timedelta
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from itertools import chain
 from types import NoneType
 from typing import Any
@@ -28,7 +29,8 @@ from mapreduce.data.formats.column_types import (
 )
 from mapreduce.data.formats.contract import shown
 
-_UNIFORM = frozenset([NoneType, bool, int, float, str, bytes, list, tuple, dict])
+_TIMES = (datetime, time, timedelta)
+_UNIFORM = frozenset([NoneType, bool, int, float, str, bytes, date, Decimal, list, tuple, dict])
 """Frequent classes whose values all have the same `_variant`."""
 
 
@@ -59,7 +61,7 @@ def array(values: Sequence[Any], kind: Any = None, *, declared: bool = False) ->
 
 def _variant(value: Any) -> object:
     """What determines the type of a value: its class, and details of times and numpy's values."""
-    if isinstance(value, datetime | time | timedelta):
+    if isinstance(value, _TIMES):
         return type(value), getattr(value, "tzinfo", None) is None, getattr(value, "unit", "")
     return type(value), getattr(value, "dtype", ""), getattr(value, "ndim", 0)
 
@@ -69,7 +71,7 @@ def _of_one_variant(values: Sequence[Any], kind: Any, declared: bool) -> Any:
     if _is_missing(first):
         return pyarrow.nulls(len(values), kind)
     is_dict = isinstance(first, dict)
-    is_list = isinstance(first, list | tuple | set | ValuesView) or getattr(first, "ndim", 0)
+    is_list = _is_list(first)
     match None if kind is None else family(kind):
         case None | "struct" if is_dict:
             return _structs(values, kind, declared)
@@ -82,6 +84,12 @@ def _of_one_variant(values: Sequence[Any], kind: Any, declared: bool) -> Any:
         case None | "list" | "map" if is_list:
             return _lists(values, kind, declared)
     return _flat(values, first, kind, declared)
+
+
+def _is_list(value: Any) -> bool:
+    """True also for numpy's arrays and pandas' series, but not for a data frame."""
+    is_array = hasattr(value, "dtype") and getattr(value, "ndim", 0) > 0
+    return is_array or isinstance(value, list | tuple | set | ValuesView)
 
 
 def _is_missing(value: Any) -> bool:
@@ -151,8 +159,9 @@ def _flat(values: Sequence[Any], first: Any, kind: Any, declared: bool) -> Any:
 
 
 def _detected(values: Sequence[Any], first: Any) -> Any:
-    if hasattr(first, "dtype") and first.dtype.kind in "mM":  # pyarrow reads days only in arrays
-        return pyarrow.array(sys.modules["numpy"].array(values))
+    numpy = sys.modules.get("numpy")
+    if numpy and isinstance(first, numpy.datetime64):  # pyarrow reads days only in arrays
+        return pyarrow.array(numpy.array(values))
     try:
         column = pyarrow.array(values)
     except OverflowError:  # ints become int64 by default

@@ -62,7 +62,8 @@ class ParquetOptions:
         """True if a value that is a dict has the columns by name, False if it is one column."""
         if len(self.value_names) != 1:
             return True
-        return not self.keys and not self.types.lstrip().startswith(("struct<", "map<"))
+        is_one_value = not self.columns and self.types.lstrip().startswith(("struct<", "map<"))
+        return not self.keys and not is_one_value
 
     def declared_schema(self) -> Mapping[str, Any]:
         """Column -> the type that the user has set; empty if there are none."""
