@@ -1,5 +1,6 @@
 """What users write: mappers, reducers and steps; and `Context`, which tells them of their task."""
 
+import inspect
 import itertools
 import operator
 from abc import ABC, abstractmethod
@@ -10,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import mapreduce.partials as partials
+import mapreduce.aggregates as aggregates
 from mapreduce.errors import JobError, ParameterMissing, place_of, raised_by
 from mapreduce.snapshots import IMMUTABLE, snapshot
 
@@ -161,39 +162,39 @@ class Sum(Reducer):
     """The reducer "sum"."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
-        yield key, sum(values)
+        yield key, aggregates.total(values)
 
 
 class Count(Reducer):
     """The reducer "count"."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
-        yield key, partials.count(values)
+        yield key, aggregates.count(values)
 
 
 class Min(Reducer):
     """The reducer "min"."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
-        yield key, min(values)
+        yield key, aggregates.minimum(values)
 
 
 class Max(Reducer):
     """The reducer "max"."""
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
-        yield key, max(values)
+        yield key, aggregates.maximum(values)
 
 
 class Mean(Reducer):
-    """The reducer "mean": `statistics.fmean`, which does not depend on the order of the values.
+    """The reducer "mean": a float, which does not depend on the order of the values.
 
     >>> list(Mean().reduce("a", iter([0.1] * 10))), list(Mean().reduce("b", iter([1, 2])))
     ([('a', 0.1)], [('b', 1.5)])
     """
 
     def reduce(self, key: Any, values: Iterator[Any]) -> Iterable[Pair]:
-        yield key, partials.mean(values)
+        yield key, aggregates.mean(values)
 
 
 class Listed(Reducer):
@@ -360,7 +361,9 @@ class Step:
 
 
 REDUCERS = {"sum": Sum, "count": Count, "min": Min, "max": Max, "mean": Mean, "list": Listed}
-COMBINERS = {"sum": operator.add, "min": min, "max": max}
+COMBINERS = {"sum": aggregates.add, "min": aggregates.lesser, "max": aggregates.greater}
+PYTHON_COMBINERS = {"sum": operator.add, "min": min, "max": max}
+"""Python's functions for the same. With the reducer of that name, they stand for the name."""
 
 
 def _named(reducer: Any, combiner: Any) -> tuple[Any, Any]:
@@ -372,6 +375,9 @@ def _named(reducer: Any, combiner: Any) -> tuple[Any, Any]:
             raise JobError(f"no {kind} is called {name!r}: give one of {known}, or a class")
     if (combiner, reducer) == ("count", "sum"):
         reducer = "count"  # the sum of the counts
+    for name, function in PYTHON_COMBINERS.items():
+        if combiner is function and reducer in (name, REDUCERS[name]):
+            combiner = name
     if isinstance(combiner, str):
         if combiner != reducer and (isinstance(reducer, str) or combiner not in COMBINERS):
             raise JobError(
@@ -427,6 +433,10 @@ def _check_callable(name: str, value: Any) -> None:
         raise JobError(
             f"the {name} has to be a class or a function, and it is {value!r}: give the class "
             "itself; each task creates its own object"
+        )
+    if inspect.iscoroutinefunction(value):
+        raise JobError(
+            f"the {name} {place_of(value)} is async, and tasks await nothing: use a plain def"
         )
 
 

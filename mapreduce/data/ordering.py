@@ -5,9 +5,11 @@ option is a function of one key or value. So the order is the same in every proc
 depend on whether all pairs fit into memory or sorted runs are merged from disk.
 """
 
+import functools
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
+from mapreduce.canonical import canonical, comparable
 from mapreduce.data import portable_hash
 from mapreduce.data.portable_hash import Shape, is_plain, order, shape_of, shown
 from mapreduce.errors import BadPair, raised_by
@@ -61,13 +63,14 @@ class Ordering(NamedTuple):
         if self.sort_key is None:
             rank: Rank = order(key)
         else:
-            rank = asked(self.sort_key, key), isinstance(key, str), portable_hash.written(key)
+            chosen = comparable(asked(self.sort_key, key))
+            rank = chosen, isinstance(key, str), portable_hash.written(key), _tie_break(key)
         return rank if self.group_key is None else (order(asked(self.group_key, key)), rank)
 
     def value_rank(self, value: Any) -> Rank:
         """The rank of a value, if values are sorted."""
         if callable(self.sort_values):
-            return asked(self.sort_values, value, "value")
+            return comparable(asked(self.sort_values, value, "value"))
         return order(value)
 
     def arranged(self, values: list[Any]) -> list[Any]:
@@ -100,6 +103,14 @@ def asked(function: Callable[[Any], Any], item: Any, what: str = "key") -> Any:
     except Exception as error:
         error = raised_by(function, error, f", for the {what} {shown(item)}")
         raise error
+
+
+@functools.cmp_to_key
+def _tie_break(one: Any, other: Any) -> int:
+    """Orders keys with the same `written` form, such as times within one microsecond."""
+    if canonical(one) == canonical(other):
+        return 0
+    return -1 if order(one) < order(other) else 1
 
 
 class Descending:

@@ -5,6 +5,7 @@ form that equal keys share (1 == 1.0 == Decimal(1)), and hashes that form with C
 
 A key is a hashable object that can be pickled and still equals itself afterwards. Its form contains
 - the value of None, numbers, texts, bytes, dates and times, UUIDs, tuples and frozensets;
+- for the scalars of numpy and pandas, the form of Python's equal object (`mapreduce.canonical`);
 - the name of a class, and the name and value of a member of an Enum;
 - the compared fields of a dataclass;
 - the pickled state of any other object.
@@ -12,7 +13,6 @@ Classes are identified by name, without their module. Equal objects must have eq
 class compares objects differently, the job needs its own partitioner.
 """
 
-import dataclasses
 import math
 import numbers
 from collections.abc import Collection, Iterable
@@ -20,16 +20,26 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
-from operator import itemgetter
+from operator import itemgetter, ne
 from typing import Any
 from uuid import UUID
 from zlib import crc32
+
+from mapreduce.canonical import (
+    CANONICAL,
+    ExactTime,
+    canonical,
+    comparable,
+    compared_fields,
+    compares_fields,
+)
 
 Order = tuple[Any, ...]
 Shape = frozenset[type] | tuple[Any, ...]
 """The types of some keys. For tuples of one length, the shape at each position."""
 
 MIXED: Shape = frozenset([object])
+NAN_KEY = "nan can't be a key: it does not equal itself; use None for a missing number"
 _BYTES = crc32(b"b")
 """The checksum of the prefix that `written` puts before bytes."""
 _NUMBERS = frozenset([int, bool, float])
@@ -79,8 +89,8 @@ def has_partition(key: Any) -> bool:
 
 
 def written(key: Any) -> bytes:
-    """The canonical form of a key. Equal keys have the same form; different keys of one type have
-    different forms. Raises TypeError if the object can't be a key."""
+    """The canonical form of a key. Equal keys have the same form, and different keys rarely do.
+    Raises TypeError if the object can't be a key."""
     if isinstance(key, str):
         return key.encode("utf-8", "surrogatepass")
     if isinstance(key, bytes):
@@ -93,13 +103,14 @@ def written(key: Any) -> bytes:
         return b"t" + _joined(map(written, key))
     if isinstance(key, frozenset):
         return b"s" + _joined(sorted(map(written, key)))
-    return _written_other(key)
+    key = canonical(key)
+    return written(key) if isinstance(key, int | float | None) else _written_other(key)
 
 
 def _written_number(key: int | float | Fraction) -> bytes:
     if isinstance(key, float):
         if math.isnan(key):
-            raise TypeError("nan can't be a key: it does not equal itself")
+            raise TypeError(NAN_KEY)
         if math.isinf(key):
             return b"f+" if key > 0 else b"f-"
     top, bottom = key.as_integer_ratio()
@@ -119,23 +130,25 @@ def _written_other(key: Any) -> bytes:
         return _written_other_number(key)
     if isinstance(key, date | time | timedelta):
         return b"d" + _time_of(key)
+    if isinstance(key, ExactTime):
+        return written(key.rounded)
     if isinstance(key, UUID):
         return b"U" + key.bytes
     if isinstance(key, Enum):
         return b"e" + _joined((kind.__qualname__.encode(), written(key.value)))
     if isinstance(key, type):
         return b"c" + key.__qualname__.encode()
-    if _compares_fields(kind):
-        return b"o" + _joined((kind.__qualname__.encode(), *map(written, _fields(key))))
+    if compares_fields(kind):
+        return b"o" + _joined(
+            (kind.__qualname__.encode(), *map(written, compared_fields(key).values()))
+        )
     return _written_object(key)
 
 
 def _written_other_number(key: Any) -> bytes:
-    """Decimal, Fraction, complex, and the numbers of libraries such as numpy."""
+    """Decimal, Fraction, complex, and the numbers of other libraries."""
     if isinstance(key, complex):
-        if key.imag:
-            return b"j" + _joined(map(written, (key.real, key.imag)))
-        return written(key.real)
+        return b"j" + _joined(map(written, (key.real, key.imag)))
     if isinstance(key, numbers.Integral):
         return _written_number(int(key))
     exact = hasattr(key, "as_integer_ratio") and math.isfinite(key)
@@ -148,7 +161,7 @@ def _time_of(key: Any) -> bytes:
         return repr(key).encode()
     clock = timedelta(hours=key.hour, minutes=key.minute, seconds=key.second)
     day = key.toordinal() if isinstance(key, datetime) else 0
-    offset = key.replace(fold=0).utcoffset()
+    offset = key.utcoffset()
     moment = timedelta(day) + clock - (offset or timedelta())
     kind = "datetime" if isinstance(key, datetime) else "time"
     return f"{kind} {moment!r} {key.microsecond} {offset is None}".encode()
@@ -192,16 +205,6 @@ def _joined(parts: Iterable[bytes]) -> bytes:
     return b"".join(len(part).to_bytes(4, "big") + part for part in parts)
 
 
-def _compares_fields(kind: type) -> bool:
-    """True for a dataclass with the `__eq__` that `dataclass` generates."""
-    params = getattr(kind, "__dataclass_params__", None)
-    return params is not None and params.eq and "__dataclass_params__" in vars(kind)
-
-
-def _fields(key: Any) -> list[Any]:
-    return [getattr(key, field.name) for field in dataclasses.fields(key) if field.compare]
-
-
 def shown(key: Any) -> str:
     """The beginning of a key's `repr`, for messages."""
     return repr(key)[:60]
@@ -211,12 +214,15 @@ def shown(key: Any) -> str:
 
 
 def shape_of(keys: Collection[Any]) -> Shape:
-    """The shape of some keys.
+    """The shape of some keys. Numbers with a NaN among them are `MIXED`.
 
     >>> shape_of([("a", 1), ("b", 2)]) == (frozenset([str]), frozenset([int]))
     True
     """
     types = set(map(type, keys))
+    may_have_nan = types == {Decimal} or (float in types and types <= _NUMBERS)
+    if may_have_nan and any(map(ne, keys, keys)):
+        return MIXED
     if types != {tuple}:
         return frozenset(types)
     lengths = set(map(len, keys))
@@ -241,6 +247,11 @@ def is_plain(shape: Shape) -> bool:
     return shape <= _NUMBERS or shape in _PLAIN
 
 
+def is_canonical(shape: Shape) -> bool:
+    """True if `canonical` returns all keys with this shape unchanged."""
+    return all(map(is_canonical, shape)) if isinstance(shape, tuple) else shape <= CANONICAL
+
+
 def order(key: Any) -> Order:
     """The rank by which keys of any types are sorted. Only equal keys have equal ranks.
 
@@ -251,31 +262,39 @@ def order(key: Any) -> Order:
         return 2, key
     if isinstance(key, bytes):
         return 3, key
-    if isinstance(key, numbers.Real):
-        return 1, key
-    if key is None:
-        return (0,)
+    if type(key) in _NUMBERS:
+        return 1, comparable(key)
     if isinstance(key, tuple):
         return 4, tuple(map(order, key))
     if isinstance(key, frozenset):
         return 5, tuple(sorted(map(order, key)))
+    if compares_fields(type(key)):
+        return _order_of_object(key)
+    key = canonical(key)
+    if key is None:
+        return (0,)
     if isinstance(key, Decimal):
-        return 1, Fraction(key) if key.is_finite() else float(key)
+        key = Fraction(key) if key.is_finite() else float(key)
+    if isinstance(key, numbers.Real):
+        return 1, comparable(key)
     return _order_of_object(key)
 
 
 def _order_of_object(key: Any) -> Order:
     """Objects are sorted by class name, and within a class by its own order."""
-    kind = type(key)
+    rounded = key.rounded if isinstance(key, ExactTime) else key
+    kind = type(rounded)
     name = kind.__qualname__
-    if isinstance(key, datetime | time) and key.utcoffset() is not None:
+    if isinstance(rounded, datetime | time) and rounded.utcoffset() is not None:
         return 6, f"{name} with time zone", key
     if getattr(kind, "__lt__", None) is not _UNORDERED:
-        return 6, name, key
+        rank = comparable(key)
+        # A dataclass with its own `<` is its own rank, whose `==` may overlook a difference.
+        return 6, name, rank, canonical(rank)
     if isinstance(key, Enum):
         return 6, name, order(key.value)
-    if _compares_fields(kind):
-        return 6, name, tuple(map(order, _fields(key)))
+    if compares_fields(kind):
+        return 6, name, tuple(map(order, compared_fields(key).values()))
     raise TypeError(
         f"objects of the class {name}, such as {shown(key)}, have no order: "
         "give the class __lt__, or the job a sort_key"

@@ -83,7 +83,8 @@ def _collector(
         )
         task.context.ending.callback(sorting.close)
         return sorting
-    if combiner is None and not task.ordering.sort_values:
+    # The values of a sample are weights, which the step's reducer never gets.
+    if combiner is None and not task.ordering.sort_values and not task.subjob.sampling:
         combine = shuffle.partial_aggregation(task.step.reducer)
     return Collector(
         writer,

@@ -18,14 +18,16 @@ import operator
 import sys
 from abc import ABC, abstractmethod
 from collections import _count_elements  # type: ignore[attr-defined]
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from mapreduce.api import Pair
+from mapreduce.canonical import CANONICAL, canonical
 from mapreduce.data.shuffle.blocks import Values, flattened
 from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.combining import Combine, CombineAll, Combiner, Fold, combined, failed
+from mapreduce.data.shuffle.originals import Originals
 from mapreduce.data.shuffle.partial_aggregation import PartialAggregation
 from mapreduce.data.shuffle.sizes import LIST_BYTES, POINTER_BYTES, Mean, deep_size
 from mapreduce.errors import BadPair, NotAPair, is_pair
@@ -45,10 +47,11 @@ Rest = Iterator[Pair] | None
 
 
 class PairBuffer(ABC):
-    """A buffer for pairs. `groups` has what it stores for each key."""
+    """A buffer for pairs. `groups` has what it stores for each canonical key."""
 
-    def __init__(self, groups: dict[Any, Any]) -> None:
+    def __init__(self, groups: dict[Any, Any], originals: Originals) -> None:
         self.groups = groups
+        self._originals = originals
         self.combine_input_records = 0
         self.combine_output_records = 0
         self._keys = Mean()
@@ -62,6 +65,20 @@ class PairBuffer(ABC):
     @abstractmethod
     def held_bytes(self) -> int:
         """The estimated memory use of the pairs."""
+
+    @property
+    def keys(self) -> Collection[Any]:
+        """The first key of each group, as it was emitted."""
+        return self._originals.of(self.groups)
+
+    def _stored(self, keys: Iterable[Any]) -> Iterator[Any]:
+        """What `groups` has for some of the `keys`."""
+        return map(self.groups.__getitem__, self._originals.canonical(keys))
+
+    def _groups_bytes(self, stored_bytes: int) -> int:
+        """The memory use of `groups`, if it stores an object of this size for each key."""
+        entries = len(self.groups) * (self._keys.size + stored_bytes)
+        return sys.getsizeof(self.groups) + entries + self._originals.held_bytes(self._keys.size)
 
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
         """Take pairs until they end, the buffer exceeds `limit_bytes`, or a pair does not fit this
@@ -92,7 +109,7 @@ class CountingBuffer(PairBuffer):
     groups the pairs: the collector calls that."""
 
     def __init__(self, combine: Combiner | PartialAggregation | None) -> None:
-        super().__init__({})
+        super().__init__({}, Originals())
         self.value: Any = None
         self._must_group = isinstance(combine, CombineAll)
         self._combine = None if isinstance(combine, CombineAll) else combine
@@ -103,11 +120,11 @@ class CountingBuffer(PairBuffer):
 
     @property
     def held_bytes(self) -> int:
-        return sys.getsizeof(self.groups) + len(self.groups) * (self._keys.size + _NUMBER_BYTES)
+        return self._groups_bytes(_NUMBER_BYTES)
 
     def gather_same(self, keys: Sequence[Any], value: Any) -> bool:
-        """Take keys that all have `value`. Returns False and takes none if the buffer has another
-        value."""
+        """Take canonical keys that all have `value`. Returns False and takes none if the buffer has
+        another value."""
         if not self.groups:
             self.value = value
         elif self.value != value:
@@ -118,7 +135,7 @@ class CountingBuffer(PairBuffer):
 
     def _gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
         counts, value = self.groups, self.value
-        get = counts.get
+        get, register = counts.get, self._originals.register
         batch = 1
         for pair in pairs:
             check_pair(pair)
@@ -127,11 +144,18 @@ class CountingBuffer(PairBuffer):
                 self.value = value = one
             if one is not value or snapshot(key) is not key:
                 return itertools.chain((pair,), pairs)
+            key = register(key, counts)
             counts[key] = get(key, 0) + 1
             for key, one in itertools.islice(pairs, batch):
                 if one is not value:
                     return itertools.chain(((key, one),), pairs)
-                counts[key] = get(key, 0) + 1
+                if (count := get(key)) is not None:
+                    counts[key] = count + 1
+                elif type(key) in CANONICAL:
+                    counts[key] = 1
+                else:
+                    key = register(key, counts)
+                    counts[key] = get(key, 0) + 1
             size = self._keys.add(key)
             if self.held_bytes > limit_bytes:
                 return pairs
@@ -140,7 +164,7 @@ class CountingBuffer(PairBuffer):
 
     def values_of(self, keys: Sequence[Any]) -> Values:
         value, combine = self.value, self._combine
-        numbers = list(map(self.groups.__getitem__, keys))
+        numbers = list(self._stored(keys))
         if combine is None:
             return numbers, Repeated(value, sum(numbers))
         if isinstance(combine, PartialAggregation):
@@ -160,10 +184,10 @@ class CountingBuffer(PairBuffer):
         """A buffer with the same pairs that also accepts other values."""
         combine, counts = self._combine, self.groups
         if isinstance(combine, Fold):
-            values = combine.times_each(self.value, counts, list(counts.values()))
-            return FoldingBuffer(combine, dict(zip(counts, values)), self.records)
+            values = combine.times_each(self.value, self.keys, list(counts.values()))
+            return FoldingBuffer(combine, dict(zip(counts, values)), self._originals, self.records)
         lists = {key: [self.value] * n for key, n in counts.items()}
-        return ListBuffer(combine, lists, self._must_group)
+        return ListBuffer(combine, lists, self._originals, self._must_group)
 
 
 class FoldingBuffer(PairBuffer):
@@ -172,8 +196,10 @@ class FoldingBuffer(PairBuffer):
 
     records = 0
 
-    def __init__(self, fold: Fold, values: dict[Any, Any], records: int) -> None:
-        super().__init__(values)
+    def __init__(
+        self, fold: Fold, values: dict[Any, Any], originals: Originals, records: int
+    ) -> None:
+        super().__init__(values, originals)
         self.records = records
         self._fold = fold
         self._sizes = Mean()
@@ -182,20 +208,18 @@ class FoldingBuffer(PairBuffer):
 
     @property
     def held_bytes(self) -> int:
-        each = self._keys.size + self._sizes.size
-        return sys.getsizeof(self.groups) + len(self.groups) * each
+        return self._groups_bytes(self._sizes.size)
 
     def _measure(self, key: Any) -> int:
-        return self._keys.add(key) + self._sizes.add(self.groups[key])
+        return self._keys.add(key) + self._sizes.add(self.groups[canonical(key)])
 
     def _gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
-        is_sum = self._fold.function is operator.add
         batch = 1
         for pair in pairs:
             check_pair(pair)
-            key, value = pair  # values that are added up have the same type
-            is_plain = type(value) in IMMUTABLE and snapshot(key) is key
-            take = self._add if is_sum and is_plain else self._apply
+            key, value = pair  # values that are added up mostly have the same type
+            is_plain = type(value) in self._fold.added_types and snapshot(key) is key
+            take = self._add if is_plain else self._apply
             take((pair,))
             # The unused ticks show how many pairs there were. To count each pair would be slower.
             ticks = itertools.repeat(True, batch)
@@ -208,15 +232,20 @@ class FoldingBuffer(PairBuffer):
         return None
 
     def _add(self, pairs: Iterable[Pair]) -> None:
-        """Add up immutable values. The operator + is faster than `operator.add`."""
-        values, get = self.groups, self.groups.get
+        """The same as `_apply`, for sums. The operator + is faster than a call."""
+        values, get, added = self.groups, self.groups.get, self._fold.added_types
         for key, value in pairs:
             held = get(key, _NOTHING)
-            try:
-                values[key] = value if held is _NOTHING else held + value
-            except Exception as error:
-                error = failed(operator.add, error, key)
-                raise error
+            if type(held) in added and type(value) in added:
+                try:
+                    values[key] = held + value
+                except Exception as error:
+                    error = failed(operator.add, error, key)
+                    raise error
+            elif held is _NOTHING and type(value) in added and canonical(key) is key:
+                values[key] = value
+            else:
+                self._apply(((key, value),))
 
     def _apply(self, pairs: Iterable[Pair]) -> None:
         values, get, function = self.groups, self.groups.get, self._fold.function
@@ -224,8 +253,11 @@ class FoldingBuffer(PairBuffer):
             if type(value) not in IMMUTABLE:
                 value = snapshot(value)
             held = get(key, _NOTHING)
+            if held is _NOTHING and type(key) not in CANONICAL:
+                key = self._originals.register(snapshot(key), values)
+                held = get(key, _NOTHING)
             if held is _NOTHING:
-                values[snapshot(key)] = value
+                values[key] = value
                 continue
             try:
                 folded = function(held, value)
@@ -240,7 +272,7 @@ class FoldingBuffer(PairBuffer):
         self.combine_input_records += self.records
         self.records = 0
         self.combine_output_records += len(keys)
-        return None, list(map(self.groups.__getitem__, keys))
+        return None, list(self._stored(keys))
 
 
 class ListBuffer(PairBuffer):
@@ -251,9 +283,10 @@ class ListBuffer(PairBuffer):
         self,
         combine: Combine | PartialAggregation | None,
         lists: dict[Any, list[Any]],
+        originals: Originals,
         must_group: bool,
     ) -> None:
-        super().__init__(_Lists(lists))
+        super().__init__(_Lists(lists, originals), originals)
         self._combine = combine
         self._must_group = must_group or not isinstance(combine, PartialAggregation | None)
         self._folded = 0
@@ -271,8 +304,7 @@ class ListBuffer(PairBuffer):
 
     @property
     def held_bytes(self) -> int:
-        keys = len(self.groups) * (self._keys.size + LIST_BYTES)
-        return sys.getsizeof(self.groups) + keys + self._values_bytes
+        return self._groups_bytes(LIST_BYTES) + self._values_bytes
 
     def _held(self) -> int:
         return sum(map(len, self.groups.values()))
@@ -317,20 +349,20 @@ class ListBuffer(PairBuffer):
 
     def pairs(self) -> Iterator[Pair]:
         """All pairs in the buffer. Those with equal keys are in order of emission."""
-        return ((key, value) for key, held in self.groups.items() for value in held)
+        return (
+            (key, value) for key, held in zip(self.keys, self.groups.values()) for value in held
+        )
 
     def values_of(self, keys: Sequence[Any]) -> Values:
-        lists = self.groups
-        if self._combine is None:
-            return flattened(map(lists.__getitem__, keys))
-        return flattened(self._combined(key, lists[key]) for key in keys)
+        lists = self._stored(keys)
+        return flattened(lists if self._combine is None else map(self._combined, keys, lists))
 
     def shrink(self) -> None:
         if self._combine is None:
             return
         before = self._held()
-        for key, values in self.groups.items():
-            self.groups[key] = self._combined(key, values)
+        for key, (stand_in, values) in zip(self.keys, self.groups.items()):
+            self.groups[stand_in] = self._combined(key, values)
         after = self._held()
         self._folded_from += before - self._folded
         self._folded = after
@@ -351,9 +383,14 @@ class ListBuffer(PairBuffer):
 class _Lists(dict[Any, list[Any]]):
     """Creates the list of a key at its first use, and stores a snapshot of the key."""
 
+    def __init__(self, lists: dict[Any, list[Any]], originals: Originals) -> None:
+        super().__init__(lists)
+        self._originals = originals
+
     def __missing__(self, key: Any) -> list[Any]:
-        values = self[snapshot(key)] = []
-        return values
+        if type(key) not in CANONICAL:
+            key = self._originals.register(snapshot(key), self)
+        return self.setdefault(key, [])
 
 
 # Common functions --------------------------------------------------------------------------------

@@ -112,7 +112,7 @@ class Collector:
             if held.groups and isinstance(self.combine, CombineAll):
                 self._write_combined(held, self.combine)
             elif held.groups:
-                self._write_pieces(held.groups)
+                self._write_pieces(held.keys)
         except BadPair as error:
             error.late()
             raise
@@ -125,7 +125,7 @@ class Collector:
 
     def _write_combined(self, held: PairBuffer, combine: CombineAll) -> None:
         """Write the combiner's results for all groups."""
-        keys = self.ordering.sorted(held.groups)
+        keys = self.ordering.sorted(held.keys)
         self.counters["combine_input_records"] += held.records
         results = Collector(self.writer, self.partitioning, None, self.ordering, self.memory_bytes)
         results.collect(combine.function(_groups(keys, held)))

@@ -3,10 +3,12 @@
 import functools
 import itertools
 import operator
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from typing import Any, NamedTuple
 
+import mapreduce.aggregates as aggregates
 from mapreduce.api import Pair
+from mapreduce.canonical import canonical
 from mapreduce.data.once import Once
 from mapreduce.errors import BadPair, place_of, raised_by
 from mapreduce.snapshots import IMMUTABLE, snapshot
@@ -23,6 +25,13 @@ class Fold(NamedTuple):
 
     function: Callable[[Any, Any], Any]
 
+    @property
+    def added_types(self) -> Container[type]:
+        """The immutable types for which the function is the operator +."""
+        if self.function is aggregates.add:
+            return aggregates.PLAIN_NUMBERS
+        return IMMUTABLE if self.function is operator.add else ()
+
     def times_each(self, value: Any, keys: Iterable[Any], counts: list[int]) -> list[Any]:
         """For each key, fold `value` repeated as often as `counts` says.
 
@@ -30,7 +39,7 @@ class Fold(NamedTuple):
         >>> add.times_each(2, ["to", "be"], [3, 1]), add.times_each("ab", ["to"], [2])
         ([6, 2], ['abab'])
         """
-        if self.function is operator.add and type(value) is int:
+        if type(value) is int and int in self.added_types:
             return counts if value == 1 else [value * count for count in counts]
         return [self._times(value, key, count) for key, count in zip(keys, counts)]
 
@@ -82,7 +91,7 @@ def _value_of(pair: Any, key: Any, combine: Combine) -> Any:
             f"the combiner {place_of(combine)} gave {repr(pair)[:60]}, which is no pair: "
             "yield key, value"
         ).of_key(key) from None
-    if new_key is not key and new_key != key:
+    if new_key is not key and canonical(new_key) != canonical(key):
         raise BadPair(
             f"the combiner {place_of(combine)} made a pair with the key {repr(new_key)[:60]} "
             f"from values of {repr(key)[:60]}: a combiner must keep the key it is given"

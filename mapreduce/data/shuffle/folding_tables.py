@@ -284,6 +284,16 @@ def _are_plain_floats(values: Any) -> bool:
     return bool(least.as_py() != -math.inf)
 
 
+def has_plain_values(table: Any) -> bool:
+    """True if no value is null, NaN, infinite, or a partial result of "count" or "mean"."""
+    values = table.column(1)
+    if "count" in table.column_names or values.null_count:
+        return False
+    if not types.is_floating(values.type):
+        return True
+    return bool(pyarrow.compute.all(pyarrow.compute.is_finite(values)).as_py())
+
+
 def as_part(aggregate: str, table: Any) -> Any:
     """A table as a `FoldedTable`, if it has partial results that can be folded together."""
     functions = AGGREGATES[aggregate].of_partials if aggregate in AGGREGATES else ()

@@ -23,9 +23,11 @@ from typing import Any
 from mapreduce.api import Pair
 from mapreduce.data.ordering import PLAIN, Ordering, asked
 from mapreduce.data.pieces import MEMORY_BYTES, Fetch, Group, LineForm, Piece
+from mapreduce.data.portable_hash import is_canonical, order, shape_of
 from mapreduce.data.shuffle.blocks import Columns, decoded, unpacked
 from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.lines import LineGroups, whole_lines
+from mapreduce.data.shuffle.originals import Originals
 from mapreduce.data.shuffle.piece_reader import Fetched, opened, read_ahead
 from mapreduce.data.shuffle.progress import ReduceProgress
 from mapreduce.data.shuffle.sizes import LIST_BYTES, POINTER_BYTES, deep_size, sampled_size
@@ -158,6 +160,7 @@ class _GroupBuffer:
         self._runs = runs
         self._options = options
         self._groups: defaultdict[Any, list[Any]] = defaultdict(list)
+        self._originals = Originals()
         self._pairs: list[Pair] = []
         """Pairs that are not in `_groups`."""
         self._keeps_pairs = False
@@ -180,18 +183,24 @@ class _GroupBuffer:
             before = len(self._groups)
             self._add_to_groups(columns)
             new = len(self._groups) - before
-        self._keys_bytes += new * (sampled_size(keys) // max(len(keys), 1) + LIST_BYTES)
+        key_bytes = sampled_size(keys) // max(len(keys), 1)
+        self._keys_bytes += new * (key_bytes + LIST_BYTES)
         if isinstance(values, Repeated):
             self._values_bytes += deep_size(values.value) + len(values) * POINTER_BYTES // 2
         else:
             self._values_bytes += sampled_size(values) + len(values) * POINTER_BYTES
         tables_bytes = sys.getsizeof(self._groups) + sys.getsizeof(self._pairs)
+        tables_bytes += self._originals.held_bytes(key_bytes)
         if tables_bytes + self._keys_bytes + self._values_bytes > self._options.memory_bytes:
             self._spill()
 
     def _add_to_groups(self, columns: Columns) -> None:
-        keys, counts, values = columns
+        emitted, counts, values = columns
         groups = self._groups
+        keys: Iterable[Any] = emitted
+        if not is_canonical(shape_of(emitted)):
+            # Lazily: `register` must see the groups of the keys before.
+            keys = map(self._originals.register, emitted, itertools.repeat(groups))
         if counts is None:
             for key, value in zip(keys, values):
                 groups[key].append(value)
@@ -203,16 +212,15 @@ class _GroupBuffer:
     def _group_pairs(self) -> None:
         """Group all pairs, and those that are added later."""
         self._keeps_pairs = False
-        groups, pairs = self._groups, self._pairs
-        self._pairs = []
-        for key, value in pairs:
-            groups[key].append(value)
+        pairs, self._pairs = self._pairs, []
+        self._add_to_groups((list(map(_KEY, pairs)), None, list(map(_VALUE, pairs))))
 
     def in_memory(self) -> Iterator[Group]:
         self._group_pairs()
         groups, ordering, progress = self._groups, self._options.ordering, self._options.progress
-        for key in ordering.sorted(groups):
-            values = groups.pop(key)
+        keys = ordering.sorted(self._originals.of(groups))
+        for key, stand_in in zip(keys, self._originals.canonical(keys)):
+            values = groups.pop(stand_in)
             if ordering.sort_values:
                 values = ordering.arranged(values)
             # As in `unread`, but without a call for each key.
@@ -245,10 +253,11 @@ class _GroupBuffer:
 
     def _spill(self) -> None:
         self._group_pairs()
-        self._runs.write(self._groups)
+        self._runs.write(self._groups, self._originals)
         records = sum(map(len, self._groups.values()))
         self._options.counters.update(spills=1, spilled_records=records)
         self._groups = defaultdict(list)
+        self._originals = Originals()
         self._keys_bytes = self._values_bytes = 0
 
 
@@ -274,5 +283,12 @@ def _group(same: Iterator[Ranked]) -> Group:
 
 def _by_group(groups: Iterator[Group], group_key: Callable[[Any], Any]) -> Iterator[Group]:
     """Merge the groups of all keys that have the same `group_key`."""
-    for group, same in itertools.groupby(groups, lambda entry: asked(group_key, entry[0])):
-        yield group, itertools.chain.from_iterable(values for _, values in same)
+    named = ((asked(group_key, key), values) for key, values in groups)
+    for _, same in itertools.groupby(named, lambda entry: order(entry[0])):
+        yield _joined(same)
+
+
+def _joined(same: Iterator[Group]) -> Group:
+    """One group with the first key and all values."""
+    key, values = next(same)
+    return key, itertools.chain(values, itertools.chain.from_iterable(map(_VALUE, same)))

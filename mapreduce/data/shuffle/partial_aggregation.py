@@ -1,15 +1,14 @@
 """Partial aggregation: map tasks fold values for a reducer by name, also without a combiner.
 
 This does not change the output. Values whose result would depend on their order or on the division
-into tasks, such as a sum of floats, stay as they are. Only if a key has both integers and floats
-can the last digits of their sum vary.
+into tasks, such as a sum of floats, stay as they are.
 """
 
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-import mapreduce.partials as partials
-from mapreduce.api import COMBINERS, REDUCERS
+import mapreduce.aggregates as aggregates
+from mapreduce.api import COMBINERS, PYTHON_COMBINERS, REDUCERS
 from mapreduce.data.shuffle.blocks import Values, flattened
 from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.partials import Partial
@@ -50,8 +49,9 @@ def aggregate_of(reducer: Any, combiner: Any = None) -> str | None:
     >>> aggregate_of(Sum), aggregate_of(Sum, max), aggregate_of(Sum, len)
     ('sum', 'max', None)
     """
-    known, code = (REDUCERS, reducer) if combiner is None else (COMBINERS, combiner)
-    return next((name for name, one in known.items() if one is code), None)
+    known: list[dict[str, Any]] = [REDUCERS] if combiner is None else [COMBINERS, PYTHON_COMBINERS]
+    code = reducer if combiner is None else combiner
+    return next((name for names in known for name, one in names.items() if one is code), None)
 
 
 def partial_aggregation(reducer: Any) -> PartialAggregation | None:
@@ -65,11 +65,7 @@ def _types(values: Sequence[Any]) -> frozenset[type]:
 
 
 def _count(values: Sequence[Any]) -> Partial:
-    return Partial(partials.count(values) if Partial in _types(values) else len(values))
-
-
-def _mean(values: Sequence[Any]) -> Partial:
-    return Partial(_count(values).size, partials.exact_sums(partials.summands(values)))
+    return Partial(aggregates.count(values) if Partial in _types(values) else len(values))
 
 
 def _sum(values: Sequence[Any]) -> int:
@@ -92,4 +88,10 @@ def _comparable(values: Sequence[Any]) -> Sequence[Any]:
     return values
 
 
-_FOLDS = {"sum": _sum, "min": _min, "max": _max, "count": _count, "mean": _mean}
+_FOLDS: dict[str, Callable[[Sequence[Any]], Any]] = {
+    "sum": _sum,
+    "min": _min,
+    "max": _max,
+    "count": _count,
+    "mean": aggregates.partial_mean,
+}

@@ -6,7 +6,8 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
-from mapreduce.data.portable_hash import has_partition, partitions_of
+from mapreduce.canonical import has_nan
+from mapreduce.data.portable_hash import NAN_KEY, has_partition, is_plain, partitions_of, shape_of
 from mapreduce.errors import BadPair, place_of, raised_by
 
 Partition = Callable[[Any, int], int]
@@ -35,6 +36,8 @@ class Partitioning(NamedTuple):
         """The partition of each key. Raises `BadPair` for an invalid key or partition number."""
         if not keys:
             return []
+        if not self.is_default:  # the default hash refuses NaN itself
+            _refuse_nan(keys)
         if self.partition is None:
             return self._hashed(keys)
         return self._by_function(keys, self.partition)
@@ -108,6 +111,11 @@ class HashPartitioner:
                 f"do_hash, {place_of(self.do_hash)}, gave {repr(number)[:60]} for the key "
                 f"{repr(key)[:60]}: it must give an int, any int"
             ).of_key(key) from None
+
+
+def _refuse_nan(keys: Collection[Any]) -> None:
+    if not is_plain(shape_of(keys)) and any(map(has_nan, keys)):
+        raise BadPair(NAN_KEY).late(lambda pair: has_nan(pair[0]))
 
 
 def call_for_each(function: Callable[..., Any], keys: Collection[Any], *more: Any) -> list[Any]:

@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+import mapreduce.aggregates as aggregates
 import mapreduce.data.shuffle.table_blocks as table_blocks
-import mapreduce.partials as partials
 from mapreduce.api import REDUCERS, Pair
 from mapreduce.data.formats.tables import TablePairs
 from mapreduce.data.pieces import Fetch, Group, Piece
@@ -20,6 +20,7 @@ from mapreduce.data.shuffle.folding_tables import (
     FoldedTable,
     as_part,
     fold,
+    has_plain_values,
     joined,
     key_order,
     merged,
@@ -105,7 +106,7 @@ class Reducing(NamedTuple):
         So they are those of the reducer's `reduce`, digit for digit. Arrow's would not be: Python's
         `sum` compensates rounding errors since version 3.12.
         """
-        functions = _OF_PARTIALS if "count" in table.column_names else _FUNCTIONS
+        functions = _OF_PLAIN_VALUES if has_plain_values(table) else _FUNCTIONS
         runs = runs_of(table["key"])
         keys, ends = runs.values.to_pylist(), runs.run_ends.to_pylist()
         values = self._values(table)
@@ -133,6 +134,14 @@ def _mean(values: Sequence[float]) -> float:
 
 
 _FUNCTIONS: dict[str, Callable[[Any], Any]] = {
+    "sum": aggregates.total,
+    "count": aggregates.count,
+    "min": aggregates.minimum,
+    "max": aggregates.maximum,
+    "mean": aggregates.mean,
+    "list": list,
+}
+_OF_PLAIN_VALUES: dict[str, Callable[[Any], Any]] = {
     "sum": sum,
     "count": len,
     "min": min,
@@ -140,8 +149,7 @@ _FUNCTIONS: dict[str, Callable[[Any], Any]] = {
     "mean": _mean,
     "list": list,
 }
-_OF_PARTIALS: dict[str, Callable[[Any], Any]] = {"count": partials.count, "mean": partials.mean}
-"""The same for values that are `Partial`s."""
+"""Faster functions with the same results, if a table `has_plain_values`."""
 
 
 def _sorted_parts(table: Any) -> Iterator[Any]:

@@ -29,6 +29,7 @@ from mapreduce.data.shuffle.blocks import (
     flattened,
     lists,
 )
+from mapreduce.data.shuffle.originals import Originals
 from mapreduce.data.shuffle.sort import written
 from mapreduce.errors import BadPair, ScratchFailed
 
@@ -105,14 +106,14 @@ class SortedRuns(Runs):
     def __len__(self) -> int:
         return len(self._runs)
 
-    def write(self, groups: Mapping[Any, list[Any]]) -> None:
+    def write(self, groups: Mapping[Any, list[Any]], originals: Originals) -> None:
         """Sort the groups and write them as a run. Raises `ScratchFailed` if the disk is full."""
         arranged = self._ordering.arranged
 
         def values_of(keys: Sequence[Any]) -> Values:
-            return flattened(arranged(groups[key]) for key in keys)
+            return flattened(arranged(groups[key]) for key in originals.canonical(keys))
 
-        keys = self._ordering.sorted(groups)
+        keys = self._ordering.sorted(originals.of(groups))
         shape = shape_of(keys)
         self._shape = common_shape(self._shape, shape) if self._runs else shape
         self._runs.append(self._stored(encoded(keys, values_of, self._block_bytes)))

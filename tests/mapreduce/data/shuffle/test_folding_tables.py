@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mapreduce.api import Count, Listed, Max, Mean, Min, Pair, Sum
+from mapreduce.api import COMBINERS, REDUCERS, Count, Listed, Max, Mean, Min, Pair, Sum
 from mapreduce.data.formats.tables import TablePairs
 from mapreduce.data.portable_hash import partitions_of
 from mapreduce.data.shuffle import (
@@ -56,6 +56,7 @@ VALUES = {
 }
 STEPS = (
     *((operator.add, Sum), (min, Min), (max, Max), (math.hypot, Sum)),
+    *((combiner, REDUCERS[name]) for name, combiner in COMBINERS.items()),
     *((None, reducer) for reducer in (Sum, Min, Max, Count, Mean, Listed)),
 )
 """Combiners and reducers."""
@@ -220,9 +221,9 @@ def test_a_full_or_broken_disk_is_told(tmp_path: Path) -> None:
 @pytest.mark.parametrize("memory_bytes", [100, 1 << 20])
 def test_an_error_in_columns_names_the_key(tmp_path: Path, memory_bytes: int) -> None:
     shuffled = Shuffled()
-    values = [1.0, math.inf, -math.inf]
+    values = [1.0, 1e308, 1e308]
     shuffled.map([pyarrow.table({"k": [7, 9, 9], "v": values})], (None, Mean), 1 << 20)
-    with pytest.raises(ValueError, match="inf") as caught:
+    with pytest.raises(OverflowError, match="overflow") as caught:
         for partition in range(2):
             shuffled.reduced(partition, Mean, tmp_path, memory_bytes)
     assert caught.value.__notes__ == ['in the reducer "mean", at the key 9']

@@ -13,6 +13,7 @@ import pytest
 
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.shuffle.blocks import Values, decoded, encoded, flattened, lists
+from mapreduce.data.shuffle.originals import Originals
 from mapreduce.data.shuffle.sizes import deep_size
 from mapreduce.data.shuffle.sorted_runs import SortedRuns
 from mapreduce.errors import ScratchFailed
@@ -82,13 +83,13 @@ def test_both_sides_stay_within_their_budget(name: str, given: str, tmp_path: Pa
 
 def test_a_full_disk_names_the_folder_the_bytes_and_the_remedy(tmp_path: Path) -> None:
     runs = SortedRuns(tmp_path, Ordering(), BUDGET)
-    runs.write({"a": [1]})
+    runs.write({"a": [1]}, Originals())
     [folder] = tmp_path.iterdir()
     (folder / "run-00001").symlink_to("/dev/full")
     with pytest.raises(
         ScratchFailed, match=r"No space left on device after [\d,]+ bytes"
     ) as caught:
-        runs.write({"b": [os.urandom(1000)]})
+        runs.write({"b": [os.urandom(1000)]}, Originals())
     assert str(folder) in str(caught.value)
     assert "TMPDIR" in str(caught.value)
     assert "memory_bytes" in str(caught.value)
@@ -96,7 +97,7 @@ def test_a_full_disk_names_the_folder_the_bytes_and_the_remedy(tmp_path: Path) -
 
 def test_a_damaged_run_is_told_and_not_read_as_less(tmp_path: Path) -> None:
     runs = SortedRuns(tmp_path, Ordering(), BUDGET)
-    runs.write({"a": [1], "b": [2]})
+    runs.write({"a": [1], "b": [2]}, Originals())
     [path] = tmp_path.glob("*/run-00000")
     path.write_bytes(path.read_bytes()[:-1] + b"?")
     with pytest.raises(ScratchFailed, match="can't be read again"):

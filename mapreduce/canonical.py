@@ -1,0 +1,235 @@
+"""What keys and values mean, whatever their types: which are equal, and which comes first.
+
+Python's own `==`, `hash` and `<` can't decide that. They take the two hours at the end of summer
+time for one. A `numpy.datetime64` may equal a `pandas.Timestamp` and have another hash. NaN is
+neither less nor greater than a number. So the engine compares stand-ins, which user code never
+gets as keys or values.
+
+numpy and pandas are never imported here: their objects exist only if the job has imported them.
+"""
+
+import copy
+import dataclasses
+import functools
+import math
+import operator
+import sys
+from collections.abc import Callable
+from datetime import UTC, date, datetime, timedelta, timezone
+from decimal import Decimal
+from fractions import Fraction
+from typing import Any
+from uuid import UUID
+
+ORDERED = frozenset([bool, int, str, bytes, Fraction, date, timedelta, UUID])
+"""Types whose objects `comparable` returns unchanged. Loops test for them to save the call."""
+CANONICAL = ORDERED | {float, type(None)}
+"""The same for `canonical`."""
+
+
+# Equality ----------------------------------------------------------------------------------------
+
+
+def canonical(item: Any) -> Any:
+    """The stand-in for an item, with `==` and `hash` that follow its meaning. That is the item
+    itself where possible.
+
+    >>> from zoneinfo import ZoneInfo
+    >>> summer = datetime(2024, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Rome"))
+    >>> winter = summer.replace(fold=1)
+    >>> summer == winter, canonical(summer) == canonical(winter)
+    (True, False)
+    """
+    kind = type(item)
+    if kind in CANONICAL:
+        return item
+    if kind is tuple:
+        for part in item:
+            if type(part) not in CANONICAL:
+                break
+        else:
+            return item
+    return _converter(kind)(item)  # type: ignore[arg-type]  # classes are hashable
+
+
+@functools.lru_cache(maxsize=256)
+def _converter(kind: type) -> Callable[[Any], Any]:
+    """The function that computes `canonical` for objects of a class."""
+    converters: dict[type, Callable[[Any], Any]] = {}  # subclasses come before their bases
+    if pandas := sys.modules.get("pandas"):
+        converters |= dict.fromkeys([type(pandas.NA), type(pandas.NaT)], lambda _: None)
+        converters |= dict.fromkeys([pandas.Timestamp, pandas.Timedelta], _of_pandas_time)
+    if numpy := sys.modules.get("numpy"):
+        converters |= dict.fromkeys([numpy.datetime64, numpy.timedelta64], _of_numpy_time)
+        converters |= {numpy.bool_: bool, numpy.integer: int, numpy.floating: _of_numpy_float}
+        converters[numpy.complexfloating] = _of_complex
+    converters |= {
+        tuple: functools.partial(_of_collection, tuple),
+        frozenset: functools.partial(_of_collection, frozenset),
+        Decimal: _of_decimal,
+        complex: _of_complex,
+        datetime: _of_datetime,
+        date: lambda day: date.fromordinal(day.toordinal()),
+        timedelta: timedelta.__pos__,
+    }
+    for base, convert in converters.items():
+        if issubclass(kind, base):
+            return convert
+    return functools.partial(_with_fields, canonical) if compares_fields(kind) else lambda it: it
+
+
+def _of_collection(kind: type, items: Any) -> Any:
+    parts = list(map(canonical, items))
+    return items if all(map(operator.is_, parts, items)) else kind(parts)
+
+
+def _of_decimal(number: Decimal) -> Decimal | int:
+    """A Decimal raises an error when it is compared with one of numpy's integers."""
+    is_small = number.is_finite() and number.adjusted() < 20  # 2**64 has 20 digits
+    return int(number) if is_small and number == int(number) else number
+
+
+def _of_complex(number: Any) -> Any:
+    return complex(number) if number.imag else float(number.real)
+
+
+def _of_numpy_float(number: Any) -> float | Fraction:
+    nearest = float(number)
+    if nearest == number:
+        return nearest
+    return math.nan if math.isnan(nearest) else Fraction(*number.as_integer_ratio())
+
+
+def compares_fields(kind: type) -> bool:
+    """True for a dataclass with the `__eq__` that `dataclass` generates."""
+    params = vars(kind).get("__dataclass_params__")
+    return params is not None and params.eq
+
+
+def compared_fields(item: Any) -> dict[str, Any]:
+    """The names and values of the fields that a dataclass compares."""
+    return {one.name: getattr(item, one.name) for one in dataclasses.fields(item) if one.compare}
+
+
+def _with_fields(convert: Callable[[Any], Any], item: Any) -> Any:
+    """A dataclass with converted fields: a copy, unless none changes."""
+    for name, value in compared_fields(item).items():
+        if (converted := convert(value)) is not value:
+            item = copy.copy(item)
+            object.__setattr__(item, name, converted)  # the class may be frozen
+    return item
+
+
+# Times -------------------------------------------------------------------------------------------
+
+_EPOCH = datetime(1970, 1, 1)
+_MICROSECOND = timedelta(microseconds=1)
+_ATTOSECONDS = {
+    **{unit: 1000**power for power, unit in enumerate(["as", "fs", "ps", "ns", "us", "ms", "s"])},
+    **{unit: s * 10**18 for unit, s in {"m": 60, "h": 3600, "D": 86_400, "W": 604_800}.items()},
+}
+"""The length of numpy's units of time."""
+
+
+@functools.total_ordering
+@dataclasses.dataclass(frozen=True, slots=True)
+class ExactTime:
+    """A moment or duration that is too precise or too large for Python's types: the sum of
+    `rounded` and `rest_attoseconds`, which is never 0."""
+
+    rounded: datetime | timedelta
+    rest_attoseconds: int
+
+    def __lt__(self, other: Any) -> bool:
+        is_exact = isinstance(other, ExactTime)
+        theirs = (other.rounded, other.rest_attoseconds) if is_exact else (other, 0)
+        return (self.rounded, self.rest_attoseconds) < theirs
+
+
+def _of_datetime(moment: datetime) -> datetime:
+    """With a fixed offset. Python compares times of one zone by their clocks alone (PEP 495)."""
+    if type(moment) is datetime and isinstance(moment.tzinfo, timezone | None):
+        return moment
+    offset = moment.utcoffset()
+    return datetime.combine(moment, moment.time(), None if offset is None else timezone(offset))
+
+
+def _of_pandas_time(time: Any) -> Any:
+    return _of_numpy_time(time.to_numpy(), None if getattr(time, "tz", None) is None else UTC)
+
+
+def _of_numpy_time(time: Any, zone: timezone | None = None) -> Any:
+    """A `datetime64` or `timedelta64`. Days, months and years equal their first moment."""
+    if time.item() is None:  # NaT
+        return None
+    unit, step = sys.modules["numpy"].datetime_data(time.dtype)
+    count, is_moment = step * int(time.view("int64")), time.dtype.kind == "M"
+    if unit not in _ATTOSECONDS:  # months and years have no fixed length
+        months = 12 * count if unit == "Y" else count
+        return _of_numpy_time(time.astype("datetime64[D]")) if is_moment else months
+    zero: Any = _EPOCH if is_moment else timedelta()
+    attoseconds = count * _ATTOSECONDS[unit]
+    try:
+        rounded = zero + attoseconds // _ATTOSECONDS["us"] * _MICROSECOND
+    except OverflowError:
+        rounded = zero.max if attoseconds > 0 else zero.min
+    rest = attoseconds - (rounded - zero) // _MICROSECOND * _ATTOSECONDS["us"]
+    if zone is not None:
+        rounded = rounded.replace(tzinfo=zone)
+    return ExactTime(rounded, rest) if rest else rounded
+
+
+# Null and NaN ------------------------------------------------------------------------------------
+
+
+@functools.total_ordering
+class _Extreme:
+    """Is less than any other object, or greater."""
+
+    def __init__(self, *, is_least: bool) -> None:
+        self._is_least = is_least
+
+    def __lt__(self, other: Any) -> bool:
+        return self._is_least and other is not self
+
+
+NULL = _Extreme(is_least=True)
+NAN = _Extreme(is_least=False)
+
+
+def comparable(item: Any) -> Any:
+    """The stand-in for an item in sorting: `NULL` comes first, `NAN` last, and other objects are in
+    their own order. This also holds inside tuples, lists and dataclasses with `order=True`.
+
+    >>> sorted([2, math.nan, None, math.inf, 1], key=comparable)
+    [None, 1, 2, inf, nan]
+    """
+    kind = type(item)
+    if kind in ORDERED:
+        return item
+    if kind is float:
+        return item if item == item else NAN
+    if kind is tuple and ORDERED.issuperset(map(type, item)):
+        return item
+    for sequence in (tuple, list):
+        if isinstance(item, sequence):
+            return sequence(map(comparable, item)) if kind.__lt__ is sequence.__lt__ else item
+    if compares_fields(kind):
+        return _with_fields(comparable, item) if kind.__dataclass_params__.order else item
+    item = canonical(item)
+    return NULL if item is None else NAN if _is_nan(item) else item
+
+
+def has_nan(key: Any) -> bool:
+    """True if a key is NaN, or a part of it is."""
+    if type(key) in ORDERED:
+        return False
+    if isinstance(key, tuple | frozenset):
+        return any(map(has_nan, key))
+    if compares_fields(type(key)):
+        return any(map(has_nan, compared_fields(key).values()))
+    return _is_nan(canonical(key))
+
+
+def _is_nan(item: Any) -> bool:
+    return isinstance(item, float | Decimal) and item != item
