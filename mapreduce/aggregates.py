@@ -7,6 +7,7 @@ Each function reads its values once: those of a key may not fit into memory.
 """
 
 import decimal
+import itertools
 import math
 import operator
 from collections.abc import Callable, Iterable, Iterator
@@ -64,8 +65,17 @@ def total(values: Iterable[Any]) -> Any:
     >>> total([2, None, 0.5]), total([None])
     (2.5, None)
     """
-    exact: Any = 0
-    has_values = False
+    rest, integers = iter(values), None
+    for value in rest:
+        if type(value) is not int:
+            return _mixed_total(itertools.chain((value,), rest), integers)
+        integers = value if integers is None else integers + value
+    return integers
+
+
+def _mixed_total(values: Iterable[Any], start: int | None) -> Any:
+    exact: Any = start or 0
+    has_values = start is not None
 
     def others() -> Iterator[Any]:
         nonlocal exact, has_values
@@ -110,7 +120,8 @@ def partial_mean(values: Iterable[Any]) -> Partial:
     """What stands for these values in `mean`."""
     terms = _Terms()
     floats = exact_sums(terms.finite_floats(values))
-    return Partial(terms.size, (*floats, *filter(None, (terms.decimals, terms.not_finite))))
+    others: list[float | Decimal] = [terms.decimals, terms.not_finite]
+    return Partial(terms.size, (*floats, *filter(None, others)))
 
 
 class _Terms:

@@ -191,7 +191,7 @@ def too_high(key, partitions):
 
 
 def by_length(key):
-    return None if key == "not" else key
+    return len(key) if key == "not" else key
 
 
 def no_fold(one, other):

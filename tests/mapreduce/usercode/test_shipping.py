@@ -57,7 +57,7 @@ def test_reducers_and_combiners_may_be_names_of_functions() -> None:
     source = b'class MyMapper: ...\nMyReducer = "max"\nMyCombiner = "max"\n'
     [step] = loaded(source).steps
     assert list(step.reducer().reduce("a", iter([1, 2]))) == [("a", 2)]
-    assert step.combiner is max
+    assert step.combiner(1, 2) == step.combiner(2, 1) == 2
 
 
 DO_HASH = b"class MyMapper: ...\nclass MyReducer: ...\ndef do_hash(key): return -len(key)\n"
