@@ -100,7 +100,7 @@ class CoalescedOperation(Operation):
         super().__init__(first.name, first.key, _batch_request(id, members), first.timeout_s)
         self.members = members
         for member in members:
-            member.sent_as, member.was_sent = id, True
+            member.sent_as, member.sent_at = id, member.began_at
         self.began_at = max(member.began_at for member in members)
         self.deadline = max(member.deadline for member in members) + LATER_S
 

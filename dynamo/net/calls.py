@@ -52,9 +52,9 @@ class Operation:
         "overtaken",
         "request",
         "sent_as",
+        "sent_at",
         "timeout_s",
         "tried",
-        "was_sent",
         "weight",
     )
 
@@ -69,8 +69,8 @@ class Operation:
         self.deadline = now + timeout_s
         self.began_at = began_at or now
         """For a put, the monotonic clock just before it got its time."""
-        self.was_sent = False
-        """True once the request may have reached a node."""
+        self.sent_at = 0.0
+        """When the request was first sent; 0.0 while no node can have it."""
         self.tried: set[str] = set()
         """Nodes that did not answer, or did not reach a quorum."""
         self.failed: ErrorReply | None = None
@@ -101,10 +101,12 @@ class Operation:
         put: Put = self.request  # type: ignore[assignment]
         if self.overtaken is None:
             self.overtaken = OvertakenPut(put.written_at, self.began_at, random.random), reply
-        following = self.overtaken[0].next_round(put, reply, time.monotonic(), time.time())
+        rounds, _ = self.overtaken
+        rounds.sent_at = self.sent_at
+        following = rounds.next_round(put, reply, time.monotonic(), time.time())
         if following is not None:
             self.request = msgspec.structs.replace(following, id=id)
-            self.was_sent, self.failed = False, None
+            self.sent_at, self.failed = 0.0, None
         return following is not None
 
     def outcome_after(self, last: Outcome) -> Outcome:

@@ -238,9 +238,10 @@ class Router:
         operation = self._open.get(envelope.message.id)
         if operation is None:
             return None
-        if operation.was_sent:
+        if operation.sent_at:
             operation.request = repeated(operation.request)
-        operation.was_sent = True
+        else:
+            operation.sent_at = time.monotonic()
         return Envelope(envelope.sender, envelope.receiver, self._with_timeout(operation))
 
     def _with_timeout(self, operation: Operation) -> ClientRequest:

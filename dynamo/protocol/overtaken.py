@@ -52,7 +52,10 @@ class OvertakenPut:
 
     def __init__(self, written_at: float, began_at: float, chance: Callable[[], float]) -> None:
         self._written_at = written_at
-        self._began_at = self._round_began_at = began_at
+        self._began_at = began_at
+        self.sent_at = began_at
+        """The current round was not sent before this time. A writer whose requests wait in a queue
+        sets a later one, which saves rounds."""
         self._chance = chance
         self._rounds = 0
         self.waiting: list[Put] = []
@@ -80,7 +83,7 @@ class OvertakenPut:
         if later := items[Verdict.REWRITE]:
             after = max(newest[item.key] for item in later)
             self.waiting.append(self._rewritten(put, later, after, wall))
-        self._round_began_at = now
+        self.sent_at = now
         return self.waiting.pop() if self.waiting else None
 
     def _verdict(
@@ -102,7 +105,7 @@ class OvertakenPut:
 
     def _is_concurrent(self, overtaker: Overtaker, now: float) -> bool:
         """True if a write reached its replica after the put began; see also `CONCURRENT_S`."""
-        earliest_arrival = self._round_began_at - overtaker.held_s
+        earliest_arrival = self.sent_at - overtaker.held_s
         own_clock = self._written_at + (now - self._began_at)
         has_faster_clock = overtaker.written_at + overtaker.held_s > own_clock
         return earliest_arrival > self._began_at - (0.0 if has_faster_clock else CONCURRENT_S)

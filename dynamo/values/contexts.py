@@ -37,6 +37,7 @@ MARKS = 8
 """How many marks a context keeps. A delayed write is mistaken for a new one, and may become a
 sibling, only if this many other writes with contexts have reached its key in the meantime."""
 
+_EPHEMERAL_BLIND = BLIND + EPHEMERAL
 _EVENTS_PER_S = 1_000_000 << 12
 
 
@@ -97,7 +98,8 @@ def clock_time(count: int) -> float:
 
 def newest_blind(context: Context) -> int:
     """The `clock_count` of the newest blind write that `context` covers; 0 for none."""
-    return max(context.get(BLIND, 0), context.get(BLIND + EPHEMERAL, 0))
+    lasting, ephemeral = context.get(BLIND, 0), context.get(_EPHEMERAL_BLIND, 0)
+    return lasting if lasting > ephemeral else ephemeral  # faster than `max`, on a hot path
 
 
 def has_later_mark(context: Context, written_at: float) -> bool:

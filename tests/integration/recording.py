@@ -22,7 +22,6 @@ from dynamo.simulation.history import History, Operation
 from dynamo.values.versions import Siblings
 from tests.waiting import wait_until
 
-"""How long the nodes may take for anything, at most, on a busy machine."""
 OFTEN = 1_000_000
 """Deliveries of a write that may have been sent again: nobody counts them."""
 

@@ -154,7 +154,7 @@ class Replica:
         if copy is NO_COPY and not item.context:
             return []
         newer = versions.overtakers(copy.siblings, item.context, item.value, put.written_at)
-        return self._arrivals.report(item.key, newer)
+        return self._arrivals.report(item.key, newer) if newer else []
 
     def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
         ephemeral = put.ephemeral or _deletes_only_ephemeral(copy.siblings, item)
@@ -257,7 +257,8 @@ class Replica:
                 newer = versions.overtakers_of_received(
                     local, siblings, request.written_at, request.blind
                 )
-                overtakers += self._arrivals.report(key, newer)
+                if newer:
+                    overtakers += self._arrivals.report(key, newer)
         if corrupt:
             return envelope.refuse(ErrorReason.CORRUPT)
         return [envelope.reply(StoreCopiesReply(request.id, overtakers=tuple(overtakers)))]

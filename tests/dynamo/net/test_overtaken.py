@@ -119,7 +119,7 @@ def test_a_put_that_leaves_its_batch_remains_the_same_write():
     batch = coalesced("a", "a", "b")
     alone = [member for member, _ in batch.shares(ErrorReply(9, ErrorReason.CORRUPT))]
     assert [member.request.written_at for member in alone] == [0.0, 2.0, 2.0]
-    assert all(member.was_sent for member in alone)
+    assert all(member.sent_at for member in alone)
 
 
 def test_an_error_in_a_later_round_fails_the_keys_of_that_round_only():
