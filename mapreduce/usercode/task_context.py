@@ -44,8 +44,11 @@ class RunningContext(Context):
         _contexts[id(self)] = self
 
     def count(self, name: str, by: int = 1) -> None:
-        with self._counting:
+        self._counting.acquire()  # `with` is slower, and mappers count each record
+        try:
             self.counters[name] += by
+        finally:
+            self._counting.release()
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A pool pickles the context with its mapper, as in `pool.map(self.work, items)`."""

@@ -219,6 +219,7 @@ def on_a_new_executor(number):
         os.kill(int(daemon.rpartition(")")[2].split()[1]), signal.SIGKILL)
     return number
 
+os.environ["PYSPARK_PYTHON"] = sys.executable
 conf = SparkConf().setMaster(sys.argv[1]).set("spark.cores.max", 1).set("spark.ui.enabled", "false")
 with SparkContext(appName="own", conf=conf) as context:
     for name in ("first", "second"):
