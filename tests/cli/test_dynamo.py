@@ -364,6 +364,7 @@ COMMANDS = [
     "give-up",
     *("join", "leave", "replace", "remove", "plan", "commit", "transfers"),
     "convert",
+    "detach",
 ]
 
 

@@ -1,8 +1,11 @@
 """Nothing that user code has started outlives its attempt, however it tried to get away."""
 
+import contextlib
+import fcntl
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -49,6 +52,9 @@ def forks_from_daemon_to_daemon(bench: Bench) -> str:
     """Each ends at once and leaves another one behind, in a session of its own."""
     path = bench.folder / "pid"
     return f"""
+import fcntl
+lock = open({str(bench.folder / "lock")!r}, 'w')
+fcntl.flock(lock, fcntl.LOCK_EX)
 def run(count):
     while os.fork():
         os._exit(0)
@@ -58,7 +64,6 @@ def run(count):
     time.sleep(0.001)
     if count < 200:
         run(count + 1)
-    open({str(bench.folder / "survived")!r}, 'w').close()
     time.sleep(600)
 if os.fork() == 0:
     run(0)
@@ -90,13 +95,19 @@ def test_kill_leaves_no_process(bench: Bench, escape) -> None:
 @linux
 @pytest.mark.slow
 def test_a_daemon_that_keeps_forking_does_not_survive(bench: Bench) -> None:
-    """A search can miss it while it forks, so only its last process shows whether it was killed."""
+    """A search can miss it while it forks, but its lock is held as long as any process lives."""
     phase, order = bench.order(forks_from_daemon_to_daemon(bench))
     bench.executor.start(phase, order)
     bench.told("pid")
     bench.executor.kill(order.attempt)
-    with pytest.raises(AssertionError, match="a survivor"):
-        wait_until((bench.folder / "survived").exists, "a survivor")
+    wait_until(lambda: is_unlocked(bench.folder / "lock"), "the end of the daemon")
+
+
+def is_unlocked(path: Path) -> bool:
+    with path.open() as file, contextlib.suppress(BlockingIOError):
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return True
+    return False
 
 
 @linux
