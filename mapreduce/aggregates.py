@@ -121,7 +121,7 @@ def partial_mean(values: Iterable[Any]) -> Partial:
     terms = _Terms()
     floats = exact_sums(terms.finite_floats(values))
     others: list[float | Decimal] = [terms.decimals, terms.not_finite]
-    return Partial(terms.size, (*floats, *filter(None, others)))
+    return Partial(terms.size, (*floats, *(other for other in others if other)))
 
 
 class _Terms:

@@ -181,12 +181,15 @@ VALUE_COLUMNS = {
 
 @pytest.mark.parametrize("reducer", REDUCERS)
 @pytest.mark.slow
-@unshrunk
-@given(data=st.data())
-def test_pairs_and_tables_are_reduced_as_in_the_model(reducer, data):
-    types = [data.draw(st.sampled_from(list(kinds))) for kinds in (KEY_COLUMNS, VALUE_COLUMNS)]
-    keys, values = KEY_COLUMNS[types[0]], VALUE_COLUMNS[types[1]]
-    row = st.tuples(few_of(data.draw, range(len(keys))), few_of(data.draw, values))
+@pytest.mark.parametrize("value_type", VALUE_COLUMNS, ids=str)
+@settings(unshrunk, max_examples=unshrunk.max_examples // len(VALUE_COLUMNS) + 1)
+@given(data=st.data(), key_type=st.sampled_from(list(KEY_COLUMNS)), has_nulls=st.booleans())
+def test_pairs_and_tables_are_reduced_as_in_the_model(
+    reducer, value_type, data, key_type, has_nulls
+):
+    types, keys = (key_type, value_type), KEY_COLUMNS[key_type]
+    values = [value for value in VALUE_COLUMNS[value_type] if has_nulls or value is not None]
+    row = st.tuples(few_of(data.draw, range(len(keys))), st.sampled_from(values))
     rows = data.draw(several(row))
     expected = [
         (keys[place], model(reducer, [value for at, value in rows if at == place]))
@@ -196,6 +199,7 @@ def test_pairs_and_tables_are_reduced_as_in_the_model(reducer, data):
     layout = data.draw(layouts(reducer))
     assert_same(run(pairs, **layout), expected, layout)
     assert_same(run(pairs, types, **layout), expected, layout)
+    assert repr(run(pairs, types, reducer=reducer)) == repr(expected)  # in columns, if possible
 
 
 @pytest.mark.slow
