@@ -246,10 +246,11 @@ class Dispatcher:
         run, started, self.records[record.name] = resumed
         self._add_run(run)
         if ended := next(filter(None, map(self.decisions.ended, run.all_phases)), None):
+            state, reason = ended
+            reason = self._retract(run, reason)  # first, as it finds out whether parts must stay
             for done in started.done:
                 self._cleanup.add(run, done.attempt, done.result)
-            state, reason = ended
-            self._end_unstarted(run, state, self._retract(run, reason))
+            self._end_unstarted(run, state, reason)
         else:
             self._start_subjob(run, msgspec.structs.replace(started, workers=self._last_workers))
 

@@ -164,9 +164,19 @@ def commit(
             run.commit(store, results, summary)
             break
         except (DynamoError, OSError):
-            if not tries_left:
+            if tries_left:
+                time.sleep(0.5)
+            elif not _has_replaced(store, run):
                 raise
-            time.sleep(0.5)
+
+
+def _has_replaced(store: Store, run: Run) -> bool:
+    """True if the run's complete output is known to have taken the place of an older one. A write
+    can fail and still take effect, and the old output can't be put back after that."""
+    if run.is_last and run.state.replaces_output:
+        with contextlib.suppress(DynamoError, OSError):
+            return outputs.open_output("store", run.spec.output, store).is_replaced_by(run.id)
+    return False
 
 
 def retract(store: Store, run: Run, reason: str) -> None:
@@ -189,7 +199,8 @@ def retract(store: Store, run: Run, reason: str) -> None:
 
 
 def _restore(store: Store, run: Run, reason: str) -> None:
-    """Put back the output that a failed commit was to replace."""
+    """Put back the output that a failed commit was to replace. Raises `JobFailed`, which says what
+    the folder has, unless that is the old output."""
     run.keep_parts = True  # the new output may be complete, and the old one deleted
     try:
         output = outputs.open_output("store", run.spec.output, store)
@@ -199,9 +210,18 @@ def _restore(store: Store, run: Run, reason: str) -> None:
         raise JobFailed(
             run.spec.name,
             "could not be committed",
-            f"{reason}\nand the last good output could not be put back yet: {error}\n"
-            f"it is not lost: `mapreduce run_job {run.spec.name}` restores it first",
+            f"{reason}\nand {run.spec.output} could not be checked or restored: {error}\n"
+            "if it has a _SUCCESS, it is complete: it is the new output if that file names the run "
+            f"{run.id}, else the old one; if it has none, `mapreduce run_job {run.spec.name}` "
+            "restores the old output first",
         ) from error
+    if run.keep_parts:
+        raise JobFailed(
+            run.spec.name,
+            "could not confirm its commit in time",
+            f"{reason}\nbut its new output in {run.spec.output} is complete, and has replaced the "
+            "old one",
+        )
 
 
 def discard(store: Store, run: Run, attempt: AttemptId, result: TaskResult) -> None:

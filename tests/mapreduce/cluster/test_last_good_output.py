@@ -86,6 +86,47 @@ def test_it_comes_back_after_a_commit_that_fails(masters, refusals):
     assert parts(store) == [NEW, NEW]
 
 
+class Unconfirming(MemoryStore):
+    """Once `silences` is set, it writes `_SUCCESS` without a reply, and then leaves that many reads
+    of it without one."""
+
+    silences = None
+    _left = 0
+
+    def put(self, key, value, **options):
+        written = super().put(key, value, **options)
+        if key.endswith("/_SUCCESS") and self.silences is not None:
+            self._left = self.silences
+            raise Unreachable("no node answers")
+        return written
+
+    def get(self, key, **options):
+        if key.endswith("/_SUCCESS") and self._left:
+            self._left -= 1
+            raise Unreachable("no node answers")
+        return super().get(key, **options)
+
+
+@pytest.mark.parametrize(
+    ("silences", "state", "error"),
+    [
+        (0, JobState.SUCCEEDED, ""),
+        (1, JobState.FAILED, "its new output in /out/wc is complete"),
+        (2, JobState.FAILED, "it is the new output if that file names the run"),
+    ],
+)
+def test_a_job_tells_that_its_unconfirmed_commit_took_effect(masters, silences, state, error):
+    store, worker = with_texts(Unconfirming()), TaskServer()
+    term = masters.lead(store)
+    start_replacing(term, store, worker)
+    store.silences = silences
+    record = work(term, store, worker, NEW)
+    assert record.state is state
+    assert error in record.error
+    assert parts(store) == [NEW, NEW]
+    assert not [key for key in store.list("job:") if ".backup:" in key]
+
+
 @pytest.mark.slow
 def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters):
     workers = []
@@ -105,10 +146,10 @@ def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters)
 
     states = set()
     for term, store in cut(masters, start, commit):
-        state = work(term, store, TaskServer(), NEW).state
-        states.add(state)
+        record = work(term, store, TaskServer(), NEW)
+        states.add(record.state)
         is_new = b'"run"' in output(store)["/out/wc/_SUCCESS"]
-        assert is_new or state is JobState.FAILED
+        assert is_new == (record.state is JobState.SUCCEEDED or "has replaced" in record.error)
         assert parts(store) == [NEW if is_new else OLD] * 2
         assert not [key for key in store.list("job:") if ".backup:" in key]
     assert states == {JobState.SUCCEEDED, JobState.FAILED}
