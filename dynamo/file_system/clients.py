@@ -34,10 +34,14 @@ def config_path(given: LocalPath | None) -> Path:
 
 
 def of_config(path: Path, key: LocalPath | None) -> Client:
-    cluster = _cluster(path, path.stat().st_mtime_ns if path.exists() else 0)
-    key = keyfiles.of_cluster(cluster.keys) if key is None else key
+    cluster = _cluster(path)
     addresses = tuple(cluster.node_addresses.values())
-    return of_nodes(addresses, key, cluster.timeout_s, cluster.required_name)
+    return of_nodes(addresses, key_for(path, key), cluster.timeout_s, cluster.required_name)
+
+
+def key_for(path: Path, key: LocalPath | None) -> LocalPath:
+    """The key file for the cluster of the configuration file `path`, unless `key` names one."""
+    return keyfiles.of_cluster(_cluster(path).keys) if key is None else key
 
 
 def of_nodes(
@@ -52,6 +56,10 @@ def of_nodes(
     return _clients[cluster]
 
 
+def _cluster(path: Path) -> config.ClusterConfig:
+    return _load(path, path.stat().st_mtime_ns if path.exists() else 0)
+
+
 @lru_cache(maxsize=1)
-def _cluster(path: Path, modified_ns: int) -> config.ClusterConfig:
+def _load(path: Path, modified_ns: int) -> config.ClusterConfig:
     return config.load(path)

@@ -13,7 +13,7 @@ from fsspec.core import get_compression
 from fsspec.implementations.local import LocalFileSystem
 from fsspec.spec import AbstractBufferedFile
 
-from dynamo import addresses, files, paths
+from dynamo import addresses, files, keyfiles, paths
 from dynamo.errors import FileMissing, IsAFolder, RequestError
 from dynamo.file_system import clients
 from dynamo.file_system.clients import address_in
@@ -64,6 +64,13 @@ class DynamoFileSystem(FileTree):
         if self._addresses:
             return clients.of_nodes(self._addresses, self._key)
         return clients.of_config(clients.config_path(self._config), self._key)
+
+    @property
+    def person(self) -> str:
+        """The name of the key that `store` uses; "" if there is none."""
+        if self._addresses:
+            return keyfiles.person(self._key)
+        return keyfiles.person(clients.key_for(clients.config_path(self._config), self._key))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _unpickled, (type(self), self.storage_options, self._local_files())

@@ -5,6 +5,7 @@ the digests (`mapreduce.data.digests`) of the pickled files of a run, at keys th
 write. docs/security.md has the rules for readers.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 
 import msgspec
@@ -47,14 +48,19 @@ class _Record(msgspec.Struct):
 
 def own_run(store: Store, folder: str, person: str) -> str:
     """The run of a job of `person` whose output the folder claims to be; "" if there is none. Only
-    the run's digests can confirm the claim."""
+    the run's digests can confirm the claim. `folder` is a path in `store`, or its URL."""
+    folder = _in_store(folder)
     try:
         success = b"".join(files.read(store, f"{folder}/{SUCCESS}"))
         stored = store.get(store_keys.status(msgspec.json.decode(success, type=_Summary).job))
         record = msgspec.json.decode(stored.value or b"", type=_Record)
     except (FileMissing, CorruptData, RequestError, *UNDECODABLE):
         return ""
-    if record.owner != person or record.output.rstrip("/") != folder:
+    if record.owner != person or _in_store(record.output) != folder:
         return ""
     # The stored record says "running" for a moment after the commit.
     return record.run if record.state is not JobState.FAILED else ""
+
+
+def _in_store(folder: str) -> str:
+    return re.sub("^dynamo://[^/]*", "", folder).rstrip("/")

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from dynamo.store import Store
 from mapreduce.data import formats, inputs, outputs, sampling
 from mapreduce.data.inputs import Files, InputSpec, Split
+from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece
 from mapreduce.errors import OutputChanged
@@ -130,6 +131,8 @@ class Run:
         self._code = code if code is not None and len(code) <= SENT_CODE_BYTES else None
         self._subjobs = subjobs(spec)
         self._splits: list[Split] = []
+        self._step_digests: dict[str, bytes] = {}
+        """Of the files that the step before has written, by name. A master stores them instead."""
         self._pieces: list[list[Piece]] | None = None
         self.updates = MapOutputUpdates()
         """For the current subjob's reduces that started early."""
@@ -259,7 +262,17 @@ class Run:
                 skipping=skipping and not left,
             )
         split, limit = self.splits[index], self._records_left(map_results)
-        return TaskSpec(attempt=attempt, split=split, limit=limit, skipping=skipping)
+        digests = self._digests_for(split)
+        return TaskSpec(
+            attempt=attempt, split=split, limit=limit, skipping=skipping, digests=digests
+        )
+
+    def _digests_for(self, split: Split) -> dict[str, bytes]:
+        """See `TaskSpec.digests`. A file that no task wrote gets those of an empty file."""
+        if self.phase.step == 0 or not is_url(self._work):
+            return {}
+        paths = (part.path for part in split.slices)
+        return {path: self._step_digests.get(path.rpartition("/")[2], b"") for path in paths}
 
     def _is_skipping(self, failures: int) -> bool:
         """True when a task should search for bad records: it has failed twice or has one attempt
@@ -420,6 +433,8 @@ class Run:
             between = store_keys.step_digests(self.id, self.phase.step)
             prefix = store_keys.output_digests(self.id) if self._is_final else between
             provenance.save_digests(store, prefix, self.digests(parts))
+        else:
+            self._step_digests = self.digests(parts)
 
     def advance(self, status: JobStatus, results: Sequence[TaskResult]) -> None:
         """Continue with the next subjob, as the current one has succeeded."""

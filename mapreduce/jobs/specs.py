@@ -189,6 +189,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_default
     """Process only this range of records, or of groups in a reduce task, and keep no output."""
     without: tuple[int, ...] = ()
     """The indexes of records to skip, in reading order."""
+    digests: dict[str, bytes] = {}
+    """Those of the split's files, by path, if they are data between steps at a URL."""
 
     def with_update(self, update: MapOutputUpdate) -> "TaskSpec":
         """A copy that includes the pieces of `update`, which may replace earlier ones."""

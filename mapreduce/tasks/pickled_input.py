@@ -1,17 +1,19 @@
-"""Decides how far a map task on a cluster trusts the pickled files of its split.
+"""Decides how far a map task trusts the pickled files of its split.
 
 Files that a job of the same owner wrote are verified, and may contain any objects. Other files in
-the store may contain only plain data, if other people can write there.
+a store may contain only plain data, if other people can write there.
 """
 
 import functools
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from dynamo.store import Store
 from mapreduce.data.digests import Verifier
 from mapreduce.data.inputs import Slice
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import InputFile, InputSource
+from mapreduce.data.locations import links
 from mapreduce.errors import OutputChanged
 from mapreduce.jobs import provenance, store_keys
 from mapreduce.tasks.attempt_context import AttemptContext
@@ -21,25 +23,45 @@ UNTRUSTED_FORMAT = "pickle:trust=no"
 
 def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> set[str]:
     """Make `sources` verify the files that have digests. Returns the paths of the files that have
-    to be read in `UNTRUSTED_FORMAT`."""
-    paths = {part.path for part in slices if _is_in_store(part)}
-    if task.environment.files != "store" or not paths:
+    to be read in `UNTRUSTED_FORMAT`. All slices are of one input."""
+    if not slices:
         return set()
-    is_shared = provenance.has_other_writers(task.environment.store, task.subjob.spec.owner)
-    if not is_shared and task.subjob.step == 0:
-        return set()  # the owner may edit their own input
-    digests = _digests(task, {part.path for part in slices if part.source == "store"})
-    sources["store"] = _VerifiedSource(sources["store"], digests)
-    return paths - digests.keys() if is_shared else set()
+    paths, source = {part.path for part in slices}, slices[0].source
+    shared = _shared_store(task, slices[0])
+    digests = task.task_spec.digests
+    # The owner may edit an input that nobody else can write, but never the data between steps.
+    if task.subjob.step and source == "store":
+        digests = _digests(task, paths, task.environment.store, task.subjob.spec.owner)
+    elif shared and source != "key":
+        digests = _digests(task, paths, *shared)
+    sources[source] = _VerifiedSource(sources[source], digests)
+    return paths - digests.keys() if shared else set()
 
 
-def _is_in_store(part: Slice) -> bool:
-    return part.source in ("store", "key") or "dynamo://" in part.path
+def _shared_store(task: AttemptContext, part: Slice) -> tuple[Store, str] | None:
+    """The store of an input and the person who reads it, if others can write there."""
+    return next((one for one in _stores(task, part) if provenance.has_other_writers(*one)), None)
 
 
-def _digests(task: AttemptContext, paths: Iterable[str]) -> dict[str, bytes]:
-    """The digests of those files that the step before, or another job of the owner, wrote."""
-    store, subjob = task.environment.store, task.subjob
+def _stores(task: AttemptContext, part: Slice) -> Iterator[tuple[Store, str]]:
+    spec = task.subjob.spec
+    if part.source in ("store", "key"):
+        yield task.environment.store, spec.owner
+    elif part.source == "url" and task.subjob.step == 0:
+        from mapreduce.data import remote  # slow to import
+
+        # The job's own URL decides, because other people may have named the files.
+        for url in links(spec.inputs[part.input].path):
+            if url.partition("://")[0] == "dynamo":
+                fs, _ = remote.opened(url)
+                yield fs.store, spec.owner or fs.person  # only jobs on a cluster have an owner
+
+
+def _digests(
+    task: AttemptContext, paths: Iterable[str], store: Store, person: str
+) -> dict[str, bytes]:
+    """The digests of those files that the step before, or another job of `person`, wrote."""
+    subjob = task.subjob
     folders = defaultdict(list)
     for path in paths:
         folder, _, name = path.rpartition("/")
@@ -48,7 +70,7 @@ def _digests(task: AttemptContext, paths: Iterable[str]) -> dict[str, bytes]:
     for folder, names in folders.items():
         if subjob.step:
             prefix = store_keys.step_digests(subjob.run, subjob.step - 1)
-        elif run := provenance.own_run(store, folder, subjob.spec.owner):
+        elif run := provenance.own_run(store, folder, person):
             prefix = store_keys.output_digests(run)
         else:
             continue

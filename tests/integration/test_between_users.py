@@ -26,9 +26,13 @@ from dynamo.manifest import Chunk
 from mapreduce import Cluster, Job, Mapper, Reducer, Step
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.run import Run
+from mapreduce.runners import spark_context
 from tests.integration.test_keys import Keyed
 from tests.mapreduce.data.formats.reads import encoded
+from tests.mapreduce.sandboxes import needs_bwrap
 from tests.running import running
+from tests.spark import needs_spark, stop_java
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
@@ -39,12 +43,19 @@ CONTROLS = "\x1b]2;x\x07\x9b\x08"
 ESCAPED = r"\x1b]2;x\x07\x9b\x08"
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("shared")
-    config = write_config(folder, nodes=1, masters=1, workers=1, slots=1, settings=SETTING)
+@contextlib.contextmanager
+def started(folder, settings=SETTING, **options):
+    config = write_config(
+        folder, nodes=1, masters=1, workers=1, slots=1, settings=settings, **options
+    )
     with running(config) as servers:
         yield Keyed(config, servers, folder)
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with started(tmp_path_factory.mktemp("shared")) as cluster:
+        yield cluster
 
 
 @pytest.fixture(scope="module")
@@ -185,6 +196,123 @@ def change_in_place(store, path):
     store.put(manifest.chunk_keys[0], content)
     extent = replace(manifest.extents[0], chunks=(Chunk(len(content), zlib.crc32(content)),))
     store.put(path, msgspec.msgpack.encode(replace(manifest, extents=(extent,))))
+
+
+@needs_bwrap
+def test_sandboxed_tasks_follow_the_same_rules(tmp_path):
+    with (
+        started(tmp_path, worker_settings="sandbox = bwrap") as cluster,
+        Cluster(cluster.config.path, key=cluster.add("ann", Role.USER)) as ann,
+        Cluster(cluster.config.path, key=cluster.add("eve", Role.USER)) as eve,
+    ):
+        job = Job(
+            "steps", steps=[Step(mapper=paths_mapper(), reducer=Reducer), Step(mapper=Mapper)]
+        )
+        result = ann.submit(job, "range:200").results()
+        assert sorted(result) == read_in_a_job(ann, result.output) == OBJECTS
+        with pytest.raises(JobFailed, match="only as plain data"):
+            read_in_a_job(eve, result.output)
+        put(eve, f"{result.output}/{result.parts[0]}", encoded("pickle", [(1, "forged")]))
+        with pytest.raises(JobFailed, match="was changed after"):
+            read_in_a_job(ann, result.output)
+
+
+@pytest.fixture(scope="module")
+def spark(cluster, ann):
+    settings = {f"spark.executorEnv.{name}": value for name, value in environment(cluster).items()}
+    with spark_context.opened(spark_context.DEFAULTS, "local[1]", settings):
+        yield
+    stop_java()
+
+
+@pytest.fixture
+def as_ann(cluster, ann, monkeypatch):
+    for name, value in environment(cluster).items():
+        monkeypatch.setenv(name, value)
+
+
+@pytest.fixture(
+    scope="module", params=["inline", "local", pytest.param("spark", marks=needs_spark)]
+)
+def runner(request):
+    if request.param == "spark":
+        request.getfixturevalue("spark")
+    return request.param
+
+
+def read_outside(runner, url, input_format="pickle"):
+    return sorted(Job("read", mapper=Mapper, input_format=input_format).run(url, runner=runner))
+
+
+@pytest.mark.usefixtures("as_ann")
+def test_every_runner_checks_its_input(cluster, ann, eve, runner):
+    result = objects_of(ann, runner, reducers=1)
+    url = f"dynamo://{cluster.nodes[0]}{result.output}"
+    assert read_outside(runner, url) == OBJECTS
+    put(eve, f"{result.output}/part-00007", encoded("pickle", OBJECTS))
+    with pytest.raises(DynamoError, match="only as plain data"):
+        read_outside(runner, f"{url}/part-00007")
+    put(eve, f"{result.output}/part-00000", encoded("pickle", [(1, "forged")]))
+    with pytest.raises(DynamoError, match="was changed after"):
+        read_outside(runner, f"dynamo://{result.output}/part-00000")
+
+
+@pytest.mark.usefixtures("as_ann")
+@pytest.mark.parametrize(
+    "url", ["dynamo:///up/{}", "dynamo:///u*/{}", "simplecache::dynamo:///up/{}"]
+)
+def test_uploads_are_plain_data_under_any_url(eve, url):
+    put(eve, "/up/plain", encoded("pickle", [(1, "one")]))
+    put(eve, "/up/objects", encoded("pickle", OBJECTS))
+    assert read_outside("inline", url.format("plain")) == [(1, "one")]
+    with pytest.raises(DynamoError, match="only as plain data"):
+        read_outside("inline", url.format("objects"))
+    assert read_outside("inline", url.format("objects"), "pickle:trust=yes") == OBJECTS
+
+
+@pytest.mark.parametrize("settings", ["", SETTING], ids=["no keys", "one person"])
+def test_without_other_writers_uploads_may_be_any_objects(tmp_path, monkeypatch, settings):
+    with started(tmp_path, settings) as cluster:
+        key = cluster.add("ann", Role.USER) if settings else ""
+        monkeypatch.setenv("DYNAMO_KEY", key)
+        with cluster.client(key) as store:
+            files.write(store, "/objects", io.BytesIO(encoded("pickle", OBJECTS)))
+        assert read_outside("inline", f"dynamo://{cluster.nodes[0]}/objects") == OBJECTS
+
+
+@pytest.mark.parametrize("merged", [False, True])
+@pytest.mark.usefixtures("as_ann")
+def test_every_runner_checks_its_result(eve, runner, merged):
+    last = Step(mapper=Mapper, reducer=Reducer, reducers=2, total_order=True)
+    job = Job(
+        "steps", steps=[Step(mapper=paths_mapper()), last], output_format="pickle", merged=merged
+    )
+    folder = f"/out/{runner}-{merged}"
+    result = job.run("range:200", output=f"dynamo://{folder}", runner=runner)
+    assert list(result) == OBJECTS
+    put(eve, f"{folder}/{result.parts[-1]}", encoded("pickle", [(1, "forged")]))
+    with pytest.raises(OutputChanged):
+        list(result)
+
+
+@needs_spark
+@pytest.mark.usefixtures("spark", "as_ann")
+def test_spark_checks_the_data_between_steps(eve, monkeypatch):
+    advance = Run.advance
+
+    def change_and_advance(*arguments):
+        [path] = (key for key in eve.store.list("/out/between/") if key.endswith("/part-00000"))
+        forged = encoded("pickle", [(7, 7)])
+        assert len(forged) == files.stat(eve.store, path).size_bytes
+        put(eve, path, forged)
+        advance(*arguments)
+
+    monkeypatch.setattr(Run, "advance", change_and_advance)
+    job = Job(
+        "steps", steps=[Step(mapper=Mapper, reducer=Reducer, reducers=1), Step(mapper=Mapper)]
+    )
+    with pytest.raises(JobFailed, match="was changed after"):
+        job.run("range:1", output="dynamo:///out/between", runner="spark")
 
 
 def test_control_characters_of_a_job_are_shown_as_escapes(cluster, ann, eve, capsys):
