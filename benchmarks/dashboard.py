@@ -25,7 +25,8 @@ from benchmarks.measured import ROOT
 from benchmarks.programs.model_nodes import PARTITIONS
 from benchmarks.tasks import Nothing, processor_s
 from dynamo.cli.cluster_processes import servers
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
 from mapreduce import Job, Reducer
 from mapreduce.cluster import history

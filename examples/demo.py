@@ -28,8 +28,9 @@ from dynamo.cli.cluster_keys import SETTING
 from dynamo.cli.cluster_processes import ClusterProcesses
 from dynamo.cli.ending import held_back
 from dynamo.cli.examples_command import EXAMPLES
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
 from dynamo.cli.options import open_store
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.store import Store

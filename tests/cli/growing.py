@@ -9,7 +9,8 @@ from click.testing import CliRunner, Result
 
 from dynamo.cli.cluster_processes import ClusterProcesses, servers
 from dynamo.cli.dynamo import main
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
 from tests.waiting import wait_until
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]

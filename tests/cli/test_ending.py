@@ -13,7 +13,8 @@ import pytest
 
 from dynamo.cli import ending, file_transfer
 from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
+from dynamo.cli.ports import free_ports
 from dynamo.config import load
 from dynamo.files import CHUNK_BYTES
 from dynamo.store import MemoryStore

@@ -15,9 +15,10 @@ from dynamo.cli import cluster_processes
 from dynamo.cli.cluster_processes import ClusterProcesses
 from dynamo.cli.dynamo import main as dynamo_main
 from dynamo.cli.errors import CommandError
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
+from dynamo.cli.ports import free_ports
 from dynamo.config import load
 from tests.cli.conftest import done, failed
 from tests.cli.sshd import ROOT, SshServer, ssh_server

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from tests.cli.sshd import ROOT, SSHD, with_its_folder
 
 PAGE = (ROOT / "docs" / "hosts.md").read_text("utf-8")

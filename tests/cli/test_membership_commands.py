@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from dynamo.cli.errors import CommandError
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.net import admin, inspect
 from dynamo.net.client import Client
 from dynamo.protocol.messages import Get, GetReply, Item, Put, PutReply

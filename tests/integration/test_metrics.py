@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 import zerorpc
 
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
 from dynamo.net import exporter, node_metrics
 from dynamo.net.exporter import Metric

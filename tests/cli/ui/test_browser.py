@@ -14,8 +14,9 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from dynamo import files, keyfiles
 from dynamo.cli import job_creation, options
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
 from dynamo.cli.options import open_store
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig
 from tests.running import running
 

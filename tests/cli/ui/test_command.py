@@ -11,8 +11,9 @@ from click.testing import CliRunner, Result
 
 from dynamo.cli import ui_command
 from dynamo.cli.cluster_processes import ClusterProcesses, servers
-from dynamo.cli.local_cluster import free_ports, write_config
+from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import ConfigError
 from tests.running import running

@@ -11,7 +11,7 @@ import zerorpc
 from msgspec.structs import replace
 
 from dynamo import keyfiles, people
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.errors import Unreachable
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.access import AccessControl, caller

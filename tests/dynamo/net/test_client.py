@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from dynamo.cli.cluster_processes import ClusterProcesses, servers
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig
 from dynamo.errors import (
     BatchFailed,

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from tests.waiting import DEADLINE_S
 
 BUSY_CLIENTS = """

@@ -12,7 +12,7 @@ from click.testing import CliRunner, Result
 
 from dynamo.cli.cluster_processes import ClusterProcesses
 from dynamo.cli.dynamo import main
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig
 from dynamo.disk.contract import Write, copy_key
 from dynamo.disk.engines import default_engine, disk_class

@@ -12,7 +12,7 @@ import pytest
 import zerorpc
 from zmq.constants import PAIR
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.errors import DynamoError, Overloaded, Unreachable
 from dynamo.net import link, queue, wire
 from dynamo.net.link import Link, PeerStopped, Prepare

@@ -6,7 +6,7 @@ from typing import Any
 import gevent
 import pytest
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.disk.contract import INDEXED, MemoryDisk, Write
 from dynamo.errors import NodeFailed, Unreachable
 from dynamo.net import loop, queue, wire

@@ -14,7 +14,7 @@ from gevent.event import Event
 from gevent.socket import create_connection, socket
 from zmq.sugar.frame import Frame
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.net import rpc
 from dynamo.net.rpc import Server
 from tests.waiting import DEADLINE_S, yield_until

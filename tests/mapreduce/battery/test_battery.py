@@ -11,7 +11,7 @@ import pytest
 
 from dynamo import config
 from dynamo import files as store_files
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.net.client import Client
 from mapreduce import Input, Job, Reducer
 from mapreduce.api import Pair

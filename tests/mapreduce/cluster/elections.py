@@ -4,7 +4,7 @@ import functools
 from collections.abc import Callable
 from pathlib import Path
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.keyfiles import KeyFile
 from mapreduce.cluster.election import Election
 from tests.waiting import wait_until

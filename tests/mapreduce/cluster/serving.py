@@ -18,7 +18,7 @@ from types import TracebackType
 from typing import Any
 
 from dynamo import files
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.config import MasterConfig
 from dynamo.store import Written
 from mapreduce.cluster import master, worker

@@ -9,7 +9,7 @@ from pathlib import Path
 import gevent
 import pytest
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.errors import Unreachable
 from dynamo.net.hub import HubThread
 from dynamo.net.rpc import Server

@@ -2,7 +2,7 @@
 
 import gevent
 
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.net.access import connection
 from dynamo.net.connection import Connection
 from dynamo.net.rpc import Server

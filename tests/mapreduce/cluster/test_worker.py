@@ -12,7 +12,7 @@ import pytest
 import zerorpc
 
 from dynamo import files
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.config import MasterConfig
 from dynamo.errors import DynamoError
 from mapreduce.cluster import messages

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from dynamo import config, files
-from dynamo.cli.local_cluster import free_ports
+from dynamo.cli.ports import free_ports
 from dynamo.errors import ConfigError
 from dynamo.net.client import Client
 from examples import hadoop_wordcount
