@@ -91,6 +91,8 @@ class Connection:
             self._monitored.disable_monitor()
             self._rpc.close()
             raise no_socket(error) from error
+        # No limit: a full queue would block ZeroMQ's thread, and so all sockets of the context.
+        self._events.rcvhwm = 0
         self._events.connect(monitor)
         self._ready = get_hub().loop.io(self._events.FD, 1)
         self._ready.start(self._read_events)
@@ -143,6 +145,7 @@ class Connection:
                 self.lost = self._reason(Event(int.from_bytes(event[:2], sys.byteorder)))
         if self.lost is not None:
             self._ready.stop()
+            self._monitored.disable_monitor()  # each attempt to connect again would add an event
             for caller in list(self._callers):
                 caller.throw(_error(self.lost))
 

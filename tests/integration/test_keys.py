@@ -118,7 +118,7 @@ def test_nobody_but_a_server_can_call_as_a_member(cluster: Keyed, ann: str) -> N
         SocketContext(keyfiles.read(ann)) as context,
         pytest.raises(zerorpc.RemoteError, match=r"only members .* can call as 'n2'"),
     ):
-        on_connection(cluster.nodes[0], 5.0, context, lambda node: node("exchange", frame))
+        on_connection(cluster.nodes[0], DEADLINE_S, context, lambda node: node("exchange", frame))
 
 
 def test_a_user_can_change_neither_members_nor_keys_nor_records_of_jobs(
