@@ -33,10 +33,10 @@ def config_path(given: LocalPath | None) -> Path:
     return Path(given or os.environ.get(config.ENVIRONMENT) or "cluster.ini").absolute()
 
 
-def of_config(path: Path, key: LocalPath | None) -> Client:
+def client_of_config(path: Path, key: LocalPath | None) -> Client:
     cluster = _cluster(path)
     addresses = tuple(cluster.node_addresses.values())
-    return of_nodes(addresses, key_for(path, key), cluster.timeout_s, cluster.required_name)
+    return client_of_nodes(addresses, key_for(path, key), cluster.timeout_s, cluster.required_name)
 
 
 def key_for(path: Path, key: LocalPath | None) -> LocalPath:
@@ -44,7 +44,7 @@ def key_for(path: Path, key: LocalPath | None) -> LocalPath:
     return keyfiles.of_cluster(_cluster(path).keys) if key is None else key
 
 
-def of_nodes(
+def client_of_nodes(
     addresses: tuple[str, ...], key: LocalPath | None, timeout_s: float = 10.0, name: str = ""
 ) -> Client:
     """The client of this process for a cluster. A forked child makes its own."""

@@ -15,8 +15,13 @@ from fsspec.spec import AbstractBufferedFile
 
 from dynamo import addresses, files, keyfiles, paths
 from dynamo.errors import FileMissing, IsAFolder, RequestError
-from dynamo.file_system import clients
-from dynamo.file_system.clients import address_in
+from dynamo.file_system.clients import (
+    address_in,
+    client_of_config,
+    client_of_nodes,
+    config_path,
+    key_for,
+)
 from dynamo.file_system.downloads import download
 from dynamo.file_system.selection import Pair, Selector
 from dynamo.file_system.tree import FileTree
@@ -62,15 +67,15 @@ class DynamoFileSystem(FileTree):
     def store(self) -> Store:
         """The client of the store, which all file systems of a process share."""
         if self._addresses:
-            return clients.of_nodes(self._addresses, self._key)
-        return clients.of_config(clients.config_path(self._config), self._key)
+            return client_of_nodes(self._addresses, self._key)
+        return client_of_config(config_path(self._config), self._key)
 
     @property
     def person(self) -> str:
         """The name of the key that `store` uses; "" if there is none."""
         if self._addresses:
             return keyfiles.person(self._key)
-        return keyfiles.person(clients.key_for(clients.config_path(self._config), self._key))
+        return keyfiles.person(key_for(config_path(self._config), self._key))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _unpickled, (type(self), self.storage_options, self._local_files())
@@ -78,7 +83,7 @@ class DynamoFileSystem(FileTree):
     def _local_files(self) -> dict[str, Path]:
         """The absolute paths that the options `config` and `key` stand for in this process."""
         key = {"key": Path(self._key).absolute()} if self._key else {}
-        return key if self._addresses else {"config": clients.config_path(self._config), **key}
+        return key if self._addresses else {"config": config_path(self._config), **key}
 
     # Paths ---------------------------------------------------------------------------------------
 

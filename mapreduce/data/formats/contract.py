@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Literal, Protocol
 from mapreduce.api import Pair
 from mapreduce.data import codecs
 from mapreduce.data.codecs import Codec, Compressor
-from mapreduce.data.formats import arrays
+from mapreduce.data.formats.arrays import in_full
 from mapreduce.data.formats.ranges import BlocksReader, whole_file
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord, JobError, NotAPair, is_pair
@@ -224,7 +224,7 @@ class BlockEncoder:
         self.next_pairs = FIRST_PAIRS
 
     def add(self, pairs: list[Pair]) -> bytes:
-        with arrays.in_full():
+        with in_full():
             data = self._write(checked(pairs))
         self.next_pairs = fitting_pairs(len(pairs), len(data))
         return self._compressed(self._with_head(data))
