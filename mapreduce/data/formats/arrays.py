@@ -4,6 +4,7 @@ rounds to eight digits, and breaks lines. This module does not import numpy, whi
 import contextlib
 import re
 import sys
+from collections.abc import Iterator
 from typing import Any
 
 _ROW_BREAK = re.compile(r"(\],?)\n+ +(?=\[)")
@@ -14,15 +15,20 @@ def may_exist() -> bool:
     return "numpy" in sys.modules
 
 
-def in_full() -> contextlib.AbstractContextManager[Any]:
-    """A block in which arrays have all their items and digits, also inside lists and dicts."""
-    options = getattr(sys.modules.get("numpy"), "printoptions", None)
-    if options is None:
-        return contextlib.nullcontext()
-    block: contextlib.AbstractContextManager[Any] = options(
-        threshold=sys.maxsize, linewidth=sys.maxsize, floatmode="unique"
-    )
-    return block
+@contextlib.contextmanager
+def in_full() -> Iterator[None]:
+    """A block in which arrays have all their items and digits, also inside lists and dicts, and
+    the series and frames of pandas all their items."""
+    with contextlib.ExitStack() as stack:
+        if options := getattr(sys.modules.get("numpy"), "printoptions", None):
+            stack.enter_context(
+                options(threshold=sys.maxsize, linewidth=sys.maxsize, floatmode="unique")
+            )
+        # pandas has DataFrame only once its options exist; another thread may be importing it.
+        if (pandas := sys.modules.get("pandas")) and hasattr(pandas, "DataFrame"):
+            for limit in ("max_rows", "max_columns", "max_seq_items", "max_colwidth"):
+                stack.enter_context(pandas.option_context(f"display.{limit}", None))
+        yield
 
 
 def in_one_line(value: Any) -> Any:

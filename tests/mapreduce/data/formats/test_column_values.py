@@ -119,6 +119,13 @@ def test_text_has_every_item_and_digit_of_an_array(name, wrap):
     assert np.get_printoptions() == before
 
 
+@pytest.mark.parametrize("wrap", [pd.Series, pd.Index, lambda items: pd.DataFrame([items])])
+def test_text_has_every_item_of_a_value_of_pandas(wrap):
+    words = [f"word{number}" for number in range(200)]
+    content = encoded("text:keys=no", [(None, wrap(words))])
+    assert re.findall(r"word\d+", content.decode()) == words
+
+
 @pytest.mark.parametrize("other", [None, 0.5])
 def test_to_pandas_keeps_large_integers(other):
     class Ids(Mapper):
