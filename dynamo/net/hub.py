@@ -46,6 +46,7 @@ class HubThread:
         self._pid = os.getpid()
         self._closed = ""
         """Why it is closed, as the message of an error; "" while it is open."""
+        self._close_called = False
         self.at_end: Callable[[str], object] = lambda reason: None
         """Called in the hub when it ends, with the message for those that still wait."""
         self._started = Event()
@@ -95,15 +96,17 @@ class HubThread:
 
     def close(self, timeout_s: float | None = None) -> bool:
         """Run all posted functions, then end the thread; wait at most `timeout_s` for that. False
-        if it was not usable."""
-        if not self.is_usable:
+        in a forked child and after the first call; True tells the caller to free its sockets."""
+        if self._close_called or self._pid != os.getpid():
             return False
         with self._posting:
-            if self._closed:
+            if self._close_called:
                 return False
-            self._closed = CLOSED
-            self._posted.append(self._stop.set)
-            self._wake.send()
+            self._close_called = True
+            if not self._closed:  # else the thread has failed, and ends by itself
+                self._closed = CLOSED
+                self._posted.append(self._stop.set)
+                self._wake.send()
         if current_thread() is not self._thread:  # the garbage collector may close from any thread
             self._thread.join(timeout_s)
         return True

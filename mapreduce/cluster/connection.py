@@ -284,9 +284,10 @@ class _Hub:
         """Run `function` in a greenlet of the thread; returns or raises what it does."""
         with self._starting:
             if self._thread is None or not self._thread.is_usable:
+                thread = HubThread("master-client")  # first, as Ctrl-C may interrupt its start
                 self._sockets = _Sockets(self._key, self._cluster)
-                self._thread = HubThread("master-client")
-                self._thread.at_end = self._sockets.close
+                thread.at_end = self._sockets.close
+                self._thread = thread
             thread, sockets = self._thread, self._sockets
         return thread.call(lambda: function(sockets))
 

@@ -28,7 +28,10 @@ def in_notebook(call: Callable[[], object]) -> list[str]:
     interrupts: list[int] = []
 
     def is_waiting() -> bool:
-        return sys._current_frames()[main].f_code is threading.Condition.wait.__code__
+        """For a reply, and not for the event that the client's thread has started."""
+        frame = sys._current_frames()[main]
+        waits = frame.f_code is threading.Condition.wait.__code__
+        return waits and frame.f_back.f_code is not threading.Event.wait.__code__
 
     def interrupt() -> bool:
         signal.pthread_kill(main, signal.SIGINT)

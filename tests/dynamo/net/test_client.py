@@ -263,6 +263,7 @@ def test_an_error_in_the_thread_of_a_client_ends_all_its_calls(
         with pytest.raises(Unreachable, match="has failed, make a new one"):
             later()
     client.close()
+    assert client._context.closed
 
 
 any_call = pytest.mark.parametrize(
