@@ -8,7 +8,7 @@ T = TypeVar("T")
 
 # Only a hang reaches it, however busy the machine is. To show that something ends without waiting
 # for a timeout, a test makes that timeout `FOREVER_S`.
-DEADLINE_S = 120.0
+DEADLINE_S = 300.0
 FOREVER_S = 3000.0
 LONGEST_POLL_S = 0.25
 

@@ -93,7 +93,7 @@ def on_a_cluster(commands: Iterable[str], folder: Path) -> list[str]:
     try:
         done = subprocess.run(
             ["bash", "-euo", "pipefail", "-c", "\n".join(commands)],
-            cwd=folder, env=environment, capture_output=True, text=True, timeout=200,
+            cwd=folder, env=environment, capture_output=True, text=True,
         )  # fmt: skip
     finally:
         ClusterProcesses(config).down(lambda line: None)

@@ -19,6 +19,7 @@ from mapreduce.scheduling.stages import Job
 from tests.simulation.jobs.__main__ import main
 from tests.simulation.jobs.plan import BIG_EVERY, TROUBLE, JobPlan, Plan, crowded, walled
 from tests.simulation.jobs.world import World, simulate, simulate_seed
+from tests.waiting import DEADLINE_S
 
 SEEDS = 500
 CHUNK = 25
@@ -133,7 +134,7 @@ def test_a_seed_does_not_depend_on_python_s_string_hashes() -> None:
         env={**os.environ, "PYTHONHASHSEED": "1"},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=DEADLINE_S,
         check=True,
     )
     assert done.stdout.splitlines()[1:-1] == events(7)

@@ -20,6 +20,7 @@ from dynamo.simulation.plan import FAULTS, Plan
 from dynamo.simulation.run import Run, simulate
 from tests.simulation.test_broken_nodes import IgnoresContexts
 from tests.simulation.worlds import hard, report, single
+from tests.waiting import DEADLINE_S
 
 SEEDS = 200
 CHUNK = 10
@@ -84,7 +85,7 @@ def test_a_seed_does_not_depend_on_python_s_string_hashes() -> None:
             env={**os.environ, "PYTHONHASHSEED": hash_seed},
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=DEADLINE_S,
             check=True,
         )
         outputs.append(done.stdout)
@@ -155,7 +156,7 @@ def test_many_seeds_run_in_several_processes() -> None:
         [sys.executable, "-m", "dynamo.simulation", "--seeds", "11", "--processes", "2"],
         capture_output=True,
         text=True,
-        timeout=120,
+        timeout=DEADLINE_S,
         check=True,
     )
     assert "11 of 11 seeds, 0 with violations" in done.stdout

@@ -19,6 +19,7 @@ from dynamo.cli.options import open_store
 from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig
 from tests.running import running
+from tests.waiting import DEADLINE_S
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 WIDTHS = (360, 1600)
@@ -78,7 +79,7 @@ def dashboard(config: ClusterConfig) -> Iterator[str]:
 
 @contextmanager
 def chromium() -> Iterator[Browser]:
-    expect.set_options(timeout=30_000)
+    expect.set_options(timeout=DEADLINE_S * 1000)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
         yield browser

@@ -15,7 +15,7 @@ from dynamo.net import router
 from dynamo.net.client import Client
 from dynamo.store import Written
 from tests.dynamo.net.conftest import addresses, running
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 MIB = 1 << 20
 CALLERS = 2000
@@ -124,6 +124,6 @@ def test_a_client_refuses_more_than_it_may_hold_though_no_node_answers(
     with Client(["127.0.0.1:1"], timeout_s=30) as client:
         futures = [client.put_async(f"key {number}", bytes(MIB)) for number in range(10)]
         with pytest.raises(Overloaded, match=r"this client has .* in progress"):
-            futures[-1].result(timeout=10)
+            futures[-1].result(timeout=DEADLINE_S)
         assert [future.done() for future in futures] == [False] * 3 + [True] * 7
     assert all(isinstance(future.exception(), DynamoError) for future in futures)

@@ -180,7 +180,7 @@ def main(kind: str, name: str, *arguments: str) -> None:
         me = next(master for master in masters if master.name == name)
         # Neither a busy machine nor a task that waits is a fault. A killed worker is noticed by
         # its closed connection.
-        policy = Policy(worker_timeout_s=DEADLINE_S / 4, backup_after_s=FOREVER_S)
+        policy = Policy(worker_timeout_s=30.0, backup_after_s=FOREVER_S)
         master.serve(me, masters, OneNode(folder), lambda: None, policy)
     else:
         open_store = functools.partial(FolderStore, folder)

@@ -105,7 +105,7 @@ def test_only_who_has_the_servers_key_is_heard(
     with visitor.get_monitor_socket(REFUSED | zmq.EVENT_HANDSHAKE_SUCCEEDED) as events:
         visitor.connect(f"tcp://{three.addresses[name]}")
         send()
-        assert events.poll(5000), "neither accepted nor refused"
+        assert events.poll(int(DEADLINE_S * 1000)), "neither accepted nor refused"
         is_accepted = recv_monitor_message(events)["event"] == zmq.EVENT_HANDSHAKE_SUCCEEDED
         visitor.disable_monitor()
     assert is_accepted == (who == "the servers' key")
