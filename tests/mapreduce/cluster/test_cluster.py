@@ -362,10 +362,9 @@ class TestServers:
 
 
 class TestBadInput:
-    def keys(self, cluster: Cluster) -> list[str]:
-        """All keys but logs: those of earlier jobs may still arrive."""
-        logs = (":log:", ".servers:")
-        return [key for key in cluster.store.list("") if not any(part in key for part in logs)]
+    def keys(self, cluster: Cluster, job: str) -> set[str]:
+        """All files, and the keys of `job`. The servers write other keys at any time."""
+        return {*cluster.store.list("/"), *cluster.store.list(store_keys.JOBS + job)}
 
     @pytest.mark.parametrize(
         ("changes", "code", "says"),
@@ -386,11 +385,12 @@ class TestBadInput:
         ],
     )
     def test_new_job_refuses_before_anything_has_changed(self, cluster, changes, code, says):
-        before = set(self.keys(cluster))
+        bad = spec(**{"name": "bad", **changes})
+        before = self.keys(cluster, bad.name)
         with pytest.raises(RequestError, match=says) as caught:
-            cluster.connection.new_job(spec(**{"name": "bad", **changes}), code)
+            cluster.connection.new_job(bad, code)
         assert "\n" not in str(caught.value)
-        assert set(self.keys(cluster)) <= before  # jobs that are over may lose some meanwhile
+        assert self.keys(cluster, bad.name) <= before  # jobs that are over may lose some meanwhile
 
     def test_a_name_that_is_taken(self, cluster):
         cluster.connection.new_job(spec("taken"), WORDCOUNT)
@@ -421,9 +421,11 @@ class TestBadInput:
             cluster.connection.kill_job("idle")
         with pytest.raises(JobError, match="has no output, it is new"):
             cluster.connection.output("idle")
+        cluster.hold_commits()
         cluster.connection.run_job("idle")
         with pytest.raises(JobError, match="is running already"):
             cluster.connection.run_job("idle")
+        cluster.let_commits_go_on()
         ended(cluster, "idle")
         with pytest.raises(JobError, match="has succeeded"):
             cluster.connection.run_job("idle")

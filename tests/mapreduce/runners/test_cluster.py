@@ -301,18 +301,19 @@ def test_a_task_that_failed_can_be_replayed_on_its_own_split(cluster):
     assert job.record() == record
 
 
-def test_every_task_of_a_job_can_be_replayed(cluster):
+def test_every_task_of_a_job_can_be_replayed(cluster, monkeypatch):
     job = submit(cluster, "replayed", Words)
     assert job.wait(DEADLINE_S).state is JobState.SUCCEEDED
     wait_until(job.history, "the end to be written down")
     record, store = job.record(), cluster.store
-    keys = set(store.list(""))
+    # The servers write meanwhile, so the keys of the store would not show who has changed it.
+    for write in ("put", "put_async", "multi_put", "delete", "multi_delete"):
+        monkeypatch.setattr(
+            store, write, lambda *args, **options: pytest.fail("replay has written")
+        )
     mapped = list(replay(store, record, parse_task("map-0")))
     assert mapped == [(word, 1) for word in ["to", "be", "or", "not", "to", "be"]]
     assert list(replay(store, record, parse_task("1/reduce-0"))) == EXPECTED
-    # The servers log meanwhile, and the master writes the rest of the journal before it deletes it.
-    added = set(store.list("")) - keys
-    assert not [key for key in added if ".servers:" not in key and ":journal:" not in key]
 
 
 class Locks(Mapper):

@@ -77,6 +77,7 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
         pass
 
 
+@pytest.mark.slow  # `make test` does not install PySpark
 @spark.needs_spark
 @pytest.mark.parametrize(
     ("master", "settings", "variable"),
