@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from dynamo import keyfiles
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.local_cluster import write_config
 from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
 
 Latencies = list[float]
 """Seconds, one for each operation that ended."""

@@ -24,14 +24,14 @@ from benchmarks.cluster import Running, cluster
 from benchmarks.measured import ROOT
 from benchmarks.programs.model_nodes import PARTITIONS
 from benchmarks.tasks import Nothing, processor_s
-from dynamo.cli.cluster_processes import servers
-from dynamo.cli.local_cluster import write_config
-from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
 from mapreduce import Job, Reducer
 from mapreduce.cluster import history
-from mapreduce.runners.cluster import Cluster
-from mapreduce.runners.handle import JobHandle
+from mapreduce.cluster.launch.cluster_processes import servers
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.runners.cluster.client import Cluster
+from mapreduce.runners.cluster.handle import JobHandle
 
 TASKS = 100_000
 SERVERS = 100

@@ -15,10 +15,10 @@ from benchmarks import zipf
 from benchmarks.cluster import Running, cluster
 from benchmarks.programs import our_jobs
 from dynamo import files
-from dynamo.cli.cluster_processes import Server, servers
 from mapreduce.cluster.connection import Connection
-from mapreduce.runners.cluster import Cluster
-from mapreduce.runners.handle import JobHandle
+from mapreduce.cluster.launch.cluster_processes import Server, servers
+from mapreduce.runners.cluster.client import Cluster
+from mapreduce.runners.cluster.handle import JobHandle
 
 SIZE_BYTES = 128 << 20
 SPLIT_BYTES = 4 << 20

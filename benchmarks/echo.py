@@ -9,7 +9,7 @@ import gevent
 import zerorpc
 
 from benchmarks.cluster import Latencies
-from dynamo.cli.ports import free_ports
+from mapreduce.cluster.launch.ports import free_ports
 
 
 class EchoServer:

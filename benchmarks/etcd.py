@@ -19,7 +19,7 @@ from typing import Any
 from urllib.request import urlopen
 
 from benchmarks.cluster import Latencies
-from dynamo.cli.ports import free_ports
+from mapreduce.cluster.launch.ports import free_ports
 
 READY_S = 30.0
 GOOD = b"HTTP/1.1 200"

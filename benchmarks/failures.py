@@ -17,9 +17,9 @@ from concurrent.futures import Future
 from typing import Any
 
 from benchmarks.cluster import Latencies, Running, closed_loops, cluster, median_and_tail
-from dynamo.cli.cluster_processes import servers
 from dynamo.errors import DynamoError
-from dynamo.net import inspect
+from dynamo.net.client import inspect
+from mapreduce.cluster.launch.cluster_processes import servers
 
 CALLERS = 100
 SECONDS = 5.0

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from benchmarks.cluster import cluster
 from dynamo import files
-from dynamo.cli import file_transfer
+from dynamo.cli.store import file_transfer
 from dynamo.net.client import Client
 
 VALUE = b"x" * 100

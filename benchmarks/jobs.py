@@ -23,7 +23,7 @@ from benchmarks.sort import RECORDS
 from benchmarks.tasks import processor_seconds
 from benchmarks.words import SIZE_BYTES
 from dynamo import files
-from mapreduce.runners.cluster import Cluster
+from mapreduce.runners.cluster.client import Cluster
 
 ROUNDS = 3
 AIM = 1.5

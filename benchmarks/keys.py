@@ -15,9 +15,9 @@ from benchmarks import store
 from benchmarks.cluster import Running, cluster
 from benchmarks.growth import processor_s
 from dynamo import files
-from dynamo.cli.cluster_keys import SETTING
 from mapreduce import Job, Mapper, Reducer
-from mapreduce.runners.cluster import Cluster
+from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.runners.cluster.client import Cluster
 
 ROUNDS = 5
 FILE_BYTES = 64 << 20

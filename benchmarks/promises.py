@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from benchmarks.cluster import Running, cluster
-from dynamo.cli import processes
 from mapreduce import Job, Mapper, Reducer
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch import processes
 from mapreduce.jobs import store_keys
-from mapreduce.runners.cluster import Cluster
-from mapreduce.runners.handle import JobHandle
+from mapreduce.runners.cluster.client import Cluster
+from mapreduce.runners.cluster.handle import JobHandle
 
 ROUNDS = 10
 SLOTS = 2

@@ -21,7 +21,7 @@ from typing import Any
 
 from benchmarks.cluster import cluster
 from dynamo.net.client import Client
-from dynamo.net.proxy import Proxy
+from dynamo.net.server.proxy import Proxy
 from mapreduce.data.inputs import InputSpec, Split
 from mapreduce.errors import SandboxFailed
 from mapreduce.jobs import store_keys
@@ -29,9 +29,9 @@ from mapreduce.jobs.specs import Code, JobSpec, StepSpec, SubjobSpec, TaskSpec
 from mapreduce.jobs.worker_limits import BindMount, WorkerLimits
 from mapreduce.processes import sandbox
 from mapreduce.processes.executor import Executor, Outcome
-from mapreduce.runners.folderstore import FolderStore
+from mapreduce.runners.local.folderstore import FolderStore
 from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.usercode import source_check
+from mapreduce.usercode.shipping import source_check
 
 STARTS = 7
 TASKS = 300

@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 from benchmarks.cluster import Running, cluster
 from dynamo import files
-from dynamo.cli.cluster_processes import servers
 from mapreduce import Job, Mapper, Reducer
-from mapreduce.runners.cluster import Cluster
+from mapreduce.cluster.launch.cluster_processes import servers
+from mapreduce.runners.cluster.client import Cluster
 
 WORKERS, SLOTS = 8, 2
 MAPS, REDUCES = 48, 16

@@ -13,10 +13,10 @@ from typing import NamedTuple
 from benchmarks import warm
 from benchmarks.measured import family
 from benchmarks.warm import OTHERS
-from dynamo.cli.cluster_processes import ClusterProcesses, servers
-from dynamo.cli.local_cluster import write_config
 from dynamo.config import ClusterConfig
 from mapreduce import Job, Mapper, Reducer
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+from mapreduce.cluster.launch.loopback import write_config
 
 TASKS = 10_000
 FEW = 500

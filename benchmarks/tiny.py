@@ -3,8 +3,8 @@
 Three nodes with fsync, N=3, three masters, a worker with two slots, all on this machine. The job
 counts the words of a file of ten lines in the store: one map task, one reduce task, an output that
 is committed to the store, and read from there. It's submitted, awaited and read by
-`mapreduce.runners.cluster.Cluster`, one job after the other. What clears up after a job goes on
-while the next one runs.
+`mapreduce.runners.cluster.client.Cluster`, one job after the other. What clears up after a job goes
+on while the next one runs.
 
 The others count the same ten lines, which they have in memory, and keep nothing.
 """
@@ -20,7 +20,7 @@ from benchmarks.cluster import cluster
 from benchmarks.warm import LINES, OTHERS, Tail
 from dynamo import files
 from mapreduce import Job, Mapper, Reducer
-from mapreduce.runners.cluster import Cluster
+from mapreduce.runners.cluster.client import Cluster
 
 JOBS = 200
 AIM_MS = 40

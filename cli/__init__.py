@@ -16,4 +16,6 @@ def _look_here_last() -> None:
             sys.path.append(str(Path.cwd()))
 
 
+if __name__ != "dynamo.cli":  # in a checkout; two names would give two copies of each module
+    raise ImportError(f"import the commands as dynamo.cli, not as {__name__}")
 _look_here_last()

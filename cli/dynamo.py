@@ -10,8 +10,7 @@ from typing import Any
 
 import click
 
-from dynamo.cli import ending, show
-from dynamo.cli.dashed_values import DashedValues
+from dynamo import ending
 from dynamo.cli.errors import CommandGroup, Later
 from dynamo.cli.options import (
     CONTEXT_SETTINGS,
@@ -23,7 +22,9 @@ from dynamo.cli.options import (
     ready_option,
     say_ready,
 )
-from dynamo.cli.request_options import refuse_for_files, request_options
+from dynamo.cli.store.dashed_values import DashedValues
+from dynamo.cli.store.request_options import refuse_for_files, request_options
+from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import BatchFailed, CorruptData, RequestError
 from dynamo.store import Reading, Store
@@ -66,7 +67,7 @@ def serve(node: str, config: ClusterConfig, ready_fd: int | None) -> None:
     """
     address = config.node(node).address
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
-    from dynamo.net import server
+    from dynamo.net.server import node_server as server
 
     become_server(config)
     server.serve(config, node, say_ready(f"node {node} answers on {address}", ready_fd))
@@ -197,7 +198,7 @@ def delete(key: str, recursive: bool, config: ClusterConfig, request: dict[str, 
             store.delete(key, **request)
 
 
-main.add_command(Later("ls", "listing:ls", "List keys and files."))
+main.add_command(Later("ls", "store.listing:ls", "List keys and files."))
 
 
 @main.command(cls=DashedValues, short_help="Show which nodes store a key or file.")
@@ -220,20 +221,20 @@ def locate(key: str, as_json: bool, config: ClusterConfig, request: dict[str, An
 
 
 for command in (
-    ("status", "stats_commands:status", "Show the state of the nodes, with warnings."),
-    ("stats", "stats_commands:stats", "Show request rates, latencies, commits and queues."),
-    ("ring", "ring_commands:ring", "Show which member owns which partition."),
-    ("explain", "ring_commands:explain", "Show the replicas of a key, and why they differ."),
-    ("give-up", "ring_commands:give_up", "Drop a value of which every copy is corrupt."),
-    ("join", "membership_commands:join", "Plan to add a node."),
-    ("leave", "membership_commands:leave", "Plan to take a member out."),
-    ("replace", "membership_commands:replace", "Plan to replace a member with another node."),
-    ("remove", "membership_commands:remove", "Plan to remove a member that is permanently lost."),
-    ("plan", "membership_commands:plan", "Show the planned changes and which data they move."),
-    ("commit", "membership_commands:commit", "Start the planned changes."),
-    ("transfers", "membership_commands:transfers", "Show the progress of a membership change."),
-    ("convert", "convert_command:convert", "Copy a node's data to its other storage engine."),
-    ("detach", "detach_command:detach", "Make a copy of a cluster a cluster of its own."),
+    ("status", "store.stats:status", "Show the state of the nodes, with warnings."),
+    ("stats", "store.stats:stats", "Show request rates, latencies, commits and queues."),
+    ("ring", "store.ring:ring", "Show which member owns which partition."),
+    ("explain", "store.ring:explain", "Show the replicas of a key, and why they differ."),
+    ("give-up", "store.ring:give_up", "Drop a value of which every copy is corrupt."),
+    ("join", "store.membership:join", "Plan to add a node."),
+    ("leave", "store.membership:leave", "Plan to take a member out."),
+    ("replace", "store.membership:replace", "Plan to replace a member with another node."),
+    ("remove", "store.membership:remove", "Plan to remove a member that is permanently lost."),
+    ("plan", "store.membership:plan", "Show the planned changes and which data they move."),
+    ("commit", "store.membership:commit", "Start the planned changes."),
+    ("transfers", "store.membership:transfers", "Show the progress of a membership change."),
+    ("convert", "store.convert:convert", "Copy a node's data to its other storage engine."),
+    ("detach", "store.detach:detach", "Make a copy of a cluster a cluster of its own."),
 ):
     main.add_command(Later(*command))
 
@@ -267,7 +268,7 @@ def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, An
 
 def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive: bool) -> None:
     from dynamo import files
-    from dynamo.cli import file_transfer
+    from dynamo.cli.store import file_transfer
 
     if sources == ["-"]:
         with open_store(config) as store:
@@ -328,7 +329,7 @@ def _warn_of_siblings(key: str, reading: Reading) -> None:
 
 def _get_file(store: Store, path: str, output: Path | None) -> None:
     from dynamo import files, paths
-    from dynamo.cli import file_transfer
+    from dynamo.cli.store import file_transfer
 
     manifest = files.stat(store, path)
     if output is None:
@@ -342,7 +343,7 @@ def _get_file(store: Store, path: str, output: Path | None) -> None:
 
 
 def _get_folder(store: Store, folder: str, target: Path) -> None:
-    from dynamo.cli import file_transfer
+    from dynamo.cli.store import file_transfer
 
     downloads = file_transfer.plan_downloads(store, folder, target)
     file_transfer.download(store, downloads)
@@ -354,7 +355,7 @@ def _get_folder(store: Store, folder: str, target: Path) -> None:
 
 def _delete_folder(store: Store, folder: str) -> None:
     from dynamo import files
-    from dynamo.cli import file_transfer
+    from dynamo.cli.store import file_transfer
     from dynamo.errors import FileMissing
 
     paths = files.paths_under(store, folder)

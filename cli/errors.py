@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from dynamo.cli import ending
+from dynamo import ending
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.terminal import safe_text
 
@@ -20,7 +20,7 @@ class CommandError(click.ClickException):
 
 class Later(click.Command):
     """Stands for a command in lists. The module of the command itself, which is slow to import, is
-    imported when it runs. `path` is such as "listing:ls"."""
+    imported when it runs. `path` is such as "store.listing:ls"."""
 
     def __init__(self, name: str, path: str, short_help: str) -> None:
         super().__init__(name, short_help=short_help)

@@ -1,42 +1,6 @@
-"""Writes a cluster.ini with free ports of this machine, for demos, tests and benchmarks."""
+"""Aliases that copies of earlier examples import."""
 
-from pathlib import Path
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
 
-from dynamo.cli import cluster_keys
-from dynamo.cli.ports import free_ports
-from dynamo.config import ClusterConfig, load
-
-
-def write_config(
-    folder: Path,
-    *,
-    nodes: int = 3,
-    masters: int = 1,
-    workers: int = 3,
-    slots: int | None = None,
-    settings: str = "",
-    worker_settings: str = "",
-) -> ClusterConfig:
-    """Write a cluster.ini into `folder` and load it.
-
-    Nodes are n1, n2, ..., masters m1, m2, ..., and worker w1 is beside n1 and so on. `settings` are
-    further lines of its section [cluster], `worker_settings` of those of the workers. With
-    the setting `keys = keys` it makes the servers' key.
-    """
-    ports = iter(free_ports(nodes + 2 * masters))
-    lines = ["[cluster]", settings]
-    for number in range(1, nodes + 1):
-        lines += [f"[node n{number}]", f"address = 127.0.0.1:{next(ports)}"]
-    for number in range(1, masters + 1):
-        lines += [f"[master m{number}]", f"address = 127.0.0.1:{next(ports)}"]
-        lines += [f"election = 127.0.0.1:{next(ports)}"] if masters > 1 else []
-    for number in range(1, workers + 1):
-        lines += [f"[worker w{number}]", f"node = n{(number - 1) % nodes + 1}"]
-        lines += [f"slots = {slots}"] if slots else []
-        lines += [worker_settings]
-    path = folder / "cluster.ini"
-    path.write_text("\n".join([*lines, ""]))
-    config = load(path)
-    if config.keys is not None:
-        cluster_keys.create(config.keys, config.name)
-    return config
+__all__ = ["free_ports", "write_config"]

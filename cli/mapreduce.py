@@ -40,10 +40,10 @@ def main() -> None:
 
 
 for command in (
-    ("init", "init_command:init", "Write a cluster.ini to begin with."),
-    ("up", "cluster_commands:up", "Start the servers in cluster.ini."),
-    ("down", "cluster_commands:down", "Stop the servers that `up` started."),
-    ("keys", "keys_commands:keys_group", "Decide who may use the cluster."),
+    ("init", "cluster.init:init", "Write a cluster.ini to begin with."),
+    ("up", "cluster.up_down:up", "Start the servers in cluster.ini."),
+    ("down", "cluster.up_down:down", "Stop the servers that `up` started."),
+    ("keys", "cluster.keys:keys_group", "Decide who may use the cluster."),
 ):
     main.add_command(Later(*command))
 
@@ -61,7 +61,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     """
     me = config.master(name)
     from dynamo.net.client import Client
-    from mapreduce.cluster import master
+    from mapreduce.cluster.master import server as master
 
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
@@ -90,9 +90,9 @@ def worker(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
       mapreduce worker w1
     """
     me = config.worker(name)
-    from dynamo.cli import worker_sandbox
     from dynamo.net.client import Client
-    from mapreduce.cluster import worker
+    from mapreduce.cluster.launch import worker_sandbox
+    from mapreduce.cluster.worker import server as worker
 
     open_store = partial(
         Client,
@@ -123,29 +123,29 @@ def worker(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
 
 
 for command in (
-    ("submit", "jobs:submit", "Upload inputs, run a job, and fetch its output."),
-    ("new_job", "jobs:new_job", "Create a job: its code, inputs and output."),
-    ("run_job", "jobs:run_job", "Start a job."),
-    ("status", "job_commands:status", "Show the progress of a job, or the cluster's servers."),
-    ("jobs", "job_commands:jobs", "List jobs."),
-    ("scoreboard", "scoreboard:scoreboard", "Show the state of each worker and node."),
-    ("logs", "job_commands:logs", "Print the output of a job's tasks."),
-    ("output", "output:output", "Print the result of a job."),
-    ("kill_job", "job_commands:kill_job", "Kill a job, or restart one of its tasks."),
-    ("pause", "job_commands:pause", "Pause a job."),
-    ("resume", "job_commands:resume", "Continue a paused job."),
-    ("history", "job_commands:history", "Show past runs of a job, with the time of each task."),
-    ("replay", "jobs:replay", "Run a task of a job again here, to debug it."),
-    ("rm", "job_commands:rm", "Remove jobs and their logs and history."),
-    ("drain", "job_commands:drain", "Assign no further tasks to a worker."),
-    ("run", "run_command:run", "Run a job without our cluster: on this machine, or on Spark."),
-    ("examples", "examples_command:examples", "List the examples, or print one."),
+    ("submit", "jobs.submit:submit", "Upload inputs, run a job, and fetch its output."),
+    ("new_job", "jobs.submit:new_job", "Create a job: its code, inputs and output."),
+    ("run_job", "jobs.submit:run_job", "Start a job."),
+    ("status", "jobs.control:status", "Show the progress of a job, or the cluster's servers."),
+    ("jobs", "jobs.control:jobs", "List jobs."),
+    ("scoreboard", "cluster.scoreboard:scoreboard", "Show the state of each worker and node."),
+    ("logs", "jobs.control:logs", "Print the output of a job's tasks."),
+    ("output", "jobs.output:output", "Print the result of a job."),
+    ("kill_job", "jobs.control:kill_job", "Kill a job, or restart one of its tasks."),
+    ("pause", "jobs.control:pause", "Pause a job."),
+    ("resume", "jobs.control:resume", "Continue a paused job."),
+    ("history", "jobs.control:history", "Show past runs of a job, with the time of each task."),
+    ("replay", "jobs.submit:replay", "Run a task of a job again here, to debug it."),
+    ("rm", "jobs.control:rm", "Remove jobs and their logs and history."),
+    ("drain", "jobs.control:drain", "Assign no further tasks to a worker."),
+    ("run", "jobs.run:run", "Run a job without our cluster: on this machine, or on Spark."),
+    ("examples", "jobs.examples:examples", "List the examples, or print one."),
     (
         "json",
-        "json_commands:json_group",
+        "jobs.json_commands:json_group",
         "A master and workers that exchange JSON over TCP and UDP: docs/json-protocol.md.",
     ),
-    ("ui", "ui_command:ui", "Show the cluster and its jobs in a browser."),
+    ("ui", "ui.command:ui", "Show the cluster and its jobs in a browser."),
 ):
     main.add_command(Later(*command))
 

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from dynamo import keyfiles
-from dynamo.cli import ending, worker_counts
+from dynamo import ending, keyfiles
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import ConfigError, Unreachable
 from dynamo.store import Store
+from mapreduce.cluster.launch import worker_counts
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

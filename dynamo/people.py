@@ -1,7 +1,7 @@
 """The people whose keys the servers of a cluster accept: one value in the store.
 
-Servers read it every few seconds (`dynamo.net.access`). An entry stays after its key is revoked, so
-that merging concurrent changes never brings a revoked key back.
+Servers read it every few seconds (`dynamo.net.transport.access`). An entry stays after its key is
+revoked, so that merging concurrent changes never brings a revoked key back.
 """
 
 import time

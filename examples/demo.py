@@ -23,17 +23,21 @@ from pathlib import Path
 import click
 
 from dynamo import files, keyfiles
-from dynamo.cli import file_transfer, job_creation, job_view, options, ui_command, waiting
-from dynamo.cli.cluster_keys import SETTING
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.ending import held_back
-from dynamo.cli.examples_command import EXAMPLES
-from dynamo.cli.local_cluster import write_config
+from dynamo.cli import options
+from dynamo.cli.jobs import job_creation, waiting
+from dynamo.cli.jobs.examples import EXAMPLES
 from dynamo.cli.options import open_store
-from dynamo.cli.ports import free_ports
+from dynamo.cli.store import file_transfer
+from dynamo.cli.ui import command as ui_command
+from dynamo.cli.views import job_view
 from dynamo.config import ClusterConfig
+from dynamo.ending import held_back
 from dynamo.errors import DynamoError
 from dynamo.store import Store
+from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
 
 WORDCOUNT = EXAMPLES / "wordcount.py"
 FILES = 600

@@ -7,9 +7,9 @@ if TYPE_CHECKING:
     from mapreduce.api import Input, Mapper, PartitionReducer, Reducer, Step
     from mapreduce.data.portable_hash import partition_of
     from mapreduce.job import Job
-    from mapreduce.runners.cluster import Cluster
-    from mapreduce.runners.local_cluster import LocalCluster
-    from mapreduce.usercode.streaming import Executable
+    from mapreduce.runners.cluster.client import Cluster
+    from mapreduce.runners.cluster.local_cluster import LocalCluster
+    from mapreduce.usercode.executables.streaming import Executable
 
 __all__ = [
     "Cluster",
@@ -26,10 +26,10 @@ __all__ = [
 
 _MODULES = {
     **dict.fromkeys(["Input", "Mapper", "PartitionReducer", "Reducer", "Step"], "api"),
-    "Cluster": "runners.cluster",
-    "Executable": "usercode.streaming",
+    "Cluster": "runners.cluster.client",
+    "Executable": "usercode.executables.streaming",
     "Job": "job",
-    "LocalCluster": "runners.local_cluster",
+    "LocalCluster": "runners.cluster.local_cluster",
     "partition_of": "data.portable_hash",
 }
 

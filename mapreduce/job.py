@@ -26,7 +26,9 @@ from mapreduce.jobs import checks
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec
 from mapreduce.runners import bars
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.usercode import calling, pickling, shipping, sidefiles, streaming
+from mapreduce.usercode import calling
+from mapreduce.usercode.executables import streaming
+from mapreduce.usercode.shipping import loading, pickling, sidefiles
 
 Runner = Literal["local", "inline", "cluster", "spark"]
 Given = str | Path | Input | RunResult
@@ -156,7 +158,7 @@ class Job:
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
         if runner == "cluster":
             # Not before it is needed: it brings gevent and zerorpc.
-            from mapreduce.runners.cluster import Cluster
+            from mapreduce.runners.cluster.client import Cluster
 
             return Cluster(cluster).run(self, *inputs, output=output, progress=progress)
         kept = Path(tempfile.mkdtemp(prefix="mapreduce-out-")) if output is None else None
@@ -166,7 +168,7 @@ class Job:
                 *inputs, output=there, as_objects=output is None, same_machine=runner != "spark"
             )
             streaming.check_installed(self.steps, spec.files)
-            from mapreduce.runners import pipes
+            from mapreduce.runners.local import pipes
 
             with (
                 pipes.copied(spec, progress=progress is True) as spec,
@@ -199,9 +201,9 @@ class Job:
         output_format = "pickle" if as_objects else self.output_format
         return self._with_files(self._described(code, given, output, output_format), given), data
 
-    def _program(self, inputs: Iterable[Given]) -> shipping.Program:
+    def _program(self, inputs: Iterable[Given]) -> loading.Program:
         given = tuple(map(_as_input, inputs)) or self.inputs
-        return shipping.Program(mappers_of(self.steps, given), self.steps)
+        return loading.Program(mappers_of(self.steps, given), self.steps)
 
     def _with_files(self, spec: JobSpec, inputs: Sequence[Input]) -> JobSpec:
         # Not before the job is run: a source file that makes it is loaded where it is not described
@@ -233,7 +235,7 @@ class Job:
             code=code,
             steps=tuple(map(pickling.named, self.steps)),
             output_format=output_format,
-            python=shipping.PYTHON,
+            python=loading.PYTHON,
             **{option: getattr(self, option) for option in _SAME},
         )
 
@@ -284,19 +286,19 @@ def _as_input(given: Given) -> Input:
 def _run_here(
     spec: JobSpec,
     code: bytes,
-    program: shipping.Program,
+    program: loading.Program,
     runner: Runner,
     processes: int | None,
     progress: Progress,
 ) -> RunResult:
     if runner == "inline":
-        from mapreduce.runners import inline
+        from mapreduce.runners.local import inline
 
         return inline.run(spec, code, program=program, progress=progress)
     if runner == "spark":
-        from mapreduce.runners import spark
+        from mapreduce.runners.spark import runner as spark
 
         return spark.run(spec, code, progress=progress)
-    from mapreduce.runners import local
+    from mapreduce.runners.local import runner as local
 
     return local.run(spec, code, processes=processes, progress=progress)

@@ -11,11 +11,13 @@ from pathlib import Path
 
 from playwright.sync_api import sync_playwright
 
-from dynamo.cli import file_transfer, options, processes
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.local_cluster import write_config
+from dynamo.cli import options
+from dynamo.cli.store import file_transfer
 from dynamo.config import ClusterConfig
 from examples import demo
+from mapreduce.cluster.launch import processes
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
 
 PICTURE = Path(__file__).with_suffix(".png")
 WIDTH, HEIGHT = 1100, 1000

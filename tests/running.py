@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
 from dynamo import keyfiles
-from dynamo.cli.cluster_processes import ClusterProcesses, servers
 from dynamo.config import ClusterConfig
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from tests.waiting import DEADLINE_S, wait_until
 
 clusters: list[ClusterConfig] = []

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli.ports import free_ports
+from mapreduce.cluster.launch.ports import free_ports
 from tests.waiting import DEADLINE_S, wait_until
 
 _has_java = bool(shutil.which("java") or os.environ.get("JAVA_HOME"))

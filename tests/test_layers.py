@@ -18,6 +18,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     # Each floor, and the modules of the house it may import beside its own.
     "dynamo.errors": (),
     "dynamo.interrupts": (),
+    "dynamo.ending": (),
     "dynamo.cpus": (),
     "dynamo.values": (),
     "dynamo.addresses": ("dynamo.errors",),
@@ -213,6 +214,7 @@ COMMANDS = ("dynamo.cli", "mapreduce.__main__")
 """They are above everything and may import it all."""
 
 STORE_DOOR = (
+    "dynamo.ending",
     "dynamo.cpus",
     "dynamo.people",
     "dynamo.errors",
@@ -226,18 +228,19 @@ STORE_DOOR = (
 )
 """All that mapreduce sees of the store."""
 
-CONNECTS = ("mapreduce.cluster", "mapreduce.runners.connections")
+CONNECTS = ("mapreduce.cluster", "mapreduce.runners.cluster.connections")
 """Who may also open a connection to a cluster, and read where it is."""
 CONNECTION = (
     "dynamo.net.client",
-    "dynamo.net.exporter",
-    "dynamo.net.rpc",
-    "dynamo.net.connection",
-    "dynamo.net.hub",
+    "dynamo.net.server.exporter",
+    "dynamo.net.transport.rpc",
+    "dynamo.net.transport.connection",
+    "dynamo.net.transport.hub",
     "dynamo.net.identity",
     "dynamo.net.wire",
-    "dynamo.net.sockets",
-    "dynamo.net.access",
+    "dynamo.net.server.proxy",
+    "dynamo.net.transport.sockets",
+    "dynamo.net.transport.access",
     "dynamo.config",
     "dynamo.addresses",
     "dynamo.keyfiles",
@@ -252,14 +255,14 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
     "plyvel": ("dynamo.disk.leveldb",),
     "rocksdict": ("dynamo.disk.rocksdb",),
     "pysyncobj": (
-        "mapreduce.cluster.election",
-        "mapreduce.cluster.raft",
-        "mapreduce.cluster.raft_transport",
+        "mapreduce.cluster.consensus.election",
+        "mapreduce.cluster.consensus.raft",
+        "mapreduce.cluster.consensus.raft_transport",
     ),
-    "prometheus_client": ("dynamo.net.exporter",),
+    "prometheus_client": ("dynamo.net.server.exporter",),
     "greenlet": ("mapreduce.hadoop.contexts",),
     "fsspec": ("mapreduce.data.remote", "dynamo.file_system"),
-    "cloudpickle": ("mapreduce.usercode.pickling",),
+    "cloudpickle": ("mapreduce.usercode.shipping.pickling",),
     "lz4": ("dynamo.manifest", "mapreduce.data.codecs"),
     "pyarrow": (
         "mapreduce.data.formats.parquet_writing",
@@ -481,7 +484,7 @@ BAD_SOURCES = {
     "the scheduler has no clock": ("mapreduce.scheduling.scheduler", "import time"),
     "the disk knows no protocol": ("dynamo.disk.contract", "import dynamo.protocol.messages"),
     "one door to LevelDB": ("dynamo.disk.contract", "import plyvel"),
-    "one door to the network": ("mapreduce.runners.cluster", "import zerorpc"),
+    "one door to the network": ("mapreduce.runners.cluster.client", "import zerorpc"),
     "one door to cloudpickle": ("mapreduce.processes.executor", "import cloudpickle"),
     "the store's contract knows no sockets": ("dynamo.store", "from dynamo.net import client"),
     "files know the contract only": ("dynamo.files", "from dynamo.net.client import Client"),
@@ -490,9 +493,15 @@ BAD_SOURCES = {
     "tasks can't connect": ("mapreduce.tasks.attempts", "from dynamo.net.client import Client"),
     "the interface is the ground": ("mapreduce.api", "import mapreduce.data.formats"),
     "data knows no engine": ("mapreduce.data.shuffle", "from mapreduce.jobs import store_keys"),
-    "the engine knows no runner": ("mapreduce.tasks.attempts", "import mapreduce.runners.local"),
-    "the cluster knows no runner": ("mapreduce.cluster.master", "import mapreduce.runners.local"),
-    "nothing knows the commands": ("mapreduce.cluster.master", "import dynamo.cli.progress"),
+    "the engine knows no runner": (
+        "mapreduce.tasks.attempts",
+        "import mapreduce.runners.local.runner",
+    ),
+    "the cluster knows no runner": (
+        "mapreduce.cluster.master.server",
+        "import mapreduce.runners.local.runner",
+    ),
+    "nothing knows the commands": ("mapreduce.cluster.master.server", "import dynamo.cli.progress"),
     "a module on no floor": ("dynamo.attic", "import dynamo.store"),
 }
 

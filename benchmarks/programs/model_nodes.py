@@ -15,9 +15,9 @@ import gevent
 
 from dynamo.config import load
 from dynamo.net import wire
-from dynamo.net.probe import statuses_of
-from dynamo.net.rpc import Server, allow_connections
-from dynamo.net.sockets import shared
+from dynamo.net.transport.probe import statuses_of
+from dynamo.net.transport.rpc import Server, allow_connections
+from dynamo.net.transport.sockets import shared
 from dynamo.protocol.messages import (
     ClusterReply,
     Envelope,

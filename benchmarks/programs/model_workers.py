@@ -13,8 +13,8 @@ from collections.abc import Iterator
 
 import gevent
 
-from dynamo.net.connection import Connection
-from dynamo.net.sockets import shared
+from dynamo.net.transport.connection import Connection
+from dynamo.net.transport.sockets import shared
 from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.specs import TaskResult

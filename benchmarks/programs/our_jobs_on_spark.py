@@ -9,7 +9,7 @@ import time
 from benchmarks.contest import SINCE_READY
 from benchmarks.programs.our_jobs import JOBS
 from benchmarks.programs.with_pyspark import MASTER, warm_up
-from mapreduce.runners.spark_context import DEFAULTS, opened
+from mapreduce.runners.spark.context import DEFAULTS, opened
 
 
 def run(name: str, output: str, *inputs: str) -> None:

@@ -5,7 +5,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from dynamo import files
-from dynamo.cli import listing, ring_commands
+from dynamo.cli.store import listing
+from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui.preview import Preview, preview, wanted_bytes
 from dynamo.config import ClusterConfig
 from dynamo.errors import CorruptData, DynamoError, FileMissing

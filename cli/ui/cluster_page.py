@@ -3,11 +3,13 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from dynamo.cli import node_view, ring_commands, ring_picture, scoreboard, servers_view, show
-from dynamo.cli.node_view import milliseconds, rate
-from dynamo.cli.show import Table
+from dynamo.cli.cluster import scoreboard
+from dynamo.cli.store import ring as ring_commands
+from dynamo.cli.views import node_view, ring_picture, servers_view, show
+from dynamo.cli.views.node_view import milliseconds, rate
+from dynamo.cli.views.show import Table
 from dynamo.config import ClusterConfig
-from dynamo.net.metrics import SHORT_S
+from dynamo.net.server.metrics import SHORT_S
 from dynamo.values.ring import Ring
 
 SEGMENTS = 256
@@ -15,7 +17,7 @@ SEGMENTS = 256
 CHART_WIDTH, CHART_HEIGHT = 360.0, 60.0
 
 IDLE = [0, 0, 0.0]
-"""Ten seconds without requests, as in `dynamo.net.metrics.Metrics.last_hour`."""
+"""Ten seconds without requests, as in `dynamo.net.server.metrics.Metrics.last_hour`."""
 START_PERIODS = 6
 """Nodes that start together may answer so many times ten seconds one after the other."""
 

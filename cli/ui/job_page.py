@@ -5,9 +5,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from dynamo.cli import job_view, show
-from dynamo.cli.job_view import RUN_CELLS, Record, ended
 from dynamo.cli.ui import timeline
+from dynamo.cli.views import job_view, show
+from dynamo.cli.views.job_view import RUN_CELLS, Record, ended
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.records import JobRecord
 from mapreduce.cluster.serverlog import error_summary

@@ -18,9 +18,10 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
 from dynamo import keyfiles
-from dynamo.cli import explanation, job_view, node_view, scoreboard, show
+from dynamo.cli.cluster import scoreboard
 from dynamo.cli.ui import browsing, cluster_page, job_page, timeline
 from dynamo.cli.ui.questions import Answer, Questions, together
+from dynamo.cli.views import explanation, job_view, node_view, show
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 

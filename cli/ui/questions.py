@@ -13,10 +13,11 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 import msgspec
 
-from dynamo.cli import node_view, ring_commands
-from dynamo.cli.job_view import Record, ended
 from dynamo.cli.options import open_master
+from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui import browsing, cluster_page, timeline
+from dynamo.cli.views import node_view
+from dynamo.cli.views.job_view import Record, ended
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
@@ -28,8 +29,8 @@ from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
-from mapreduce.runners import logs
-from mapreduce.runners.logs import Log
+from mapreduce.runners.cluster import logs
+from mapreduce.runners.cluster.logs import Log
 
 EVERY_S = 1.0
 SHARE = 0.2

@@ -5,9 +5,9 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from dynamo.cli import show
-from dynamo.cli.job_view import Record
-from dynamo.cli.node_view import in_natural_order
+from dynamo.cli.views import show
+from dynamo.cli.views.job_view import Record
+from dynamo.cli.views.node_view import in_natural_order
 from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.runners.bars import STAGES
 

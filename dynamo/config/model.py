@@ -21,7 +21,7 @@ class NodeConfig:
     engine: str = ""
     """The storage engine, leveldb or rocksdb; "" for the one installed there, LevelDB first."""
     metrics: str = ""
-    """Where it serves metrics (`dynamo.net.exporter`); "" for none."""
+    """Where it serves metrics (`dynamo.net.server.exporter`); "" for none."""
 
 
 @dataclass(frozen=True)

@@ -1,8 +1,9 @@
 """The identity of a cluster, which keeps its clients and servers away from other clusters.
 
-Each call names the cluster that it is meant for, in its header (`dynamo.net.rpc`); a server of
-another one refuses it. This guards against mistakes, such as an address that another cluster uses
-by now. It does not authenticate anybody: keys do that, but a copy of a cluster has the same keys.
+Each call names the cluster that it is meant for, in its header (`dynamo.net.transport.rpc`); a
+server of another one refuses it. This guards against mistakes, such as an address that another
+cluster uses by now. It does not authenticate anybody: keys do that, but a copy of a cluster has the
+same keys.
 """
 
 import re

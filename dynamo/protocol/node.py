@@ -6,8 +6,8 @@
     send(step.after_commit)                   # all else: durable before acknowledged
 
 A node reads its disk, but no clock; it opens no sockets and writes nothing itself. So the same code
-runs over zerorpc and a storage engine (`dynamo.net.server`) and in a simulation with a seed
-(`dynamo.simulation`), many times faster than real time.
+runs over zerorpc and a storage engine (`dynamo.net.server.node_server`) and in a simulation with a
+seed (`dynamo.simulation`), many times faster than real time.
 """
 
 import math

@@ -159,7 +159,8 @@ class Network:
         """Check after a while whether the receiver answers at all.
 
         If it doesn't, the sender's driver reports the request as lost. The real link notices this
-        (`dynamo.net.link`) because its exchanges return soon, however long a request takes.
+        (`dynamo.net.transport.link`) because its exchanges return soon, however long a request
+        takes.
         """
         way = request.sender, request.receiver
         if way not in self._unchecked:

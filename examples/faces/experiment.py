@@ -18,11 +18,11 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from dynamo.cli.local_cluster import write_config
 from dynamo.errors import DynamoError
 from examples.demo import running
 from examples.faces import photos, recognize
 from mapreduce import Cluster
+from mapreduce.cluster.launch.loopback import write_config
 
 MAPPERS = (1, 2, 4)
 SINGLE = "single process"

@@ -1,15 +1,10 @@
 """The zerorpc services: masters that assign tasks, and workers that run them.
 
-connection       the client of the masters
-master           the master's calls, and its process
-election         which master leads
-dispatcher       drives the scheduler with workers' reports and users' requests
-client_service   requests of users
-worker_service   reports of workers
-mailbox          assignments that wait for a worker's next report
-runs             one run of a job in the store: plan, commit, cleanup
-records          job records in the store
-journal          results of tasks, for a master that takes over
-worker           the worker
-messages         reports and their replies
+consensus   Raft: which master leads, and the decisions that are final
+master      the leader: it drives the scheduler and the runs of jobs
+worker      gets tasks, runs them, and reports
+launch      writes a cluster.ini, and starts and stops its servers on this machine
+
+The modules beside these folders are what masters, workers and clients share: the connection to the
+masters, their messages, and the records of jobs in the store.
 """

@@ -27,10 +27,10 @@ from dynamo.addresses import check_all
 from dynamo.errors import DynamoError, NotPermitted, Unreachable
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.keyfiles import KeyFile
-from dynamo.net import connection as rpc
-from dynamo.net.hub import HubThread
 from dynamo.net.identity import Identity, Incompatible
-from dynamo.net.sockets import SocketContext
+from dynamo.net.transport import connection as rpc
+from dynamo.net.transport.hub import HubThread
+from dynamo.net.transport.sockets import SocketContext
 from dynamo.store import check_value
 
 if TYPE_CHECKING:  # slow to import, for commands that only ask
@@ -59,9 +59,9 @@ class Connection:
     call goes to the current leader. `key` and `cluster` are as for `dynamo.net.client.Client`.
     Raises `RequestError` for an invalid address.
 
-    The calls are those of `mapreduce.cluster.client_service.ClientService`; plain dicts have the
-    fields of its results. They raise `Unreachable` if no leader answers within `timeout_s`. Errors
-    of the master are raised as `JobError` if the request is wrong, else as `DynamoError`.
+    The calls are those of `mapreduce.cluster.master.client_service.ClientService`; plain dicts have
+    the fields of its results. They raise `Unreachable` if no leader answers within `timeout_s`.
+    Errors of the master are raised as `JobError` if the request is wrong, else as `DynamoError`.
     """
 
     def __init__(

@@ -28,7 +28,7 @@ from mapreduce.jobs.specs import JobSpec, TaskResult
 from mapreduce.scheduling.events import AttemptId, JobState
 from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.scheduling.status import AttemptStatus, JobStatus, RunningAttempt, StageStatus
-from mapreduce.usercode import sidefiles, source_check
+from mapreduce.usercode.shipping import sidefiles, source_check
 
 log = logging.getLogger("mapreduce.master")
 

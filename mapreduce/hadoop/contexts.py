@@ -17,7 +17,7 @@ from mapreduce.errors import JobError
 from mapreduce.hadoop.settings import Configuration, PairPartitioner, Settings
 from mapreduce.hadoop.writables import Writable, reader_of, wrapped
 from mapreduce.snapshots import snapshot
-from mapreduce.usercode.environment import properties
+from mapreduce.usercode.executables.environment import properties
 
 BATCH_PAIRS = 1024
 """The user's `run` is paused after this many written pairs, until they have been processed."""

@@ -20,7 +20,7 @@ from mapreduce.errors import JobError, JobFailed
 from mapreduce.hadoop.contexts import counter_name
 from mapreduce.hadoop.setup import DEFAULT_NAME, JobSetup
 from mapreduce.runners import bars
-from mapreduce.runners.handle import JobHandle
+from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.result import RunResult
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus
@@ -95,7 +95,7 @@ class Job(JobSetup):
         job, output = self._checked(self._without_paths()), str(self._output)
         if self.runner == "cluster":
             # Imported only here, as it imports gevent and zerorpc.
-            from mapreduce.runners.cluster import Cluster
+            from mapreduce.runners.cluster.client import Cluster
 
             self._running = Cluster(self.cluster).submit(job, output=output)
         else:

@@ -2,7 +2,7 @@
 
 The scheduler sees each subjob as a separate job. A subjob is a step, or the sampling before a step
 with a total order: a small MapReduce whose one reducer stores the split points of the partitions.
-`Run` keeps the state between subjobs; the drivers (`mapreduce.runners.local_driver`, the master)
+`Run` keeps the state between subjobs; the drivers (`mapreduce.runners.local.driver`, the master)
 pass its events to the scheduler. Functions that take a store block on it.
 
 Each step but the last writes its pairs to a folder of "pickle" files, which is deleted with the

@@ -129,7 +129,7 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     owner: str = ""
     """Who created the job, by the name of their key; "" if there was none. The master sets it."""
     arguments: bytes = b""
-    """The arguments of the command that created the job: see `dynamo.cli.job_creation`."""
+    """The arguments of the command that created the job: see `dynamo.cli.jobs.job_creation`."""
 
 
 class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):

@@ -4,7 +4,7 @@
     job:NAME:code                    its source file or its pickled classes; job:RUN:code of a run
     job:NAME:spec:REVISION, job:NAME:code:REVISION
                                      the same of a job that has replaced another one
-    job:NAME:replaced                what is left of that one: see `mapreduce.cluster.replacement`
+    job:NAME:replaced                the rest of that one: `mapreduce.cluster.master.replacement`
     job:NAME:status                  its current record
     job:NAME:history:RUN:record      the record of an ended run, as JSON
     job:NAME:history:RUN:tasks:STEP:PART
@@ -18,11 +18,11 @@
                                      msgpack
     job:SUBJOB:plan:TERM:SEQ         the splits of its map tasks as msgpack, in parts; the highest
                                      term is valid
-    job:SUBJOB:journal:TERM:SEQ      the progress of its tasks: see `mapreduce.cluster.journal`
+    job:SUBJOB:journal:TERM:SEQ      the progress of its tasks: `mapreduce.cluster.master.journal`
     job:SUBJOB:log:KIND-INDEX.ATTEMPT
                                      the output that an attempt printed
     job:.workers                     the names of the live workers: see
-                                     `mapreduce.cluster.takeover`
+                                     `mapreduce.cluster.master.takeover`
     job:RUN.servers:SERVER:INCARNATION:SEQ
                                      a server's log of the run: see `mapreduce.cluster.serverlog`
     piece:{SUBJOB:REDUCER}:MAP.ATTEMPT.RUN:BLOCK
@@ -31,8 +31,8 @@
 NAME is a job's name (`check_job_name`). The name of a run begins with the name of its job. SUBJOB
 is RUN.STEP, or RUN.STEP.sample. Numbers are decimal and padded, so that keys sort numerically. STEP
 and ATTEMPT count from 1; RUN (of a piece), BLOCK and SEQ count from 0. TERM is the term of the
-master that wrote the key (`mapreduce.cluster.election`). All pieces for one reducer share the
-routing part in braces, so they are stored on the nodes of `reducer_key(subjob, reducer)`.
+master that wrote the key (`mapreduce.cluster.consensus.election`). All pieces for one reducer share
+the routing part in braces, so they are stored on the nodes of `reducer_key(subjob, reducer)`.
 
 If the last arguments of a function are left out, it returns the prefix of all such keys.
 """

@@ -26,7 +26,7 @@ from mapreduce.jsonwire.files import program
 from mapreduce.jsonwire.messages import NewSortJob, Task
 from mapreduce.jsonwire.sorting import names_for_sort, sort_command, sort_environment
 from mapreduce.processes import killing
-from mapreduce.usercode.piping import why_not
+from mapreduce.usercode.executables.piping import why_not
 
 TRIES = 3
 """How often a program is started if a signal kills it."""

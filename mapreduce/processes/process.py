@@ -52,7 +52,8 @@ _SIGNALLED = 128
 
 
 class StoreEndpoint(Protocol):
-    """The connection of a sandboxed process to the store (`dynamo.net.proxy.ProxyEndpoint`)."""
+    """The connection of a sandboxed process to the store
+    (`dynamo.net.server.proxy.ProxyEndpoint`)."""
 
     folder: str
 

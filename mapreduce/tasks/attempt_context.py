@@ -12,8 +12,8 @@ from mapreduce.data.ordering import Ordering
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.record_selection import Selection
-from mapreduce.usercode.shipping import Program
-from mapreduce.usercode.sidefiles import SideFiles
+from mapreduce.usercode.shipping.loading import Program
+from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 
 class AttemptEnvironment(NamedTuple):

@@ -28,8 +28,8 @@ from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.record_selection import Selection
 from mapreduce.usercode import calling
-from mapreduce.usercode.shipping import Program
-from mapreduce.usercode.streaming import ExecutableTask
+from mapreduce.usercode.executables.streaming import ExecutableTask
+from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.task_context import RunningContext
 
 

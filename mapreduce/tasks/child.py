@@ -42,10 +42,10 @@ from mapreduce.scheduling.events import TaskId
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.loaded_code import CodeLoader
-from mapreduce.usercode import pools
-from mapreduce.usercode.ownership import has_own_thread
-from mapreduce.usercode.taskcode import LoadedOnce
-from mapreduce.usercode.working_folder import current_folder
+from mapreduce.usercode.isolation import pools
+from mapreduce.usercode.isolation.taskcode import LoadedOnce
+from mapreduce.usercode.isolation.working_folder import current_folder
+from mapreduce.usercode.shipping.ownership import has_own_thread
 
 _PACKAGE = str(Path(__file__).parents[1]) + os.sep
 """Tracebacks are shown from the first frame outside of this folder."""

@@ -10,11 +10,12 @@ from mapreduce.data.inputs import Files
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import SubjobSpec
-from mapreduce.usercode import pools, shipping, sidefiles
-from mapreduce.usercode.ownership import forget_modules
-from mapreduce.usercode.shadowing import shadowed_by
-from mapreduce.usercode.sidefiles import SideFiles
-from mapreduce.usercode.taskcode import LoadedOnce, TaskCode
+from mapreduce.usercode.isolation import pools
+from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
+from mapreduce.usercode.shipping import loading, sidefiles
+from mapreduce.usercode.shipping.ownership import forget_modules
+from mapreduce.usercode.shipping.shadowing import shadowed_by
+from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 
 class Loaded(NamedTuple):
@@ -64,7 +65,7 @@ class CodeLoader:
             imports.enter_context(pools.code_importable(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
             try:
-                task_code = TaskCode(spec, lambda: shipping.load(spec, code, run))
+                task_code = TaskCode(spec, lambda: loading.load(spec, code, run))
             except Exception as error:
                 if run in self._loaded_before:
                     raise LoadedOnce(str(error)) from error

@@ -13,7 +13,7 @@ from mapreduce.jobs.specs import INTERMEDIATE_FORMAT
 from mapreduce.tasks import pickled_input
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.usercode import calling
-from mapreduce.usercode.streaming import ExecutableTask
+from mapreduce.usercode.executables.streaming import ExecutableTask
 
 
 def mapped(task: AttemptContext) -> Iterator[Pair]:

@@ -16,7 +16,7 @@ from mapreduce.tasks import piece_fetcher
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.tasks.piece_store import PieceSink, piece_fetch
 from mapreduce.usercode import calling
-from mapreduce.usercode.streaming import Executable, ExecutableTask
+from mapreduce.usercode.executables.streaming import Executable, ExecutableTask
 
 Gather = Callable[..., Iterator[shuffle.Group]]
 """Reads pieces as groups: `shuffle.grouped` or `shuffle.by_map`."""

@@ -7,10 +7,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from dynamo.cli.dynamo import main as dynamo_main
-from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig
 from dynamo.store import MemoryStore
+from mapreduce.cluster.launch.loopback import write_config
 from tests.running import running
 
 TEXT = "to be or not to be\nthat is the question\n" * 50

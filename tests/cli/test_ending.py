@@ -11,13 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli import ending, file_transfer
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.local_cluster import write_config
-from dynamo.cli.ports import free_ports
+from dynamo import ending
+from dynamo.cli.store import file_transfer
 from dynamo.config import load
 from dynamo.files import CHUNK_BYTES
 from dynamo.store import MemoryStore
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
 from tests.waiting import DEADLINE_S, wait_until
 
 JOB = """

@@ -12,10 +12,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.job_description import describe
-from dynamo.cli.local_cluster import write_config
-from mapreduce.runners import inline, local
+from dynamo.cli.jobs.job_description import describe
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.runners.local import inline
+from mapreduce.runners.local import runner as local
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 RUNNERS: dict[str, Callable[..., Any]] = {
@@ -65,7 +66,7 @@ def run(
     **options: Any,
 ) -> Ran:
     """Run examples/`example`.py with splits of a size that gives it many; `params` are for --set,
-    `options` those of `dynamo.cli.job_description.job_options`."""
+    `options` those of `dynamo.cli.jobs.job_description.job_options`."""
     spec, code = describe(
         example, EXAMPLES / f"{example}.py", tuple(map(str, inputs)), str(output), **options
     )

@@ -11,8 +11,8 @@ from dynamo import people
 from dynamo.errors import CorruptData, DynamoError, NotPermitted, RequestError
 from dynamo.keyfiles import Role
 from dynamo.net import wire
-from dynamo.net.access import Caller
-from dynamo.net.permissions import CLIENTS, filter_frame, refusal_for
+from dynamo.net.server.permissions import CLIENTS, filter_frame, refusal_for
+from dynamo.net.transport.access import Caller
 from dynamo.protocol.messages import (
     Condition,
     Envelope,
@@ -27,7 +27,7 @@ from dynamo.protocol.messages import (
     Put,
     Reply,
 )
-from mapreduce.cluster import plain_spec
+from mapreduce.cluster.master import plain_spec
 from mapreduce.cluster.messages import decode_report
 from tests.dynamo.protocol.bench import SETTINGS, Bench, ring_of
 

@@ -25,18 +25,18 @@ from types import TracebackType
 import msgspec
 
 from dynamo import files
-from dynamo.cli import processes
-from dynamo.cli.cluster_processes import ClusterProcesses, Server, servers
-from dynamo.cli.local_cluster import write_config
 from dynamo.cli.options import open_master, open_store
-from dynamo.cli.processes import Process
 from dynamo.config import ClusterConfig
 from mapreduce.cluster import history
 from mapreduce.cluster.history import PastTask
+from mapreduce.cluster.launch import processes
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.processes import Process
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.runners import inline
-from mapreduce.usercode import source_check
+from mapreduce.runners.local import inline
+from mapreduce.usercode.shipping import source_check
 from tests.mapreduce.specs import job_spec
 from tests.running import free_workers
 from tests.waiting import wait_until

@@ -15,20 +15,19 @@ from pathlib import Path
 from random import Random
 from types import TracebackType
 
-from dynamo.cli.cluster_processes import ClusterProcesses, servers
-from dynamo.cli.processes import Process
 from dynamo.config import ClusterConfig
 from dynamo.disk import record
 from dynamo.disk.contract import HINTS, copy_key
 from dynamo.disk.engines import default_engine, disk_class
 from dynamo.errors import DynamoError
-from dynamo.net import inspect
-from dynamo.net.client import Client
+from dynamo.net.client import Client, inspect
 from dynamo.simulation.checkers import check, forgotten_hints, thin_writes
 from dynamo.simulation.history import Operation
 from dynamo.simulation.writes import Violation
 from dynamo.values.ring import Ring
 from dynamo.values.versions import EMPTY, Siblings
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+from mapreduce.cluster.launch.processes import Process
 from tests.integration.recording import RecordedClient, Recorder, Workload
 from tests.waiting import wait_until
 

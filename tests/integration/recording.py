@@ -13,8 +13,7 @@ from random import Random
 from threading import Event, Lock
 
 from dynamo.errors import Overloaded, QuorumFailed, Unreachable
-from dynamo.net import calls
-from dynamo.net.client import Client
+from dynamo.net.client import Client, calls
 from dynamo.protocol.messages import Get, GetReply, Item, Message, Put, PutReply
 from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import Settings

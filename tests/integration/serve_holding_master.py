@@ -18,7 +18,7 @@ from dynamo.cli.options import say_ready
 from dynamo.config import load
 from dynamo.net.client import Client
 from dynamo.store import Written
-from mapreduce.cluster import master
+from mapreduce.cluster.master import server as master
 from mapreduce.scheduling.scheduler import Policy
 from tests.waiting import wait_until
 

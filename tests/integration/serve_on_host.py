@@ -14,7 +14,7 @@ import click
 
 from dynamo.cli.options import say_ready
 from dynamo.config import ClusterConfig, load
-from dynamo.net import server
+from dynamo.net.server import node_server as server
 
 
 def moved(config: ClusterConfig, addresses: list[str]) -> ClusterConfig:

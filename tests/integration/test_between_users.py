@@ -17,17 +17,17 @@ from click.testing import CliRunner
 from msgspec.structs import replace
 
 from dynamo import files
-from dynamo.cli.cluster_keys import SETTING
-from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 from dynamo.manifest import Chunk
 from mapreduce import Cluster, Job, Mapper, Reducer, Step
+from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.run import Run
-from mapreduce.runners import spark_context
+from mapreduce.runners.spark import context as spark_context
 from tests.integration.test_keys import Keyed
 from tests.mapreduce.data.formats.reads import encoded
 from tests.mapreduce.sandboxes import needs_bwrap

@@ -9,13 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli import file_transfer, processes
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.local_cluster import write_config
 from dynamo.cli.options import open_master, open_store
-from dynamo.cli.processes import Process
+from dynamo.cli.store import file_transfer
 from dynamo.config import ClusterConfig
 from examples import demo
+from mapreduce.cluster.launch import processes
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.processes import Process
 from tests.waiting import DEADLINE_S, wait_until
 
 ROOT = Path(__file__).parents[2]

@@ -12,7 +12,7 @@ import pytest
 
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
-from tests.cli.growing import Growing
+from tests.cli.store.growing import Growing
 from tests.waiting import DEADLINE_S, wait_until
 
 KEYS = 400

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from dynamo import files
-from dynamo.cli import processes
+from mapreduce.cluster.launch import processes
 from tests.integration.job_cluster import (
     REDUCES,
     SOURCE,
@@ -69,8 +69,8 @@ TELLING = {
     ("node", "fetch"), ("node", "commit"),
     ("master", "fetch"),
 }  # fmt: skip
-"""What plain `pytest` tries, beside tests/mapreduce/cluster/test_masters.py; `make faults` tries
-the rest."""
+"""What plain `pytest` tries, beside tests/mapreduce/cluster/master/test_masters.py; `make faults`
+tries the rest."""
 
 
 CELLS = [

@@ -11,18 +11,18 @@ import pytest
 import zerorpc
 
 from dynamo import files, keyfiles, people
-from dynamo.cli import processes
-from dynamo.cli.cluster_keys import SETTING
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.local_cluster import write_config
 from dynamo.config import ClusterConfig
 from dynamo.errors import BatchFailed, DynamoError, NotPermitted, RequestError
 from dynamo.keyfiles import KeyFile, Role
-from dynamo.net import admin, wire
-from dynamo.net.client import Client
-from dynamo.net.connection import ConnectionLost, on_connection
-from dynamo.net.sockets import SocketContext, new_key
+from dynamo.net import wire
+from dynamo.net.client import Client, admin
+from dynamo.net.transport.connection import ConnectionLost, on_connection
+from dynamo.net.transport.sockets import SocketContext, new_key
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch import processes
+from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
 from tests.mapreduce.specs import job_spec
 from tests.running import running

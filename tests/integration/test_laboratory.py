@@ -22,9 +22,9 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo import files
-from dynamo.cli.errors import CommandError
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.cli.options import open_master
+from dynamo.errors import DynamoError
 from tests.cli.pages import blocks, commands, prints
 from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.waiting import wait_until
@@ -322,7 +322,7 @@ def test_exits_and_stalls_of_ten_seconds(
         params=trouble(seed, stall_s=10, victim=victim),
     )
     while job.record()["state"] == "running":
-        with contextlib.suppress(CommandError):  # one has ended while it was being started
+        with contextlib.suppress(DynamoError):  # one has ended while it was being started
             calm.start()
         time.sleep(1.0)
     assert lines_of(job) == without_trouble(BOOKS)

@@ -13,12 +13,13 @@ from typing import Any
 import pytest
 import zerorpc
 
-from dynamo.cli.local_cluster import write_config
-from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig, load
-from dynamo.net import exporter, node_metrics
-from dynamo.net.exporter import Metric
-from mapreduce.cluster import master_metrics, worker_metrics
+from dynamo.net.server import exporter, node_metrics
+from dynamo.net.server.exporter import Metric
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.cluster.master import metrics as master_metrics
+from mapreduce.cluster.worker import metrics as worker_metrics
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli.cluster_processes import ClusterProcesses, Server
 from dynamo.config import ClusterConfig, load
-from mapreduce.cluster.election import Election
+from mapreduce.cluster.consensus.election import Election
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
 from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.integration.namespaces import Network, why_not
 from tests.waiting import wait_until

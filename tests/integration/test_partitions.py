@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli.cluster_processes import ClusterProcesses, Server
-from dynamo.cli.local_cluster import write_config
 from dynamo.config import ClusterConfig
 from dynamo.errors import QuorumFailed
 from dynamo.net.client import Client
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
+from mapreduce.cluster.launch.loopback import write_config
 from tests.integration.machines import Trial
 from tests.integration.namespaces import Network, why_not
 from tests.integration.serve_on_host import moved

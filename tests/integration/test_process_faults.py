@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli.cluster_processes import ClusterProcesses
-from dynamo.cli.local_cluster import write_config
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
 from tests.integration.machines import Trial
 
 

@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from dynamo.cli import processes
-from dynamo.cli.cluster_keys import SETTING
-from dynamo.cli.cluster_processes import ClusterProcesses, servers
 from dynamo.cli.dynamo import main as dynamo
-from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main as mapreduce
 from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
+from mapreduce.cluster.launch import processes
+from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.processes import sandbox
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.running import running
@@ -78,9 +78,9 @@ class MyReducer(Reducer):
 HOSTILE = """
 import os
 from dynamo.errors import DynamoError
-from dynamo.net.probe import ask
+from dynamo.net.transport.probe import ask
 from dynamo.net.client import Client
-from dynamo.net.sockets import SocketContext
+from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import DropCorrupt, GetCluster
 from mapreduce import Mapper, Reducer
 

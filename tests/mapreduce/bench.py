@@ -10,7 +10,7 @@ from dynamo.store import Store
 from mapreduce.jobs.specs import SubjobSpec, TaskSpec
 from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.processes.executor import Executor, Outcome
-from mapreduce.runners.folderstore import FolderStore
+from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import DEADLINE_S, wait_until
 

@@ -8,7 +8,7 @@ from mapreduce.data.inputs import Slice, Split
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import Code, StepSpec, SubjobSpec, TaskSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.usercode import source_check
+from mapreduce.usercode.shipping import source_check
 from tests.mapreduce.specs import job_spec
 
 

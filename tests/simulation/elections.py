@@ -11,7 +11,7 @@ import pytest
 from pysyncobj import SyncObjConf
 from zmq import POLLOUT, Again
 
-from mapreduce.cluster.election import Election
+from mapreduce.cluster.consensus.election import Election
 
 STEP_S = 0.01
 LONGEST_S = 60.0
@@ -79,9 +79,9 @@ class SimulatedMasters:
         poller = SimpleNamespace(subscribe=ignore, unsubscribe=ignore, poll=ignore)
         for module in ("election", "raft", "raft_transport"):
             patch.setattr(f"mapreduce.cluster.{module}.time", clock)
-        patch.setattr("mapreduce.cluster.raft_transport.Context", lambda: context)
+        patch.setattr("mapreduce.cluster.consensus.raft_transport.Context", lambda: context)
         without_thread = functools.partial(SyncObjConf, autoTick=False)
-        patch.setattr("mapreduce.cluster.raft.SyncObjConf", without_thread)
+        patch.setattr("mapreduce.cluster.consensus.raft.SyncObjConf", without_thread)
         patch.setattr("pysyncobj.syncobj.monotonicTime", clock.monotonic)
         patch.setattr("pysyncobj.syncobj.random", self._dice)
         patch.setattr("pysyncobj.syncobj.createPoller", lambda kind: poller)

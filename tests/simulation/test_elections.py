@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from mapreduce.cluster.raft import HEARTBEAT_S, TIMEOUT_S
+from mapreduce.cluster.consensus.raft import HEARTBEAT_S, TIMEOUT_S
 from tests.simulation.elections import SimulatedMasters
 
 pytestmark = [pytest.mark.parametrize("seed", range(10)), pytest.mark.parametrize("count", [3, 5])]

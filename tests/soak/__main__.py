@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from dynamo.cli import ending
+from dynamo import ending
 from tests.soak import report
 from tests.soak.cluster import SoakCluster
 from tests.soak.soak import Soak

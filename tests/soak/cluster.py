@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from dynamo.cli.cluster_processes import ClusterProcesses, Server, servers
-from dynamo.cli.local_cluster import write_config
-from dynamo.cli.processes import Process, wait_for
 from dynamo.config import ClusterConfig
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.processes import Process, wait_for
 
 DEAD = "n4"
 KEPT = {"n1", "m1", "w1"}

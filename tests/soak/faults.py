@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Literal, NamedTuple
 
-from dynamo.cli.cluster_processes import Server
+from mapreduce.cluster.launch.cluster_processes import Server
 
 Kind = Literal["kill", "restart", "stop"]
 """kill -9 and a new start; an orderly end and a new start; SIGSTOP and SIGCONT."""

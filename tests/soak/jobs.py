@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 
 from dynamo import files
-from dynamo.cli.job_description import describe
+from dynamo.cli.jobs.job_description import describe
 from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
 from mapreduce.errors import JobError

@@ -11,9 +11,9 @@ from random import Random
 from threading import Event, Thread
 from typing import Protocol
 
-from dynamo.cli.cluster_processes import Server
 from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch.cluster_processes import Server
 from mapreduce.jobs import store_keys
 from tests.soak import report
 from tests.soak.calls import Calls, GivenUp, Wrong

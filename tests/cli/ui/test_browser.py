@@ -13,11 +13,12 @@ import pytest
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from dynamo import files, keyfiles
-from dynamo.cli import job_creation, options
-from dynamo.cli.local_cluster import write_config
+from dynamo.cli import options
+from dynamo.cli.jobs import job_creation
 from dynamo.cli.options import open_store
-from dynamo.cli.ports import free_ports
 from dynamo.config import ClusterConfig
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
 from tests.running import running
 from tests.waiting import DEADLINE_S
 

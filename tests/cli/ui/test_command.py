@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from dynamo.cli import ui_command
-from dynamo.cli.cluster_processes import ClusterProcesses, servers
-from dynamo.cli.local_cluster import write_config
 from dynamo.cli.mapreduce import main
-from dynamo.cli.ports import free_ports
+from dynamo.cli.ui import command as ui_command
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import ConfigError
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
 from tests.running import running
 from tests.waiting import DEADLINE_S
 

@@ -9,7 +9,6 @@ import pytest
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from dynamo import keyfiles
-from dynamo.cli.local_cluster import write_config
 from dynamo.cli.ui import browsing
 from dynamo.cli.ui.pages import Pages
 from dynamo.cli.ui.preview import preview
@@ -18,8 +17,9 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import KeyFile, Role
 from mapreduce.cluster.history import PastAttempt, PastTask
+from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.records import JobRecord, StageRecord, TaskRecord
-from mapreduce.runners.logs import Log
+from mapreduce.runners.cluster.logs import Log
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.asking import Reply, ask
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from dynamo.cli.local_cluster import write_config
 from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
+from mapreduce.cluster.launch.loopback import write_config
 from tests import running as servers
 
 

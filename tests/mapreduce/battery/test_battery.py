@@ -11,10 +11,10 @@ import pytest
 
 from dynamo import config
 from dynamo import files as store_files
-from dynamo.cli.ports import free_ports
 from dynamo.net.client import Client
 from mapreduce import Input, Job, Reducer
 from mapreduce.api import Pair
+from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.data import formats
 from mapreduce.data.outputs import open_output
 from mapreduce.job import Runner

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, needs_spark]
 @pytest.fixture(scope="module", autouse=True)
 def spark() -> Iterator[None]:
     """One context for all jobs, as in a notebook."""
-    from mapreduce.runners import spark_context
+    from mapreduce.runners.spark import context as spark_context
 
     with spark_context.opened(spark_context.DEFAULTS, "local[2]", {}):
         yield

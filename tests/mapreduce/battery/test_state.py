@@ -11,10 +11,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from dynamo.cli.job_description import describe
+from dynamo.cli.jobs.job_description import describe
 from mapreduce import Job, Mapper
 from mapreduce.job import Runner
-from mapreduce.runners import inline, local
+from mapreduce.runners.local import inline
+from mapreduce.runners.local import runner as local
 from tests.mapreduce.battery import traces
 
 

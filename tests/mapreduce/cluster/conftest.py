@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.cluster.elections import Masters
+from tests.mapreduce.cluster.consensus.elections import Masters
 from tests.mapreduce.cluster.serving import Cluster, with_books
 
 

@@ -18,12 +18,13 @@ from types import TracebackType
 from typing import Any
 
 from dynamo import files
-from dynamo.cli.ports import free_ports
 from dynamo.config import MasterConfig
 from dynamo.store import Written
-from mapreduce.cluster import master, worker
 from mapreduce.cluster.connection import Connection
-from mapreduce.runners.folderstore import FolderStore
+from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.cluster.master import server as master
+from mapreduce.cluster.worker import server as worker
+from mapreduce.runners.local.folderstore import FolderStore
 from mapreduce.scheduling.scheduler import Policy
 from tests.running import free_workers
 from tests.waiting import DEADLINE_S, FOREVER_S, wait_until

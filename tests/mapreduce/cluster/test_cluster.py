@@ -13,8 +13,9 @@ import zerorpc
 from dynamo import files
 from dynamo.config import MasterConfig
 from dynamo.errors import DynamoError, NodeFailed, RequestError, Unreachable
-from mapreduce.cluster import master, serverlog
+from mapreduce.cluster import serverlog
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.master import server as master
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec

@@ -9,11 +9,11 @@ from pathlib import Path
 import gevent
 import pytest
 
-from dynamo.cli.ports import free_ports
 from dynamo.errors import Unreachable
-from dynamo.net.hub import HubThread
-from dynamo.net.rpc import Server
+from dynamo.net.transport.hub import HubThread
+from dynamo.net.transport.rpc import Server
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.errors import JobError
 from mapreduce.jobs.specs import JobSpec
 from tests.waiting import DEADLINE_S, wait_until

@@ -9,7 +9,8 @@ import pytest
 from dynamo import files
 from dynamo.errors import DynamoError, QuorumFailed
 from dynamo.store import MemoryStore
-from mapreduce.cluster import records, runs
+from mapreduce.cluster import records
+from mapreduce.cluster.master import runs
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import TermOver
 from mapreduce.jobs import store_keys

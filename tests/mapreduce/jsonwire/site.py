@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from dynamo.cli.ports import free_ports
+from mapreduce.cluster.launch.ports import free_ports
 from tests.waiting import DEADLINE_S, wait_until
 
 HEARTBEAT_S = 0.2

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from dynamo.cli import json_commands
+from dynamo.cli.jobs import json_commands
 from mapreduce.jsonwire.actions import (
     CopyOutput,
     Drop,

@@ -214,7 +214,7 @@ def test_close_ends_what_runs(tmp_path: Path) -> None:
 PARENT = """
 import functools, sys, time
 from mapreduce.processes.executor import Executor
-from mapreduce.runners.folderstore import FolderStore
+from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.bench import Bench
 from pathlib import Path
 

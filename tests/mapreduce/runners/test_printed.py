@@ -5,7 +5,8 @@ import pytest
 from dynamo.store import MemoryStore
 from mapreduce import Job, Mapper
 from mapreduce.jobs import store_keys
-from mapreduce.runners import logs, printed
+from mapreduce.runners import printed
+from mapreduce.runners.cluster import logs
 from mapreduce.runners.printed import Printed
 from mapreduce.scheduling.events import AttemptId, TaskId
 

@@ -13,14 +13,15 @@ from typing import Any
 import msgspec
 import pytest
 
-from dynamo.cli.job_description import describe
+from dynamo.cli.jobs.job_description import describe
 from mapreduce import Input, Job, Mapper, PartitionReducer, Reducer, Step
 from mapreduce.api import Context
 from mapreduce.cluster import records
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.job import Runner
-from mapreduce.runners import inline, local
-from mapreduce.usercode import pickling, shipping, source_check
+from mapreduce.runners.local import inline
+from mapreduce.runners.local import runner as local
+from mapreduce.usercode.shipping import loading, pickling, source_check
 
 
 class Words(Mapper):
@@ -587,7 +588,7 @@ def test_bytes_that_are_not_utf8_are_named_with_file_and_position(
 @pytest.mark.parametrize("runner", [inline.run, local.run])
 def test_another_version_of_python_is_named(runner: Any, text: Path, tmp_path: Path) -> None:
     job = Job("wrong", mapper=Words, reducer=Sum, max_attempts=1)
-    code, data = pickling.pickle_program(shipping.Program((Words,), job.steps), same_machine=True)
+    code, data = pickling.pickle_program(loading.Program((Words,), job.steps), same_machine=True)
     spec = job.spec(code, [text], str(tmp_path / "out"))
     older = msgspec.structs.replace(spec, python="3.4")
     with pytest.raises((JobError, JobFailed), match=r"pickled by Python 3\.4.*source file"):
@@ -598,4 +599,4 @@ def test_another_version_of_python_is_named(runner: Any, text: Path, tmp_path: P
 def test_a_class_that_a_source_file_lacks_is_named_with_those_it_has() -> None:
     source = b"from mapreduce import Mapper, Reducer\nclass MyMaper(Mapper): ...\n"
     with pytest.raises(JobError, match=r"wc.py has no class MyMapper; .* Mapper, Reducer, MyMaper"):
-        source_check.check_source(source, shipping.Code(filename="wc.py"), [shipping.StepSpec()])
+        source_check.check_source(source, loading.Code(filename="wc.py"), [loading.StepSpec()])

@@ -17,8 +17,8 @@ from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import TaskResult, TaskSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import attempt_context, attempts
-from mapreduce.usercode import shipping
-from mapreduce.usercode.sidefiles import SideFiles
+from mapreduce.usercode.shipping import loading
+from mapreduce.usercode.shipping.sidefiles import SideFiles
 from tests.mapreduce.task_specs import map_order
 
 SOURCE = """
@@ -57,7 +57,7 @@ class Bench:
         self.phase, self.order = map_order(
             self.store, SOURCE, reducers=reducers, slices=splits[0].slices
         )
-        self.program = shipping.load(self.phase.spec, SOURCE.encode(), "job")
+        self.program = loading.load(self.phase.spec, SOURCE.encode(), "job")
 
     def run(self, order: TaskSpec) -> TaskResult:
         scratch = Path("nothing is spilled")

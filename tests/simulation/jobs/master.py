@@ -1,4 +1,5 @@
-"""A virtual master: it drives the scheduler for one term, like `mapreduce.cluster.dispatcher`.
+"""A virtual master: it drives the scheduler for one term, like
+`mapreduce.cluster.master.dispatcher`.
 
 Effects that another master or the outside could see wait for the journal. Everything that was
 decided before must be durable before a result is discarded, a job is committed or ended, or an

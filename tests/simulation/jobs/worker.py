@@ -1,8 +1,9 @@
 """A virtual worker: it runs attempts and reports their outcomes until these are durable.
 
-It follows the rules of `mapreduce.cluster.worker`. A reply counts only if it arrives in time, comes
-from the leader that got the report, and is not from an older term than one before. An outcome is
-reported until the leader has replied. Another leader gets it again, unless it is in the journal.
+It follows the rules of `mapreduce.cluster.worker.server`. A reply counts only if it arrives in
+time, comes from the leader that got the report, and is not from an older term than one before. An
+outcome is reported until the leader has replied. Another leader gets it again, unless it is in the
+journal.
 """
 
 from __future__ import annotations

@@ -1,0 +1,135 @@
+"""`mapreduce init`, which writes a new cluster.ini, and how `mapreduce up` offers the same."""
+
+import os
+import shlex
+import sys
+from pathlib import Path
+
+import click
+
+from dynamo.cli.views.show import number_of
+from dynamo.config import ENVIRONMENT, ClusterConfig
+from dynamo.config.keys import KEYS, REQUIRED, Key
+from dynamo.errors import RequestError
+from mapreduce.cluster.launch import new_config
+
+NODES = 3
+
+
+def _print_settings(ctx: click.Context, _parameter: click.Parameter, value: bool) -> None:
+    if not value:
+        return
+    formatter = ctx.make_formatter()
+    for kind, keys in KEYS.items():
+        formatter.write_text("[cluster]" if kind == "cluster" else f"[{kind} NAME]")
+        with formatter.indentation():
+            formatter.write_dl([(key.name, _meaning(key)) for key in keys])
+        formatter.write_paragraph()
+    click.echo(formatter.getvalue().rstrip())
+    ctx.exit()
+
+
+def _meaning(key: Key) -> str:
+    if key.default is REQUIRED:
+        return f"{key.meaning}  [required]"
+    return f"{key.meaning}  [default: {key.default}]" if key.default else key.meaning
+
+
+@click.command()
+@click.argument("folder", type=click.Path(file_okay=False, path_type=Path), default=".")
+@click.option("--nodes", type=click.IntRange(1), metavar="N",
+              help=f"Store nodes.  [default: {NODES}, or one on each host if these are more]",
+)  # fmt: skip
+@click.option("--workers", type=click.IntRange(1), metavar="N",
+              help="Workers.  [default: one next to each store node]")  # fmt: skip
+@click.option("--hosts", metavar="A,B,C", help="Names or IPv4 addresses of the machines.")
+@click.option("--no-keys", is_flag=True,
+              help="Serve everyone who reaches a server: on loopback addresses only.")  # fmt: skip
+@click.option("--trusted-network", is_flag=True,
+              help="The same on any address: declare that only machines of yours reach it.",
+)  # fmt: skip
+@click.option("--settings", is_flag=True, is_eager=True, expose_value=False,
+              callback=_print_settings, help="List all settings of cluster.ini, and exit.",
+)  # fmt: skip
+@click.option("--keys", is_flag=True, is_eager=True, expose_value=False,
+              callback=_print_settings, hidden=True)  # fmt: skip  # the former name of --settings
+def init(
+    folder: Path,
+    nodes: int | None,
+    workers: int | None,
+    hosts: str | None,
+    no_keys: bool,
+    trusted_network: bool,
+) -> None:
+    """Write a short cluster.ini into FOLDER, by default the current one, and the key of its servers
+    into FOLDER/keys. An existing cluster.ini is never changed.
+
+    All servers are on this machine, on free ports. With --hosts, nodes and workers are distributed
+    over the hosts in turn, and three hosts or more get three masters.
+
+    Servers serve only those who have a key, and encrypt every connection. The servers' key can do
+    everything, and commands in FOLDER use it; `mapreduce keys add` makes keys for other people.
+
+    \b
+    Examples:
+      mapreduce init
+      mapreduce init trial --nodes 1 --workers 4
+      mapreduce init --hosts 10.0.0.5,10.0.0.6,10.0.0.7
+      mapreduce init --settings
+    """
+    found = new_config.find_hosts(hosts.split(",")) if hosts is not None else []
+    access = new_config.OPEN if no_keys else new_config.KEYS
+    access = new_config.TRUSTED if trusted_network else access
+    if access == new_config.OPEN:
+        _check_loopback(found)
+    if nodes is not None and nodes < len(found):
+        raise RequestError(f"--nodes {nodes} is too few: each of the {len(found)} hosts needs one")
+    nodes = nodes or max(NODES, len(found))
+    path = folder / "cluster.ini"
+    _report(path, new_config.write(path, nodes, workers or nodes, found, access))
+    click.echo(f"start them with {_next_command(folder, len(found))}")
+
+
+def _next_command(folder: Path, hosts: int) -> str:
+    enter = "" if folder == Path() else f"cd {shlex.quote(str(folder))} && "
+    config = " --config cluster.ini" if ENVIRONMENT in os.environ else ""
+    if hosts < 2:
+        return f"`{enter}mapreduce up{config}`"
+    return (
+        f"`{enter}mapreduce up --ssh{config}`, or on each host `mapreduce up --host NAME{config}`"
+    )
+
+
+def _check_loopback(hosts: list[new_config.Host]) -> None:
+    if reachable := [host.name for host in hosts if not new_config.is_loopback(host)]:
+        raise RequestError(
+            f"without keys, everyone who reaches the servers on {', '.join(reachable)} can read "
+            "and change all data, and run programs there; leave out --no-keys, or add "
+            "--trusted-network if only machines of yours reach them"
+        )
+
+
+def _report(path: Path, config: ClusterConfig) -> None:
+    servers = (
+        f"{number_of(len(config.nodes), 'store node')}, {number_of(len(config.masters), 'master')} "
+        f"and {number_of(len(config.workers), 'worker')}"
+    )
+    place = f" on {len(config.hosts)} hosts" if len(config.hosts) > 1 else ""
+    click.echo(f"{path} written: {servers}{place}")
+
+
+def write_if_missing(path: Path, agreed: bool) -> None:
+    """Write a cluster.ini for this machine if there is none and the user has `agreed`, or agrees
+    now, at a terminal. Raises `CommandError` if not."""
+    if path.exists():
+        return
+    if not agreed and not _agrees(path):
+        raise RequestError(
+            f"{path}: no such file; write one with `mapreduce init`, or name another with --config"
+        )
+    _report(path, new_config.write(path, NODES, NODES))
+
+
+def _agrees(path: Path) -> bool:
+    question = f"{path}: no such file. Write one, for a cluster on this machine?"
+    return sys.stdin.isatty() and sys.stderr.isatty() and click.confirm(question, True, err=True)

@@ -1,0 +1,333 @@
+"""The commands `mapreduce keys`: make the servers' key, and make and revoke those of people."""
+
+import time
+from pathlib import Path
+
+import click
+import msgspec
+from msgspec.structs import replace
+
+from dynamo import keyfiles, people
+from dynamo.cli.cluster import remote_hosts
+from dynamo.cli.errors import CommandGroup
+from dynamo.cli.options import CONTEXT_SETTINGS, config_option, json_option, open_store, ssh_option
+from dynamo.cli.views import servers_view, show
+from dynamo.config import ClusterConfig
+from dynamo.config.keys import name_of
+from dynamo.errors import RequestError, Unreachable
+from dynamo.keyfiles import KeyFile, Role
+from dynamo.net.client import inspect
+from dynamo.net.transport.sockets import new_key
+from mapreduce.cluster.launch import cluster_keys
+from mapreduce.cluster.launch.processes import wait_for
+
+ROLES = [role.value for role in (Role.READER, Role.USER, Role.ADMIN)]
+CELLS: show.Cells = {
+    "name": lambda person: person.name,
+    "role": lambda person: person.role,
+    "added": lambda person: show.minute(person.added_at),
+    "revoked": lambda person: show.minute(person.revoked_at),
+}
+ACCEPTED_S = 10.0
+"""How long `add` waits for servers to accept the new key."""
+POLL_S = 0.2
+NEXT_KEY = "next.key"
+NOTICE_POLL_S = 0.5
+CONTINUE_S = 10.0
+"""How long one host may take to notice a new file. Then a person must copy it there."""
+
+
+@click.group("keys", cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
+def keys_group() -> None:
+    """Decide who may use the cluster.
+
+    Servers with keys encrypt every connection, and serve only people whose key they know.
+
+    \b
+    Example:
+      mapreduce keys add ann
+      DYNAMO_KEY=ann.key dynamo status
+    """
+
+
+@keys_group.command(short_help="Make the servers' key of an existing cluster.")
+@click.option("--rolling", is_flag=True,
+              help="Serve clients without keys too, until `mapreduce keys require`.")  # fmt: skip
+@config_option
+def init(rolling: bool, config: ClusterConfig) -> None:
+    """Make the servers' key of an existing cluster. `mapreduce init` does it for a new one.
+
+    It writes `server.key` into the folder `keys` next to cluster.ini, and adds the line `keys =
+    keys` to cluster.ini. Whoever has this key can do everything.
+
+    With --rolling a running cluster gets its keys without a pause: restart its servers one after
+    the other, make keys for its people, then call `mapreduce keys require`.
+
+    \b
+    Examples:
+      mapreduce keys init
+      mapreduce keys init --rolling
+    """
+    folder = config.keys or config.path.parent / cluster_keys.FOLDER
+    if config.keys is not None and (folder / keyfiles.SERVER_KEY).exists():
+        raise RequestError(f"{config.path} has keys already, in {folder}")
+    cluster_keys.create(folder, config.name, rolling)
+    if config.keys is None:
+        cluster_keys.add_setting(config.path)
+    if rolling:
+        click.echo(
+            f"{folder / keyfiles.SERVER_KEY} written; restart the servers one after the other, "
+            "then call `mapreduce keys require`"
+        )
+        return
+    ssh, copy = (" --ssh", " --copy") if len(config.hosts) > 1 else ("", "")
+    click.echo(
+        f"{folder / keyfiles.SERVER_KEY} written; the servers use it when they start: "
+        f"`mapreduce down{ssh}`, then `mapreduce up{ssh}{copy}`"
+    )
+
+
+def _new_name(_context: click.Context, _parameter: click.Parameter, value: str) -> str:
+    if value == Role.SERVER:
+        raise click.BadParameter("the servers of the cluster have this name")
+    try:
+        return name_of(value)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+@keys_group.command(short_help="Make a key for a person.")
+@click.argument("name", callback=_new_name)
+@click.option("--role", type=click.Choice(ROLES), default=Role.USER.value, show_default=True,
+              help="What the key permits.")  # fmt: skip
+@click.option("-o", "--output", "to", type=click.Path(path_type=Path), metavar="FILE",
+              help="The new key file.  [default: NAME.key]")  # fmt: skip
+@config_option
+def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
+    """Make a key for the person NAME, and write it into a file for them. Needs the role admin.
+
+    \b
+    reader  may read all data, and see the state of the cluster and its jobs
+    user    may also write data, and run jobs and change their own
+    admin   may also change the members, the keys, and everyone's jobs
+
+    Give the file to the person, with cluster.ini. Whoever has a copy of it can act as NAME.
+
+    \b
+    Examples:
+      mapreduce keys add ann
+      mapreduce keys add dashboard --role reader -o dashboard.key
+    """
+    path = to or Path(f"{name}.key")
+    own = _own_key(config, Role.ADMIN)
+    key = new_key(name, Role(role), cluster=own.cluster, servers=own.servers)
+    key = replace(key, plain_until=own.plain_until)
+    try:
+        keyfiles.write(path, key)
+    except FileExistsError:
+        raise RequestError(f"{path} exists already; name another file with -o") from None
+    try:
+        with open_store(config) as store:
+            people.add(store, key, own.name)
+    except BaseException:
+        path.unlink()
+        raise
+    _wait_until_accepted(config, path)
+    click.echo(
+        f"{path} written. Give it to {name}, with {config.path.name}; commands use it with "
+        f"{keyfiles.ENVIRONMENT}={path}"
+    )
+
+
+@keys_group.command("list", short_help="List the keys of people.")
+@json_option
+@config_option
+def list_keys(as_json: bool, config: ClusterConfig) -> None:
+    """List the keys of people, the oldest first, also those that were revoked.
+
+    \b
+    Example:
+      mapreduce keys list
+    """
+    _own_key(config, Role.READER)
+    with open_store(config) as store:
+        found = people.everyone(store)
+    value = [{**msgspec.structs.asdict(one), "revoked_at": one.revoked_at or None} for one in found]
+    show.answer(as_json, value, [show.table(CELLS, found)])
+
+
+@keys_group.command(short_help="Revoke a person's key.")
+@click.argument("name")
+@config_option
+def revoke(name: str, config: ClusterConfig) -> None:
+    """Revoke the key of the person NAME. Needs the role admin.
+
+    Servers refuse the key within seconds. Data and jobs of NAME stay.
+
+    \b
+    Example:
+      mapreduce keys revoke ann
+    """
+    own = _own_key(config, Role.ADMIN)
+    with open_store(config) as store:
+        people.revoke(store, name, own.name)
+    click.echo(f"the key of {name} is revoked; servers refuse it within seconds")
+
+
+@keys_group.command(short_help="Refuse clients without a key from now on.")
+@ssh_option
+@config_option
+def require(over_ssh: bool, config: ClusterConfig) -> None:
+    """Refuse clients without a key from now on, after `mapreduce keys init --rolling`.
+
+    All servers must have been restarted since, and must run. If they are on several hosts, --ssh
+    copies the changed `server.key` to them.
+
+    \b
+    Example:
+      mapreduce keys require
+    """
+    _own_key(config, Role.SERVER)
+    Rotation(config, over_ssh).require()
+    click.echo("all servers refuse clients without a key")
+
+
+@keys_group.command(short_help="Change the servers' key.")
+@click.option("--now", is_flag=True, help="Finish immediately: the old key may be known to others.")
+@ssh_option
+@config_option
+def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
+    """Change the key of the servers, in two calls, while they serve.
+
+    The first call announces the new key. People's key files learn it when they are next used. The
+    second call changes the key: files that were not used between the two calls are worthless then,
+    and their owners need new ones.
+
+    All servers must run. If they are on several hosts, --ssh copies the new `server.key` to them.
+
+    \b
+    Examples:
+      mapreduce keys rotate
+      mapreduce keys rotate --now --ssh
+    """
+    _own_key(config, Role.SERVER)
+    rotation = Rotation(config, over_ssh)
+    if not rotation.is_announced:
+        rotation.announce()
+        if not now:
+            click.echo(
+                "the new key is announced; `mapreduce keys rotate` again changes to it. People who "
+                "do not connect before that need a new key file"
+            )
+            return
+    rotation.finish()
+    click.echo("all servers use the new key, and refuse the old one")
+
+
+def _wait_until_accepted(config: ClusterConfig, path: Path) -> None:
+    """Return when all servers that answer this command accept the new key `path` too: they read the
+    list of keys every few seconds."""
+    unreachable = set(servers_view.silent(config))
+    keyfiles.use(str(path))
+    wait_for(lambda: unreachable.issuperset(servers_view.silent(config)), ACCEPTED_S, POLL_S)
+
+
+def _own_key(config: ClusterConfig, role: Role) -> KeyFile:
+    """The key that this command uses. Raises `RequestError` if the cluster has no keys, or if this
+    one lacks `role`: the servers would refuse it too, in other words."""
+    key = keyfiles.chosen()
+    if key is None:
+        raise RequestError(f"{config.path} has no keys; make them with `mapreduce keys init`")
+    if not key.role.includes(role):
+        raise RequestError(
+            f"{key.name} ({key.role}) may not change the keys: that needs the role {role}"
+        )
+    return key
+
+
+class Rotation:
+    """Changes the key of running servers, in steps that each leave them able to reach one another.
+
+    `server.key` has the key pair that servers use, and the public keys that they accept from each
+    other. Running servers notice a change of the file within seconds; `over_ssh` copies it to the
+    other hosts. The steps, with the old key A and the new key B:
+
+        use A, accept A and B      B is announced: people's key files learn it as they connect
+        use B, accept A and B      once all servers accept B
+        use B, accept B            once all servers use B
+
+    The new pair waits in `next.key`. A command that was interrupted continues where it stopped.
+
+    A running cluster without keys gets its first one in the same way: its servers have the key, but
+    still serve everyone (`accepts_plain`), until `require`.
+    """
+
+    def __init__(self, config: ClusterConfig, over_ssh: bool) -> None:
+        assert config.keys is not None
+        self._config = config
+        self._over_ssh = over_ssh
+        self._file = config.keys / keyfiles.SERVER_KEY
+        self._next = config.keys / NEXT_KEY
+        self._addresses = {*config.node_addresses.values(), *config.master_addresses.values()}
+
+    @property
+    def is_announced(self) -> bool:
+        """True between the two calls."""
+        return self._next.exists()
+
+    def announce(self) -> None:
+        """Make a new key, and let all servers accept it."""
+        old = keyfiles.read(self._file)
+        if old.plain_until:
+            raise RequestError("the servers still serve everyone: call `mapreduce keys require`")
+        self._check_all_answer(old)
+        new = new_key(old.name, cluster=old.cluster)
+        keyfiles.write(self._next, new)
+        self._let_accept(old, new)
+
+    def finish(self) -> None:
+        """Let all servers use the new key, and then refuse the old one."""
+        old, new = keyfiles.read(self._file), keyfiles.read(self._next)
+        if old.public != new.public:
+            self._let_accept(old, new)  # again: the first call may have been interrupted
+            self._store(replace(new, servers=(new.public, old.public)))
+        self._wait(replace(new, servers=(new.public,)), "use the new key")
+        self._store(new)
+        self._next.unlink()
+
+    def _let_accept(self, old: KeyFile, new: KeyFile) -> None:
+        self._store(replace(old, servers=(old.public, new.public)))
+        self._wait(replace(new, servers=(old.public,)), "accept the new key")
+
+    def require(self) -> None:
+        """Let all servers refuse clients without a key."""
+        key = replace(keyfiles.read(self._file), accepts_plain=False)
+        self._check_all_answer(key)
+        self._store(key)
+        strict = replace(key, plain_until=0.0)
+        self._wait(strict, "use their key")
+        self._store(strict)
+
+    def _check_all_answer(self, key: KeyFile) -> None:
+        if silent := self._addresses - inspect.answering(self._addresses, key):
+            raise Unreachable(
+                f"no answer from {', '.join(sorted(silent))}: the key is changed only when all "
+                "servers run; see `mapreduce status`"
+            )
+
+    def _store(self, key: KeyFile) -> None:
+        keyfiles.replace(self._file, key)
+        if self._over_ssh:
+            remote_hosts.copy_key(self._config, click.echo)
+
+    def _wait(self, key: KeyFile, what: str) -> None:
+        """Return when all servers answer a client with `key`."""
+        ask_at = time.monotonic() + CONTINUE_S
+        while silent := self._addresses - inspect.answering(self._addresses, key):
+            if time.monotonic() > ask_at:
+                if len(self._config.hosts) > 1 and not self._over_ssh:
+                    click.echo(f"copy {self._file} to the other hosts now", err=True)
+                listed = ", ".join(sorted(silent))
+                click.echo(f"waiting until the servers at {listed} {what}", err=True)
+                ask_at = float("inf")
+            time.sleep(NOTICE_POLL_S)

@@ -1,0 +1,216 @@
+"""`mapreduce up --ssh` and `down --ssh`: start and stop the servers of all hosts from one.
+
+They check cluster.ini and run `mapreduce up --host NAME` on all hosts in parallel. If one host
+fails, the servers that were started on the others are stopped again.
+"""
+
+import re
+import shlex
+import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
+
+from dynamo import ending
+from dynamo.cli.cluster import ssh
+from dynamo.cli.cluster.ssh import Ended
+from dynamo.cli.errors import CommandError
+from dynamo.cli.views import servers_view
+from dynamo.config import ClusterConfig, HostConfig
+from dynamo.config.sections import read_sections
+from dynamo.keyfiles import SERVER_KEY
+from mapreduce.cluster.launch.cluster_processes import START_S, Say
+
+NOT_FOUND = (126, 127)
+STOP_TRIES = 5
+"""An `up` that lost its connection takes a moment to stop."""
+
+# Parts of the scripts that prepare a host. The exit status says what is wrong.
+ENTER = "mkdir -p {folder} && cd {folder} || exit 91\n"
+PLACE = """
+cat > {file}.new.$$ || exit 91
+if [ ! -e {file} ]; then mv {file}.new.$$ {file} && echo copied
+elif cmp -s {file}.new.$$ {file}; then rm {file}.new.$$; echo same
+elif [ {copy} = yes ]; then mv {file}.new.$$ {file} && echo replaced
+else rm {file}.new.$$; echo differs
+fi
+"""
+
+
+def up(config: ClusterConfig, copy: bool, say: Say) -> None:
+    """Start the servers of all hosts. A different cluster.ini on a host, or another key of the
+    servers, is an error, or is replaced with `copy`."""
+    _on_all(config, lambda host: _prepare(config, host, copy, say))
+    started: dict[str, list[str]] = {host.name: [] for host in config.hosts}
+    try:
+        _on_all(config, lambda host: _start(config, host, started[host.name], say))
+    except BaseException:
+        with ending.held_back():
+            _stop_again(config, started, say)
+        raise
+    _wait_for_all(config, say)
+
+
+def down(config: ClusterConfig, say: Say) -> None:
+    """Stop what `up` started, on all hosts that can be reached; then raise if one could not."""
+    _on_all(config, lambda host: _checked(host, "down", _command(config, host, "down", say=say)))
+
+
+def _prepare(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> None:
+    """Make sure that the host has the same version of this package, and the same cluster.ini and
+    key of the servers."""
+    enter = ENTER.format(folder=ssh.shell_path(host.folder))
+    script = f"{enter}{_mapreduce(host)} --version || exit $?{_place(config.path, copy)}"
+    ended = ssh.run(host, script, config.path.read_bytes())
+    if ended.status == 91:
+        raise _unusable(host, host.folder, ended)
+    if ended.status or len(ended.lines) < 2:
+        what = "not found" if ended.status in NOT_FOUND else f"exit status {ended.status}"
+        message = _last_error(ended)
+        raise CommandError(
+            f"host {host.name}: `{_mapreduce(host)} --version` there: {what}: {message}; install "
+            f"this package there; if ssh does not find its `mapreduce`, add python = PATH to "
+            f"[host {host.name}]"
+        )
+    from importlib import metadata  # takes longer than most commands have
+
+    there, here = ended.lines[0].split()[-1], metadata.version("dynamo-mapreduce")
+    if there != here:
+        raise CommandError(
+            f"host {host.name} has version {there} of this package, this host has {here}"
+        )
+    _report_placed(host, config.path, f"{host.folder}/{config.path.name}", ended.lines[1], say)
+    if config.keys is not None:
+        _place_key(config, host, copy, say)
+
+
+def copy_key(config: ClusterConfig, say: Say) -> None:
+    _on_all(config, lambda host: _place_key(config, host, True, say))
+
+
+def _place_key(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> None:
+    assert config.keys is not None
+    enter = ENTER.format(folder=ssh.shell_path(host.folder))
+    path = config.keys / SERVER_KEY
+    folder = read_sections(config.path)["cluster"][0].get("keys")
+    script = f"{enter}umask 077\n{ENTER.format(folder=ssh.shell_path(folder))}{_place(path, copy)}"
+    ended = ssh.run(host, script, path.read_bytes())
+    if ended.status or not ended.lines:
+        raise _unusable(host, folder, ended)
+    _report_placed(host, path, f"{folder}/{path.name}", ended.lines[0], say)
+
+
+def _place(path: Path, copy: bool) -> str:
+    """A script that writes its input into a file with the name of `path`."""
+    return PLACE.format(file=shlex.quote(path.name), copy="yes" if copy else "no")
+
+
+def _unusable(host: HostConfig, folder: str, ended: Ended) -> CommandError:
+    return CommandError(
+        f"host {host.name}: the folder {folder} can't be used: {_last_error(ended)}"
+    )
+
+
+def _last_error(ended: Ended) -> str:
+    return " ".join(ended.errors[-1:]) or "no error message"
+
+
+def _report_placed(host: HostConfig, here: Path, there: str, result: str, say: Say) -> None:
+    """Report what `PLACE` printed; raise if the host has a different file."""
+    if result == "differs":
+        raise CommandError(
+            f"host {host.name}: {there} differs from {here} here; make them equal, or replace it "
+            "with `mapreduce up --ssh --copy`"
+        )
+    if result != "same":
+        say(f"{host.name}: {here.name} {result}")
+
+
+def _start(config: ClusterConfig, host: HostConfig, started: list[str], say: Say) -> None:
+    """Start the host's servers; adds the labels of those that were not running to `started`."""
+
+    def note(line: str) -> None:
+        if found := re.match(r"(node|master|worker) (\S+) (answers|is running, waiting)", line):
+            started.append(f"{found[1]}-{found[2]}")
+
+    _checked(host, "up", _command(config, host, "up", say=say, note=note))
+
+
+def _stop_again(config: ClusterConfig, started: Mapping[str, list[str]], say: Say) -> None:
+    """Stop the servers that were started, after another host failed."""
+
+    def stop(host: HostConfig) -> None:
+        if not started[host.name]:
+            return
+        for again in reversed(range(STOP_TRIES)):
+            ended = _command(config, host, "down", *started[host.name], say=say)
+            if not ended.status or not again:
+                break
+            time.sleep(1.0)
+        _checked(host, "down", ended)
+
+    try:
+        _on_all(config, stop)
+    except CommandError as failure:
+        say(f"some of the started servers could not be stopped again:\n{failure.message}")
+
+
+def _wait_for_all(config: ClusterConfig, say: Say) -> None:
+    """Return when all servers answer calls from this host."""
+    deadline = time.monotonic() + START_S
+    while silent := servers_view.silent(config):
+        if time.monotonic() > deadline:
+            raise CommandError(
+                f"all servers were started, but there is no answer from {', '.join(silent)}"
+            )
+    say("all servers answer")
+
+
+def _command(
+    config: ClusterConfig,
+    host: HostConfig,
+    verb: str,
+    *labels: str,
+    say: Say,
+    note: Callable[[str], None] = lambda line: None,
+) -> Ended:
+    """Run `mapreduce VERB --host NAME` on a host, and print its output."""
+    words = [verb, "--host", host.name, *labels, "--config", config.path.name]
+    if verb == "up":
+        words.append("--with-caller")
+    script = f"cd {ssh.shell_path(host.folder)} && exec {_mapreduce(host)} {shlex.join(words)}"
+
+    def echo(line: str) -> None:
+        note(line)
+        say(f"{host.name}: {line}")
+
+    return ssh.run(host, script, None, echo)
+
+
+def _checked(host: HostConfig, verb: str, ended: Ended) -> None:
+    if ended.status:
+        message = "\n".join(ended.errors).removeprefix("Error: ") or "no error message"
+        raise CommandError(
+            f"host {host.name}: `mapreduce {verb}`, exit status {ended.status}: {message}"
+        )
+
+
+def _mapreduce(host: HostConfig) -> str:
+    return f"{ssh.shell_path(host.python)} -P -m mapreduce" if host.python else "mapreduce"
+
+
+def _on_all(config: ClusterConfig, work: Callable[[HostConfig], None]) -> None:
+    """Call `work` for all hosts in parallel; then raise all failures as one error."""
+    with ThreadPoolExecutor(len(config.hosts)) as threads:
+        futures = [threads.submit(work, host) for host in config.hosts]
+        try:
+            wait(futures)
+        except KeyboardInterrupt:
+            ssh.hang_up()
+            raise
+    failures = [failure for future in futures if (failure := future.exception())]
+    if not failures:
+        return
+    if unexpected := [failure for failure in failures if not isinstance(failure, CommandError)]:
+        raise unexpected[0]
+    raise CommandError("\n".join(map(str, failures)))

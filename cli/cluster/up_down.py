@@ -1,0 +1,195 @@
+"""The commands `mapreduce up` and `down`: start and stop servers, here or on all hosts."""
+
+import contextlib
+import ipaddress
+import socket
+import time
+from pathlib import Path
+
+import click
+
+from dynamo.cli.cluster import init as init_command
+from dynamo.cli.cluster import remote_hosts
+from dynamo.cli.options import config_option, open_master, ssh_option, use_key
+from dynamo.cli.ui import command as ui_command
+from dynamo.config import ENVIRONMENT, ClusterConfig, load
+from dynamo.errors import DynamoError, RequestError
+from mapreduce.cluster.launch import cluster_keys, worker_counts
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+
+DRAIN_S = 30.0
+"""How long tasks may take to end on a worker that is removed; then they run again elsewhere."""
+POLL_S = 0.2
+
+
+@click.command()
+@click.option(
+    "--host", metavar="NAME", help="Start only the servers of host NAME, on this machine."
+)
+@click.option("--workers", type=click.IntRange(1), metavar="N",
+              help="Run N workers on this machine, instead of those in cluster.ini.")  # fmt: skip
+@ssh_option
+@click.option(
+    "--copy", is_flag=True, help="With --ssh: replace a different cluster.ini or key on the hosts."
+)
+@click.option("--init", is_flag=True, help="Write a cluster.ini for this machine if there is none.")
+@click.option("--with-caller", is_flag=True, hidden=True, help="Stop when stdin ends.")
+# As `config_option`, but the file may be missing.
+@click.option("--config", "path", type=click.Path(path_type=Path), metavar="FILE",
+              default="cluster.ini", show_default=True, envvar=ENVIRONMENT, show_envvar=True,
+              help="The cluster's configuration file.")  # fmt: skip
+def up(
+    host: str | None,
+    workers: int | None,
+    over_ssh: bool,
+    copy: bool,
+    init: bool,
+    with_caller: bool,
+    path: Path,
+) -> None:
+    """Start the store nodes, masters and workers of cluster.ini in the background.
+
+    Returns when all of them answer. Servers that already run are not touched. Logs are in the
+    folder `log` in the cluster's data folder.
+
+    Without a cluster.ini it offers to write one, as `mapreduce init` does; --init writes it without
+    a question.
+
+    --workers N runs N workers on this machine until `mapreduce down`, distributed over its nodes.
+    Call it again with another N to add workers, or to drain and stop some.
+
+    If cluster.ini has servers on several hosts, run --host NAME on each host, or --ssh once from
+    any of them: it copies cluster.ini and the servers' key to hosts that have none, and runs
+    `mapreduce up --host NAME` on each. If one host fails, the servers started on the others are
+    stopped again.
+
+    \b
+    Examples:
+      mapreduce up
+      mapreduce up --init
+      mapreduce up --workers 8
+      mapreduce up --host 10.0.0.5
+      mapreduce up --ssh
+    """
+    if host is None and not over_ssh:
+        init_command.write_if_missing(path, init)
+    config = worker_counts.applied(load(path))
+    cluster_keys.check(config)
+    use_key(click.get_current_context(), config)
+    if not with_caller:  # which has warned already
+        _warn_of_open_servers(config)
+    if over_ssh:
+        _refuse_beside_ssh(host, workers, init or None)
+        remote_hosts.up(config, copy, click.echo)
+        return
+    here = _this_host(config, host)
+    if workers is None:
+        ClusterProcesses(config, 0 if with_caller else None).up(click.echo, here)
+        if config.ui and (link := ui_command.running_link(config, config.ui)):
+            click.echo(f"the dashboard is at {link}")
+        return
+    with worker_counts.chosen(config, here, workers) as counted:
+        processes = ClusterProcesses(counted)
+        processes.up(click.echo, here)
+    processes.retire(click.echo, here, lambda names: _drain(config, names))
+
+
+@click.command()
+@click.argument("labels", nargs=-1, metavar="[SERVER]...")
+@click.option("--host", metavar="NAME", help="Stop only the servers of host NAME, on this machine.")
+@ssh_option
+@config_option
+def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: ClusterConfig) -> None:
+    """Stop the servers that `mapreduce up` started on this machine, or only SERVER. Data is kept.
+
+    SERVER is the name of a server's log file: node-n1, master-m1, worker-w1.
+
+    \b
+    Examples:
+      mapreduce down
+      mapreduce down worker-w2
+      mapreduce down --host 10.0.0.5
+      mapreduce down --ssh
+    """
+    if over_ssh:
+        _refuse_beside_ssh(host, *labels)
+        remote_hosts.down(config, click.echo)
+        return
+    if host is not None:
+        config.host(host)
+    ClusterProcesses(config).down(click.echo, host, labels)
+    if not labels:
+        worker_counts.forget(config, host)
+
+
+def _warn_of_open_servers(config: ClusterConfig) -> None:
+    """Warn if servers without keys have addresses that other machines reach."""
+    ips = {server.address.rpartition(":")[0] for server in servers(config) if server.address}
+    if config.keys is None and not all(ipaddress.ip_address(ip).is_loopback for ip in ips):
+        click.echo(
+            "warning: everyone who reaches these servers can read and change all data, and run "
+            "programs; `mapreduce keys init` protects them",
+            err=True,
+        )
+
+
+def _refuse_beside_ssh(*others: object) -> None:
+    if any(other is not None for other in others):
+        raise RequestError(
+            "--ssh starts or stops all servers of all hosts; don't combine it with other options"
+        )
+
+
+def _this_host(config: ClusterConfig, name: str | None) -> str:
+    """This machine's host in cluster.ini: `name`, or the only one."""
+    if name is None and len(config.hosts) > 1:
+        listed = "\n".join(
+            f"  {host.name}: {_servers_of(config, host.name)}" for host in config.hosts
+        )
+        raise RequestError(
+            f"{config.path} has servers on {len(config.hosts)} hosts:\n{listed}\n"
+            "run `mapreduce up --host NAME` on each host, or `mapreduce up --ssh` here for all"
+        )
+    host = config.hosts[0] if name is None else config.host(name)
+    _check_is_here(config, host.name)
+    return host.name
+
+
+def _servers_of(config: ClusterConfig, host: str) -> str:
+    return ", ".join(str(server) for server in servers(config) if server.host == host)
+
+
+def _check_is_here(config: ClusterConfig, host: str) -> None:
+    """Raise if servers of `host` can't listen on this machine, before any is started."""
+    for server in servers(config):
+        if server.host == host and server.address:
+            ip = server.address.rpartition(":")[0]
+            with contextlib.closing(socket.socket()) as one:
+                try:
+                    one.bind((ip, 0))
+                except OSError as error:
+                    raise RequestError(
+                        f"{ip}, the address of {server}, is not an address of this machine "
+                        f"({error.strerror}); run this on the host {host}"
+                    ) from None
+
+
+def _drain(config: ClusterConfig, workers: list[str]) -> None:
+    """Stop assigning tasks to workers, and wait up to `DRAIN_S` for their running tasks to end."""
+    from dynamo.cli.jobs.control import still_busy  # slow to import
+
+    master = open_master(config)
+    deadline = time.monotonic() + DRAIN_S
+    try:
+        for worker in workers:
+            master.drain_worker(worker, True)
+        while busy := still_busy(master, workers):
+            if time.monotonic() > deadline:
+                tasks = sum(worker["running"] for worker in busy)
+                click.echo(
+                    f"{tasks} tasks did not end within {DRAIN_S:g} s and run again elsewhere"
+                )
+                return
+            time.sleep(POLL_S)
+    except DynamoError as error:
+        click.echo(f"not drained, so the running tasks run again elsewhere: {error}", err=True)

@@ -1,0 +1,1 @@
+"""The commands that create, run, watch and control jobs."""

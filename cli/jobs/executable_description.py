@@ -1,0 +1,175 @@
+"""Jobs of executables on the command line.
+
+The first word after the job's name is its SOURCE if it ends in .py; then --mapper, --reducer and
+--combiner name classes. Without SOURCE they are programs.
+"""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from dynamo.errors import RequestError
+from mapreduce.data.inputs import InputSpec
+from mapreduce.jobs.specs import Code, JobSpec, LineOptions, StepSpec
+from mapreduce.usercode.executables import streaming
+from mapreduce.usercode.executables.streaming import Executable
+from mapreduce.usercode.shipping import sidefiles
+
+PROGRAMS = ("mapper", "reducer", "combiner")
+LINES = ("field_separator", "output_separator", "key_fields", "partition_fields")
+"""Options for the lines that programs read and write."""
+_FOR_CLASSES = ("partitioner", "do_hash", "sort_key", "group_key", "sort_values", "own_inputs",
+                "modules", "outputs")  # fmt: skip
+"""Options that need the classes of a SOURCE."""
+
+
+def is_source(first: str, options: Mapping[str, Any]) -> bool:
+    """True if the first word is the SOURCE of a job; `RequestError` if that is ambiguous.
+
+    >>> is_source("wc.py", {"mapper": "Words"}), is_source("book.txt", {"mapper": "./map"})
+    (True, False)
+    """
+    programs = {name: options[name] for name in PROGRAMS if options.get(name)}
+    if not programs:
+        return True
+    commands = {name: given for name, given in programs.items() if not given.isidentifier()}
+    if not first.endswith(".py"):
+        return False
+    if commands:
+        [option, given] = next(iter(commands.items()))
+        raise RequestError(
+            f"{first!r} is Python source, but --{option} {given!r} is not the name of a class in "
+            "it; to run programs, leave out SOURCE; if this is an input file, write it as "
+            f"'{first[:-2]}[p]y'"
+        )
+    return True
+
+
+def check_for_source(options: Mapping[str, Any]) -> None:
+    """Raise `RequestError` for options that only programs use."""
+    _refuse(options, LINES, "is for programs; leave out SOURCE")
+
+
+def executables(inputs: Sequence[str], output: str, given: Mapping[str, Any]) -> JobSpec:
+    """The job of the programs given in the options. Raises for a program that can't be run."""
+    advice = "give a SOURCE that ends in .py, and the names of its classes"
+    _refuse(given, _FOR_CLASSES, f"is for classes: {advice}")
+    if params := given.get("params"):
+        check_params(params)
+    if not inputs:
+        raise RequestError("the job has no input: name at least one")
+    input_format = given.get("input_format", "text")
+    lines = LineOptions(
+        **{name: _separator(given[name]) for name in LINES if name in given},
+        reads_keys=input_format.partition(":")[0] in ("pairs", "pickle"),
+        whole_files=input_format.partition(":")[0] == "whole",
+    )
+    step = StepSpec(
+        mapper=given.get("mapper", "cat"),
+        combiner=given.get("combiner"),
+        **_reducing(given),
+        **{name: given[name] for name in ("descending", "total_order") if name in given},
+    )
+    programs = streaming.step(lines, step)
+    streaming.check_output(programs, given.get("output_format", "text"))
+    read = streaming.input_format(programs.mapper, input_format)
+    return JobSpec(
+        name="job",
+        inputs=tuple(InputSpec(path, read) for path in inputs),
+        output=output,
+        code=Code(kind="executables", lines=lines),
+        steps=(step,),
+        files=sidefiles.given(streaming.files_of([programs])),
+    )
+
+
+def check_here(spec: JobSpec) -> None:
+    """Raise for a program that is not installed on this machine, for a job that runs here."""
+    if spec.code.kind == "executables":
+        steps = [streaming.step(spec.code.lines, step) for step in spec.steps]
+        streaming.check_installed(steps, spec.files)
+
+
+def job_name(options: Mapping[str, Any]) -> str:
+    """The default name of a job of programs: `bin/map.py -x` runs as map."""
+    command = options.get("mapper") or options.get("reducer")
+    return Path(Executable(command).words[0]).stem if command else "job"
+
+
+def _refuse(given: Mapping[str, Any], names: Sequence[str], why: str) -> None:
+    if wrong := [name for name in names if name in given]:
+        raise RequestError(f"{option_text(wrong[0])} {why}")
+
+
+def _reducing(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Without --reducer and --reducers, the mapper's lines are the output, unsorted."""
+    if "reducer" not in given and not given.get("reducers"):
+        return {"reducers": 0}
+    return {"reducer": given.get("reducer", "cat"), "reducers": given.get("reducers", 1)}
+
+
+def _separator(given: Any) -> Any:
+    """Accept \\t for a tab, which is hard to type on a command line."""
+    return given.replace("\\t", "\t") if isinstance(given, str) else given
+
+
+def option_text(name: str) -> str:
+    """
+    >>> option_text("own_inputs"), option_text("sort_key")
+    ('--input-for', '--sort-key')
+    """
+    other = {"own_inputs": "input-for", "modules": "module", "outputs": "named-output"}
+    return f"--{other.get(name, name.replace('_', '-'))}"
+
+
+# Hadoop Streaming --------------------------------------------------------------------------------
+
+_SEPARATOR = "--field-separator CHARACTERS"
+_ATTEMPTS = "--max-attempts COUNT"
+_INSTEAD: Mapping[str, str] = {
+    "mapreduce.job.reduces": "--reducers COUNT",
+    "mapreduce.job.priority": "--priority NUMBER",
+    "mapreduce.job.reduce.slowstart.completedmaps": "--slow-start PART",
+    "mapreduce.map.maxattempts": _ATTEMPTS,
+    "mapreduce.reduce.maxattempts": _ATTEMPTS,
+    "mapreduce.map.speculative": "--no-backups",
+    "mapreduce.reduce.speculative": "--no-backups",
+    "mapreduce.map.skip.maxrecords": "--skip-bad-records COUNT",
+    "mapreduce.reduce.skip.maxgroups": "--skip-bad-records COUNT",
+    "mapreduce.input.fileinputformat.split.maxsize": "--split-mib MIB",
+    "mapreduce.input.fileinputformat.split.minsize": "--least-split-mib MIB, or --task-per-file",
+    "mapreduce.output.fileoutputformat.compress": "--output-format text:compress=gzip",
+    "mapreduce.output.fileoutputformat.compress.codec": "--output-format text:compress=gzip",
+    "mapreduce.output.textoutputformat.separator": "it in the lines that the reducer writes",
+    "textinputformat.record.delimiter": "--input-format whole, and cut records in the mapper",
+    "stream.map.output.field.separator": _SEPARATOR,
+    "stream.reduce.input.field.separator": _SEPARATOR,
+    "mapreduce.map.output.key.field.separator": _SEPARATOR,
+    "map.output.key.field.separator": _SEPARATOR,
+    "stream.reduce.output.field.separator": "--output-separator CHARACTERS",
+    "stream.num.map.output.key.fields": "--key-fields COUNT",
+    "num.key.fields.for.partition": "--partition-fields COUNT",
+    "mapreduce.partition.keypartitioner.options": "--partition-fields COUNT",
+    "mapreduce.partition.keycomparator.options": (
+        "--descending, or let the mapper write keys whose bytes are in order"
+    ),
+    "stream.non.zero.exit.is.failure": "bash -c 'PROGRAM || true' as the program",
+}
+"""Properties of Hadoop Streaming, and what to use here instead."""
+
+
+def check_params(params: Mapping[str, str]) -> None:
+    """Raise `RequestError` for a property that would have no effect as a job parameter.
+
+    >>> check_params({"stop.words": "a the"})
+    >>> check_params({"mapred.reduce.tasks": "4"})
+    Traceback (most recent call last):
+        ...
+    dynamo.errors.RequestError: --set mapred.reduce.tasks=4 has no effect: use --reducers COUNT
+    """
+    from mapreduce.hadoop.names import SAME_NAMES  # slow to import
+
+    for name, value in params.items():
+        for same in SAME_NAMES.get(name, (name,)):
+            if same in _INSTEAD:
+                raise RequestError(f"--set {name}={value} has no effect: use {_INSTEAD[same]}")

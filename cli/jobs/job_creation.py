@@ -1,0 +1,187 @@
+"""Creates jobs on the master from a user's files, and again from the same files as they are now.
+
+The arguments of the command are part of a job's specification, with the digests of its local files.
+So `run_job` can report files that have changed, and can create the job again from them.
+"""
+
+import contextlib
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import click
+import msgspec
+
+from dynamo.cli.errors import CommandError
+from dynamo.cli.jobs.job_description import describe
+from dynamo.cli.jobs.waiting import wait_and_tell
+from dynamo.cli.options import open_store
+from dynamo.cli.store import file_transfer
+from dynamo.config import ClusterConfig
+from dynamo.errors import DynamoError, RequestError
+from mapreduce.cluster import records
+from mapreduce.cluster.connection import Connection
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.terminal import safe_name
+from mapreduce.usercode.shipping import modules, sidefiles
+
+NewJob = tuple[JobSpec, bytes]
+"""A job that is not on the master yet, and its code. Its side files and modules are local."""
+Start = Callable[[str], object]
+"""A function that starts the job of that name."""
+
+
+class Arguments(msgspec.Struct, frozen=True):
+    """The arguments of `create`."""
+
+    folder: str
+    """The current folder of the command. Local paths in the arguments are relative to it."""
+    source: str | None
+    inputs: tuple[str, ...]
+    output: str
+    options: dict[str, Any]
+    digests: dict[str, str]
+    """Absolute path -> SHA-256, for the source, side files, programs and modules."""
+
+
+def create(
+    config: ClusterConfig,
+    master: Connection,
+    name: str,
+    source: Path | None,
+    inputs: tuple[str, ...],
+    output: str,
+    *,
+    replace: bool = False,
+    **options: Any,
+) -> None:
+    """Create a job on the master; `options` are those of `job_description.job_options`. With
+    `replace` it may replace a job of the same name that is not running."""
+    send(config, master, described(name, source, inputs, output, options), replace=replace)
+
+
+def described(
+    name: str, source: Path | None, inputs: tuple[str, ...], output: str, options: dict[str, Any]
+) -> NewJob:
+    """Describe a job. The arguments are those of `create`."""
+    spec, code = describe(name, source, inputs, output, **options)
+    arguments = Arguments(
+        folder=str(Path.cwd()),
+        source=None if source is None else str(source),
+        inputs=inputs,
+        output=output,
+        options={key: value for key, value in options.items() if value not in (None, (), {})},
+        digests={str(path): file_transfer.digest(path) for path in _local_files(spec, source)},
+    )
+    return msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments)), code
+
+
+def _local_files(spec: JobSpec, source: Path | None) -> Iterator[Path]:
+    if source is not None:
+        yield source.absolute()
+    for path in (Path(side.path) for side in spec.files + spec.modules):
+        if path.is_dir():
+            yield from (file for file in sorted(path.rglob("*.py")) if file.is_file())
+        else:
+            yield path
+
+
+def send(
+    config: ClusterConfig,
+    master: Connection,
+    job: NewJob,
+    *,
+    replace: bool = False,
+    start: bool = False,
+) -> None:
+    """Create a job on the master, and start it with `start`."""
+    spec, code = job
+    with open_store(config) as store, tempfile.TemporaryDirectory() as folder:
+        sidefiles.check_files(spec)
+        sent = sidefiles.uploaded(modules.zipped(spec, Path(folder)), store)
+        try:
+            if start and not replace:
+                master.submit_job(sent, code)  # does both or neither
+            else:
+                master.new_job(sent, code, replace=replace)
+        except DynamoError:
+            sidefiles.remove(store, sent)
+            raise
+    if start and replace:
+        master.run_job(spec.name)
+
+
+# Starting again ----------------------------------------------------------------------------------
+
+
+def unchanged(config: ClusterConfig, master: Connection, name: str) -> Start:
+    """Start a job as it was created, and report files that have changed since."""
+    arguments = _arguments(config, name)
+    changed = [
+        safe_name(Path(path).name)
+        for path, digest in (arguments.digests if arguments else {}).items()
+        if Path(path).is_file() and file_transfer.digest(Path(path)) != digest
+    ]
+
+    def start(name: str) -> None:
+        master.run_job(name)
+        if changed:
+            click.echo(
+                f"{', '.join(changed)} changed after job {name} was created; this run uses the old "
+                f"version, `mapreduce run_job {name} --update` runs the new one",
+                err=True,
+            )
+
+    return start
+
+
+def updated(config: ClusterConfig, master: Connection, name: str) -> Start:
+    """Create a job again, from its files as they are now, and start it."""
+    master.job_status(name)  # raises if there is no such job
+    given = _arguments(config, name)
+    if given is None:
+        raise RequestError(
+            f"job {name!r} was not created by a command, so its files are not known; "
+            f"`mapreduce new_job {name} --replace` creates it again"
+        )
+    source = None if given.source is None else Path(given.source)
+    try:
+        with contextlib.chdir(given.folder):
+            job = described(name, source, given.inputs, given.output, given.options)
+    except FileNotFoundError:
+        raise RequestError(
+            f"job {name!r} was created in the folder {given.folder}, which is not on this "
+            "machine: run the command where it is, or create the job with --replace"
+        ) from None
+    return lambda name: send(config, master, job, replace=True, start=True)
+
+
+def run_and_wait(config: ClusterConfig, master: Connection, name: str, start: Start) -> None:
+    """Start a job and wait for its end. The error of a job that failed names the command that runs
+    it with corrected files."""
+    try:
+        wait_and_tell(config, master, name, start)
+    except CommandError as error:
+        if not _can_be_updated(config, master, name):
+            raise
+        raise CommandError(
+            f"{error.message}; `mapreduce run_job {name} --wait --update` runs it again with "
+            "corrected files"
+        ) from error
+
+
+def _can_be_updated(config: ClusterConfig, master: Connection, name: str) -> bool:
+    with contextlib.suppress(DynamoError):  # it would hide how the job ended
+        return master.job_status(name)["state"] == "failed" and bool(_arguments(config, name))
+    return False
+
+
+def _arguments(config: ClusterConfig, name: str) -> Arguments | None:
+    """The arguments of a job; None if it was not created by a command."""
+    with open_store(config) as store:
+        record = records.read(store, name)
+        spec = store.get(store_keys.spec(name, record.revision if record else "")).value
+    stored = b"" if spec is None else msgspec.msgpack.decode(spec, type=JobSpec).arguments
+    return msgspec.json.decode(stored, type=Arguments) if stored else None

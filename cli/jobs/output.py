@@ -1,0 +1,153 @@
+"""The command `mapreduce output`: prints the result of a job, or merges it into one sorted file."""
+
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from dynamo import keyfiles
+from dynamo.cli.options import config_option, open_master, open_store
+from dynamo.cli.store.file_transfer import appearing
+from dynamo.config import ClusterConfig
+from dynamo.errors import RequestError
+from dynamo.files import Progress
+from mapreduce.data import formats, merging, outputs
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.runners.bars import copy_bar
+from mapreduce.runners.output_decoder import OutputDecoder, decoder_for
+
+
+@click.command()
+@click.argument("name")
+@click.option("--named", metavar="OUTPUT", default="", help="Print this named output instead.")
+@click.option("--merged", is_flag=True,
+              help="Merge all files into lines key TAB value, sorted by key.")  # fmt: skip
+@click.option("-o", "--output", "to", type=click.Path(path_type=Path), metavar="FILE",
+              help="Write to a local file; it appears only when complete.")  # fmt: skip
+@click.option("--trust", is_flag=True,
+              help="With --merged, load any objects from the pickles of another person's job. "
+                   "They can run any code here.")  # fmt: skip
+@config_option
+def output(
+    name: str, named: str, merged: bool, to: Path | None, trust: bool, config: ClusterConfig
+) -> None:
+    """Print the result of the job NAME: its output files, concatenated.
+
+    Each file has the keys of one reducer, sorted. --merged merges the files: it prints lines `key
+    TAB value`, sorted by key, whatever the job's output format. Memory use does not grow with the
+    size of the output. Jobs with their own sort_key or group_key can't be merged, because their
+    code does not run here.
+
+    \b
+    Examples:
+      mapreduce output wc | sort -k2 -n -r | head
+      mapreduce output wc --merged -o wc.tsv
+      mapreduce output visits --named bad
+      dynamo get /out/wc -r -o wc/        downloads the files instead
+    """
+    if merged and named:
+        raise RequestError("--merged can't be combined with --named")
+    if to and to.is_dir():
+        raise RequestError(f"{to} is a folder; name a file for the output")
+    master = open_master(config)
+    listing = master.output(name)
+    sizes = {file["path"].rpartition("/")[2]: file["size_bytes"] for file in listing["files"]}
+    chosen = _chosen(name, sizes, named)
+    with open_store(config) as store:
+        folder = outputs.open_output("store", listing["path"], store)
+        blocks: Callable[[Progress], Iterator[bytes]] = partial(_plain, folder, chosen)
+        if merged:
+            from mapreduce.cluster.records import read_spec  # slow to import
+
+            spec, _ = read_spec(store, name)
+            check_mergeable(spec)
+            decoder = decoder_for(store, master.job_status(name), keyfiles.person(), trust)
+            decoder.check_names(chosen)
+            blocks = partial(_merged, folder, chosen, spec, decoder)
+        if to is None:
+            sys.stdout.buffer.writelines(blocks(lambda moved: None))
+            sys.stdout.buffer.flush()
+            return
+        with appearing(to) as file, copy_bar(name, sum(chosen.values())) as moved:
+            file.writelines(blocks(moved))
+    click.echo(f"wrote the output of job {name} to {to}", err=True)
+
+
+def _chosen(name: str, files: Mapping[str, int], named: str) -> dict[str, int]:
+    """The files of the job's main output, or of a named one, with their sizes."""
+    of = outputs.named_output_of
+    if named and named not in map(of, files):
+        names = ", ".join(dict.fromkeys(filter(None, map(of, files)))) or "none"
+        raise RequestError(f"job {name} has no output named {named!r}; named outputs: {names}")
+    return {
+        part: size
+        for part, size in files.items()
+        if (of(part) == named if named else outputs.holds_output(part))
+    }
+
+
+def _plain(folder: Any, parts: Iterable[str], moved: Progress) -> Iterator[bytes]:
+    for part in parts:
+        yield from _read(folder, part, moved)
+
+
+def _read(folder: Any, part: str, moved: Progress) -> Iterator[bytes]:
+    for block in folder.read(part):
+        yield block
+        moved(len(block))
+
+
+# Merged ------------------------------------------------------------------------------------------
+
+
+def check_mergeable(spec: JobSpec) -> None:
+    """Raise if the order of a job's output files is not that of the keys in them."""
+    step = spec.steps[-1]
+    if step.reducers == 0:
+        raise RequestError(
+            f"job {spec.name} has no reducers, so its output is not sorted: print it without "
+            "--merged"
+        )
+    if not getattr(formats.writing(spec.output_format), "keys", True):
+        raise RequestError(f"the output of job {spec.name}, {spec.output_format}, has no keys")
+    if step.total_order or step.reducers == 1:
+        return
+    own = "sort_key" if step.sort_key else "group_key" if step.group_key else ""
+    if own:
+        raise RequestError(
+            f"the keys of job {spec.name} are sorted by its own {own}, {getattr(step, own)}, which "
+            "does not run here: give the job total_order or one reducer to get one sorted output"
+        )
+    if spec.merged:
+        raise RequestError(
+            f"job {spec.name} has already concatenated the files of its {step.reducers} reducers: "
+            "run it without `merged`, or with total_order too"
+        )
+
+
+def _merged(
+    folder: Any, parts: Mapping[str, int], spec: JobSpec, decoder: OutputDecoder, moved: Progress
+) -> Iterator[bytes]:
+    """Lines of all pairs, sorted by key."""
+
+    def files(moved: Progress) -> list[merging.Sorted]:
+        return [merging.Sorted(part, partial(pairs, part, moved)) for part in parts]
+
+    def pairs(part: str, moved: Progress) -> Iterator[tuple[Any, Any]]:
+        return decoder.pairs(part, _read(folder, part, moved))
+
+    step = spec.steps[-1]
+    if step.total_order or step.reducers == 1:
+        found: Iterator[tuple[Any, Any]] = (p for part in parts for p in pairs(part, moved))
+    else:
+        texts = spec.output_format.partition(":")[0] in merging.TEXTS
+        with copy_bar("detecting the sort order", sum(parts.values())) as looked:
+            way = merging.way_of(files(looked), step.descending, texts=texts)
+        found = merging.merged(files(moved), way, step.descending)
+    kept = ("key_fields=", "none=")
+    options = [one for one in spec.output_format.split(":") if one.startswith(kept)]
+    for block, _ in formats.encode(":".join(["text", *options]), found):
+        yield block

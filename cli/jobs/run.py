@@ -1,0 +1,94 @@
+"""The command `mapreduce run`: runs a job without our cluster."""
+
+from typing import Any
+
+import click
+
+from dynamo.cli.jobs import executable_description, job_description
+from dynamo.cli.options import local_files
+from dynamo.cli.views import job_view
+from dynamo.errors import RequestError
+from mapreduce.runners.bars import job_bars
+from mapreduce.runners.local import inline, pipes
+from mapreduce.runners.local import runner as local
+from mapreduce.terminal import safe_text
+
+
+@click.command()
+@click.argument("inputs", nargs=-1, metavar="[SOURCE] INPUT...", shell_complete=local_files)
+@click.option("-o", "--output", required=True, metavar="DIR", help="A new folder for the result.")
+@click.option(
+    "--runner",
+    type=click.Choice(["local", "inline", "spark"]),
+    default="local",
+    show_default=True,
+    help="inline: in this process, for a debugger; spark: on Apache Spark.",
+)
+@click.option("--limit", type=click.IntRange(1), help="Map at most this many records (inline).")
+@click.option(
+    "--processes", type=click.IntRange(1), help="Number of processes.  [default: one per CPU]"
+)
+@click.option(
+    "--master",
+    metavar="URL",
+    help="Spark: where it runs, as for spark-submit, such as local[4] or spark://HOST:7077.  "
+    "[default: as in Spark's configuration, else this machine]",
+)
+@click.option(
+    "--conf",
+    "settings",
+    multiple=True,
+    metavar="NAME=VALUE",
+    callback=job_description.name_value_pairs,
+    help="Spark: a setting, as for spark-submit.",
+)
+@job_description.job_options
+def run(
+    inputs: tuple[str, ...],
+    output: str,
+    runner: str,
+    limit: int | None,
+    processes: int | None,
+    master: str | None,
+    settings: dict[str, str],
+    **options: Any,
+) -> None:
+    """Run the classes in the Python file SOURCE over local files, on this machine; or without
+    SOURCE the programs --mapper and --reducer, in any language.
+
+    INPUT is a file, a folder, a pattern such as 'books/*.txt', a URL, or - for standard input. The
+    same SOURCE runs on a cluster unchanged: see `mapreduce new_job`.
+
+    With --runner spark the job runs on Apache Spark, here or on its cluster.
+
+    \b
+    Examples:
+      mapreduce run examples/wordcount.py book.txt -o out/
+      python -P -m pdb -m mapreduce run wc.py book.txt -o out/ --runner inline --limit 100
+      mapreduce run --mapper ./map.awk --reducer 'uniq -c' book.txt -o out/
+      mapreduce run wc.py s3://books/ -o s3://out/wc --runner spark --master spark://host:7077
+    """
+    if limit and runner != "inline":
+        raise RequestError("--limit needs --runner inline")
+    if (master or settings) and runner != "spark":
+        raise RequestError("--master and --conf need --runner spark")
+    if processes and runner == "spark":
+        raise RequestError("--processes is for this machine; for Spark use --master 'local[N]'")
+    source = job_description.source_in(inputs, options)
+    if source is not None:
+        inputs = inputs[1:]
+    spec, code = job_description.describe(
+        job_description.default_name(source, options), source, inputs, output, **options
+    )
+    executable_description.check_here(spec)
+    with pipes.copied(spec, progress=True) as spec, job_bars() as progress:
+        if runner == "inline":
+            result = inline.run(spec, code, limit=limit, progress=progress)
+        elif runner == "spark":
+            from mapreduce.runners.spark import runner as spark
+
+            result = spark.run(spec, code, master=master, settings=settings, progress=progress)
+        else:
+            result = local.run(spec, code, processes=processes, progress=progress)
+    for line in job_view.local_summary(result.summary, output):
+        click.echo(safe_text(line), err=True)

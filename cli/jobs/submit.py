@@ -1,0 +1,321 @@
+"""The commands of `mapreduce` that create and run jobs on the cluster."""
+
+import contextlib
+import itertools
+import pdb
+import signal
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import click
+import msgspec
+
+from dynamo import ending, keyfiles
+from dynamo.cli.errors import CommandError
+from dynamo.cli.jobs import input_copies, job_creation
+from dynamo.cli.jobs.job_creation import NewJob, run_and_wait
+from dynamo.cli.jobs.job_description import default_name, job_options, source_in
+from dynamo.cli.options import config_option, local_files, open_master, open_store
+from dynamo.cli.store import file_transfer
+from dynamo.cli.views import job_view, show
+from dynamo.config import ClusterConfig
+from dynamo.errors import DynamoError, RequestError
+from dynamo.store import Store
+from mapreduce.cluster import records
+from mapreduce.cluster.connection import Connection, Record
+from mapreduce.cluster.master import replacement
+from mapreduce.data.locations import SUCCESS, is_url
+from mapreduce.data.outputs.folder import FolderOutput
+from mapreduce.scheduling.tasknames import parse_task
+from mapreduce.terminal import safe_text
+
+trust_option = click.option(
+    "--trust", is_flag=True, help="Let another person's job run code and read files here."
+)
+
+
+@click.command(name="new_job")
+@click.argument("name")
+@click.argument("source", required=False, shell_complete=local_files)
+@click.option("--input", "inputs", multiple=True, metavar="/PATH",
+              help="A file, folder or glob in the store, keys:PREFIX, or a URL.")  # fmt: skip
+@click.option("--output", required=True, metavar="/PATH", help="A new folder for the result.")
+@click.option("--replace", is_flag=True,
+              help="Replace the job NAME if there is one and it is not running. Its output "
+                   "stays until the new job succeeds with the same --output.")  # fmt: skip
+@job_options
+@config_option
+def new_job(
+    name: str,
+    source: str | None,
+    inputs: tuple[str, ...],
+    output: str,
+    replace: bool,
+    config: ClusterConfig,
+    **options: Any,
+) -> None:
+    """Create the job NAME: it runs the classes in the Python file SOURCE over files in the store,
+    or without SOURCE the programs --mapper and --reducer, in any language.
+
+    The job is checked now; `mapreduce run_job NAME` starts it, and `mapreduce submit` does both.
+
+    SOURCE defines the classes MyMapper, MyReducer, ..., or a complete job: `job = Job(...)`, or a
+    function `job` that returns one and takes the parameters given with --set, such as `def
+    job(rounds: int = 10)`. A mapper program reads lines and writes lines `key TAB value`; a reducer
+    program reads these sorted by key. Files named in the programs' command lines are sent with the
+    job.
+
+    \b
+    Examples:
+      mapreduce new_job wc examples/wordcount.py --input /books --output /out/wc --reducers 4
+      mapreduce new_job pr examples/pagerank.py --input /links --output /out/pr --set rounds=10
+      mapreduce new_job wc --mapper ./map.awk --reducer ./sum.awk --input /books --output /out/wc
+    """
+    path = source_in([source] if source else [], options)
+    if source and path is None:
+        raise RequestError(
+            f"{source!r} is not a Python file; name the input of programs with --input"
+        )
+    master = open_master(config)
+    job_creation.create(config, master, name, path, inputs, output, replace=replace, **options)
+    click.echo(f"job {name} is ready; start it with `mapreduce run_job {name} --wait`")
+
+
+@click.command(name="run_job")
+@click.argument("name")
+@click.option("--wait", is_flag=True, help="Show progress until the job ends, then a summary.")
+@click.option("--update", is_flag=True,
+              help="Create the job again first, from its files as they are now.")  # fmt: skip
+@trust_option
+@config_option
+def run_job(name: str, wait: bool, update: bool, trust: bool, config: ClusterConfig) -> None:
+    """Start the job NAME. A job that failed or was killed starts again.
+
+    The job runs the code that it was created with. If its source, programs, modules or side files
+    have changed since, the command reports that and still runs the old ones. With --update it runs
+    the new ones, with the same inputs, output and options; a job that has succeeded runs again too,
+    and its output is replaced when the new run succeeds.
+
+    With --wait, Ctrl-C stops waiting, and the job continues; press it again to kill the job, after
+    a question.
+
+    \b
+    Examples:
+      mapreduce run_job wc --wait
+      mapreduce run_job wc --wait --update
+    """
+    master = open_master(config)
+    if update and not trust:
+        _check_own(master.job_status(name), "--update runs and sends the local files that it names")
+    prepare = job_creation.updated if update else job_creation.unchanged
+    start = prepare(config, master, name)
+    if wait:
+        job_creation.run_and_wait(config, master, name, start)
+        return
+    start(name)
+    click.echo(f"job {name} is running; `mapreduce status {name}` shows its progress")
+
+
+@click.command()
+@click.argument("name")
+@click.argument("task")
+@click.option("--limit", type=click.IntRange(1), help="Stop after this many pairs.")
+@click.option("--pdb", "debug", is_flag=True, help="Open a debugger where the job's code raises.")
+@trust_option
+@config_option
+def replay(
+    name: str, task: str, limit: int | None, debug: bool, trust: bool, config: ClusterConfig
+) -> None:
+    """Run TASK of the latest run of the job NAME again, in this process, and print its output
+    pairs.
+
+    TASK is named as in the job's errors and logs: map-00003, or 2/map-00003 in the second step. The
+    task reads its input from the store and changes nothing there. Before a reduce task, all map
+    tasks of its step run again here.
+
+    \b
+    Examples:
+      mapreduce replay wc map-00003
+      mapreduce replay wc map-00003 --pdb
+    """
+    from mapreduce.runners.cluster.replay import replay as pairs_of
+    from mapreduce.tasks.child import describe
+
+    record = open_master(config).job_status(name)
+    if not trust:
+        _check_own(record, "replay runs its code in this process, with your key")
+    count = 0
+    try:
+        with open_store(config) as store:
+            for key, value in itertools.islice(pairs_of(store, record, parse_task(task)), limit):
+                click.echo(f"{_shown(key)}\t{_shown(value)}")
+                count += 1
+    except DynamoError:
+        raise
+    except Exception as error:
+        here = error.__traceback__
+        click.echo(safe_text(describe(error.with_traceback(here and here.tb_next))), err=True)
+        if debug:
+            # The debugger handles Ctrl-C itself.
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            pdb.post_mortem(error.__traceback__)
+        raise CommandError(
+            f"task {task} of job {name} raised this error after {count:,} pairs"
+        ) from error
+    click.echo(f"task {task} of job {name} returned {count:,} pairs without an error", err=True)
+
+
+def _check_own(record: Record, danger: str) -> None:
+    """Raise if a job is another person's."""
+    if job_view.owner(record) not in ("", keyfiles.person()):
+        raise RequestError(
+            f"job {record['name']} belongs to {record['owner']}, and {danger}; add --trust if you "
+            "accept that"
+        )
+
+
+def _shown(given: Any) -> str:
+    """A key or a value as text; those of programs are bytes."""
+    return given.decode(errors="backslashreplace") if isinstance(given, bytes) else str(given)
+
+
+# mapreduce submit --------------------------------------------------------------------------------
+
+
+@click.command()
+@click.argument("words", nargs=-1, metavar="[SOURCE] INPUT...", shell_complete=local_files)
+@click.option(
+    "--input",
+    "stored",
+    multiple=True,
+    metavar="/PATH",
+    help="Another input, which is not local: as for new_job.",
+)
+@click.option(
+    "-o",
+    "--output",
+    required=True,
+    metavar="/PATH",
+    help="A new folder in the store, or a URL, for the result.",
+)
+@click.option("--name", help="The name of the job.  [default: that of SOURCE, without .py]")
+@click.option(
+    "--replace",
+    is_flag=True,
+    help="Replace the job of that name if there is one and it is not running. Its output stays "
+    "until the new job succeeds with the same --output.",
+)
+@click.option(
+    "--fetch",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="Download the output into a new local folder.",
+)
+@job_options
+@config_option
+def submit(
+    words: tuple[str, ...],
+    stored: tuple[str, ...],
+    output: str,
+    name: str | None,
+    replace: bool,
+    fetch: Path | None,
+    config: ClusterConfig,
+    **options: Any,
+) -> None:
+    """Run the classes in the Python file SOURCE on the cluster, over local files or files in the
+    store; or without SOURCE the programs --mapper and --reducer. Wait for the end of the job.
+
+    INPUT is a local file, folder or glob, a path in the store, which begins with /, keys:PREFIX, or
+    a URL. An absolute path that exists both on this machine and in the store is refused.
+
+    Local inputs are uploaded to /uploads/DIGEST/NAME, where DIGEST is computed from their contents.
+    So what is there already is not uploaded again, and a changed file gets a new path. The copies
+    stay until `mapreduce rm --uploads`, which deletes those that no job uses.
+
+    Ctrl-C stops waiting, and the job continues; press it again to kill the job, after a question.
+
+    \b
+    Examples:
+      mapreduce submit examples/wordcount.py book.txt -o /out/wc --fetch counted/
+      mapreduce submit examples/wordcount.py book.txt -o /out/wc --fetch counted/ --replace
+      mapreduce submit examples/wordcount.py /books -o /out/all --name all --reducers 4
+      mapreduce submit --mapper ./map.awk --reducer ./sum.awk books/ -o /out/sums
+    """
+    source = source_in(words, options)
+    name = name or default_name(source, options)
+    if fetch:
+        _check_fetch(output, fetch, replace)
+    master = open_master(config)
+    given = words if source is None else words[1:]
+    with open_store(config) as store:
+        inputs = input_copies.find(store, given)
+        own = [(mapper, input_copies.find(store, [one])) for mapper, one in options["own_inputs"]]
+        options["own_inputs"] = tuple((mapper, path) for mapper, one in own for path in one.paths)
+        job = job_creation.described(name, source, inputs.paths + stored, output, options)
+        _check(store, master, job, replace)
+        copies = [*inputs.copies, *(copy for _, one in own for copy in one.copies)]
+        input_copies.upload(store, copies)
+
+        def start(name: str) -> None:
+            job_creation.send(config, master, job, replace=replace, start=True)
+            if input_copies.absent(store, copies):  # perhaps before the job was planned
+                _refuse(master, name)
+
+        run_and_wait(config, master, name, start)
+    if fetch:
+        _fetch(config, master, name, fetch)
+
+
+def _check(store: Store, master: Connection, job: NewJob, replace: bool) -> None:
+    """What the master will check, as far as it is possible before the upload."""
+    spec = records.complete(*job)
+    same_name = (record for record in master.jobs() if record["name"] == spec.name)
+    old = next((msgspec.convert(record, records.JobRecord) for record in same_name), None)
+    if old:
+        replacement.check_replaceable(old, replace)
+    if not (old and old.replaces_output and old.output == spec.output):  # the master may restore it
+        records.check_output(store, spec, old)
+
+
+def _refuse(master: Connection, name: str) -> None:
+    """Kill a job that may have started with a part of its input."""
+    with contextlib.suppress(RequestError):  # it has ended already
+        master.kill_job(name)
+    raise RequestError(
+        f"uploaded inputs of job {name} were deleted while it started; submit it again with "
+        "--replace"
+    )
+
+
+# The output --------------------------------------------------------------------------------------
+
+
+def _check_fetch(output: str, target: Path, replace: bool) -> None:
+    """Check that the output can be downloaded into a new folder, or can replace an older output."""
+    if is_url(output):
+        raise RequestError(f"--fetch downloads from the store, but the output is at {output}")
+    if not (replace and (target / SUCCESS).is_file()):
+        FolderOutput(target).check_absent()
+
+
+def _fetch(config: ClusterConfig, master: Connection, name: str, target: Path) -> None:
+    record = master.job_status(name)
+    if record["state"] != "succeeded":
+        if record["state"] == "running":
+            command = f"dynamo get -r {record['output']} -o {target}"
+            click.echo(f"`{command}` fetches its output when it has succeeded", err=True)
+        return
+    target.mkdir(parents=True, exist_ok=True)
+    # An older output stays until all of the new one is here.
+    with open_store(config) as store, tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
+        downloads = file_transfer.plan_downloads(store, record["output"], Path(new))
+        file_transfer.download(store, downloads)
+        names = [download.target.relative_to(new) for download in downloads]
+        with ending.held_back():
+            FolderOutput(target).retract()
+            for file in sorted(names, key=lambda file: file == Path(SUCCESS)):
+                (target / file).parent.mkdir(parents=True, exist_ok=True)
+                (new / file).replace(target / file)
+    click.echo(f"downloaded {show.number_of(len(downloads), 'file')} into {target}", err=True)

@@ -1,0 +1,127 @@
+"""Waiting for the end of a job: progress bars, Ctrl-C, and the summary."""
+
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+import click
+
+from dynamo import ending
+from dynamo.cli.errors import CommandError
+from dynamo.cli.options import open_store
+from dynamo.cli.views import job_view
+from dynamo.cli.views.job_view import Record
+from dynamo.config import ClusterConfig
+from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch.processes import wait_for
+from mapreduce.runners.bars import job_bars
+from mapreduce.runners.cluster import polling
+from mapreduce.runners.cluster.logs import ShownLogs
+
+AGAIN_S = 2.0
+"""Time for a second Ctrl-C, at a terminal."""
+
+
+def wait_and_tell(
+    config: ClusterConfig,
+    master: Connection,
+    name: str,
+    start: Callable[[str], object] | None = None,
+) -> None:
+    """Start a job, or join one that is running, wait for its end and print a summary.
+
+    Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
+    question."""
+    with ending.held_back([signal.SIGTERM, signal.SIGHUP]) as signals, ctrl_c() as presses:
+        if start:
+            start(name)
+        record = wait_for_end(
+            config,
+            master,
+            name,
+            detached=lambda: bool(signals) or presses() > 0,
+            was_started=start is not None,
+        )
+        if not job_view.ended(record):
+            _print_how_to_return(name)
+            again = not signals and _pressed_again(presses)
+    if not job_view.ended(record):
+        if again and click.confirm(f"kill job {name}?", err=True):
+            click.echo(what_killing_did(master.kill_job(name)))
+        return
+    job_view.print_summary(record)
+    if record["state"] != "succeeded":
+        raise CommandError(f"job {name} {record['state']}")
+
+
+def wait_for_end(
+    config: ClusterConfig,
+    master: Connection,
+    name: str,
+    detached: Callable[[], bool] = lambda: False,
+    *,
+    was_started: bool = True,
+) -> Record:
+    """Show progress bars, and what the tasks print, until a job ends or `detached` returns True.
+
+    Returns the last record of the job. The output of a job that has ended already is only shown if
+    the caller has started it."""
+    with open_store(config, may_be_down=True) as store, job_bars() as show_bars:
+        show_logs = ShownLogs(store)
+        for record in polling.records(lambda: master.await_job(name)):
+            show_bars(record)
+            was_started = was_started or not job_view.ended(record)
+            if was_started:
+                show_logs(record)
+            if detached():
+                break
+    return record
+
+
+@contextmanager
+def ctrl_c() -> Iterator[Callable[[], int]]:
+    """Count presses of Ctrl-C; only the third one interrupts the process.
+
+    So Ctrl-C never interrupts a call to the master, whose reply would then be unknown.
+    """
+    presses: list[int] = []
+    before = signal.getsignal(signal.SIGINT)
+
+    def note(number: int, frame: object) -> None:
+        presses.append(number)
+        if len(presses) > 1:
+            signal.signal(signal.SIGINT, before)
+
+    with ending.handled(note, [signal.SIGINT]):
+        yield lambda: len(presses)
+
+
+def what_killing_did(record: Record) -> str:
+    """
+    >>> what_killing_did({"name": "wc", "state": "killed", "committing": False})
+    'job wc was killed'
+    """
+    name = record["name"]
+    if record["committing"] and not job_view.ended(record):
+        return (
+            f"job {name} is committing its output and can't be killed any more; "
+            f"`mapreduce status {name}` shows how it ends"
+        )
+    return f"job {name} was killed"
+
+
+def _print_how_to_return(name: str) -> None:
+    click.echo(
+        f"\njob {name} continues; `mapreduce status {name} --wait` waits for it again, "
+        f"`mapreduce kill_job {name}` kills it",
+        err=True,
+    )
+
+
+def _pressed_again(presses: Callable[[], int]) -> bool:
+    """True if Ctrl-C is pressed a second time, at a terminal."""
+    if not sys.stdin.isatty():
+        return False
+    click.echo(f"press Ctrl-C again within {AGAIN_S:g} s to kill it", err=True)
+    return wait_for(lambda: presses() > 1, AGAIN_S)

@@ -1,0 +1,1 @@
+"""The commands of `dynamo`, apart from its entry point."""

@@ -1,0 +1,291 @@
+"""The commands that change the cluster's members: `dynamo join`, `leave`, `replace`, `remove`,
+`plan`, `commit` and `transfers`.
+
+The first four only add to a plan. `plan` shows which data would move, `commit` starts the change,
+and `transfers` shows its progress.
+"""
+
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import click
+
+from dynamo.cli.options import check_listening, config_option, json_option
+from dynamo.cli.views import plan_view, show, transfers_view
+from dynamo.config import ClusterConfig
+from dynamo.errors import RequestError, Unreachable
+from dynamo.net.client import admin
+from dynamo.net.client.admin import ClusterReport
+from dynamo.values.cluster import Change, ChangeKind, RingVersion
+
+POLL_S = 0.2
+"""How often `commit` checks which members know of the change."""
+
+
+@click.command()
+@click.argument("node")
+@config_option
+def join(node: str, config: ClusterConfig) -> None:
+    """Plan to add NODE, which is running, to the cluster.
+
+    NODE has to answer, be configured for the same number of partitions, belong to no other cluster,
+    and hold no data from an earlier membership. No data moves before `dynamo commit`.
+
+    \b
+    Example:
+      dynamo serve n4 &
+      dynamo join n4
+      dynamo plan
+      dynamo commit
+    """
+    _stage(config, Change(ChangeKind.JOIN, node, address=config.node(node).address))
+
+
+@click.command()
+@click.argument("node")
+@config_option
+def leave(node: str, config: ClusterConfig) -> None:
+    """Plan that the member NODE hands its data to the others and leaves the cluster.
+
+    Keep it running until `dynamo transfers` says that it may be stopped.
+
+    \b
+    Example:
+      dynamo leave n2
+    """
+    _stage(config, Change(ChangeKind.LEAVE, node))
+
+
+@click.command()
+@click.argument("node")
+@click.argument("by")
+@config_option
+def replace(node: str, by: str, config: ClusterConfig) -> None:
+    """Plan that BY, which is running, replaces the member NODE and takes over its partitions.
+
+    This moves less data than a leave and a join. If NODE is lost, use `dynamo remove` and
+    `dynamo join` instead.
+
+    \b
+    Example:
+      dynamo replace n2 n5
+    """
+    _stage(config, Change(ChangeKind.REPLACE, node, by, config.node(by).address))
+
+
+@click.command()
+@click.argument("node")
+@click.option("--yes", is_flag=True, help="Confirm that NODE will not come back.")
+@config_option
+def remove(node: str, yes: bool, config: ClusterConfig) -> None:
+    """Plan to remove NODE, which is permanently lost. New owners copy its partitions from the
+    others.
+
+    Data that only NODE had is lost. If NODE comes back, the cluster ignores it. You can commit this
+    while another change is waiting for NODE.
+
+    \b
+    Example:
+      dynamo remove n3 --yes
+    """
+    if not yes:
+        raise click.UsageError(
+            f"data that only {node} has will be lost; if {node} will not come back: "
+            f"dynamo remove {node} --yes"
+        )
+    _stage(config, Change(ChangeKind.REMOVE, node))
+
+
+@click.command()
+@click.option("--clear", is_flag=True, help="Discard the plan.")
+@json_option
+@config_option
+def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
+    """Show the planned changes: partitions of each node before and after, and the data to move.
+
+    "owned" counts the partitions that a node owns, "held" those of which it has a copy. "receives"
+    and "sends" count copies of partitions. Sizes are estimates.
+
+    \b
+    Examples:
+      dynamo plan
+      dynamo plan --clear
+    """
+    found = _look(config)
+    table = found.cluster.ring_state
+    if clear:
+        admin.clear(found)
+        words = ", ".join(map(str, table.staged))
+        click.echo(f"discarded: {words}" if words else "nothing was planned")
+        return
+    if table.staged:
+        planned = _planned(found, config)
+        show.answer(as_json, planned, plan_view.view(planned))
+        return
+    running = f"; {table.change} is in progress, see `dynamo transfers`" if table.change else ""
+    nothing = f"nothing is planned; see `dynamo join --help`{running}"
+    show.answer(as_json, {"plan": None, "changes": []}, [nothing])
+
+
+@click.command()
+@click.argument("plan", required=False)
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.FloatRange(min=0),
+    default=10.0,
+    show_default=True,
+    help="Seconds to wait until all members know of the change.",
+)
+@config_option
+def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
+    """Start the planned changes; with the name of a PLAN only if that is still the current plan.
+
+    Returns when all members know of the change. `dynamo transfers` shows its progress. The cluster
+    serves reads and writes during the change.
+
+    \b
+    Examples:
+      dynamo commit
+      dynamo commit 1.2-n1
+    """
+    found = _look(config)
+    rank = found.cluster.ring_state.ring_version
+    if not found.cluster.ring_state.staged:
+        raise RequestError("nothing is planned; see `dynamo join --help` and `dynamo transfers`")
+    if plan and plan != str(rank):
+        raise RequestError(f"plan {plan} was replaced by {rank}; see `dynamo plan`")
+    click.echo(plan_view.headline(_planned(found, config)))
+    committed = admin.commit(found, rank)
+    unaware = _wait_until_seen(config, committed.ring_state.ring_version, timeout_s)
+    for name, reason in unaware.items():
+        click.echo(f"warning: {name} does not know of the change yet, which waits for it: {reason}")
+    if not unaware:
+        click.echo("committed, all members know of it; `dynamo transfers` shows its progress")
+
+
+@click.command()
+@click.option("--watch", is_flag=True, help="Refresh every second until the change is done.")
+@json_option
+@config_option
+def transfers(watch: bool, as_json: bool, config: ClusterConfig) -> None:
+    """Show the membership change in progress: the progress of each node, and what it waits for.
+
+    "seen": whether the node knows of the current phase; the next one begins when all do. "to
+    bootstrap": partitions that the node still has to copy. "to hand off": partitions and hints that
+    it still has to give to their owners. With --watch --json, prints a line of JSON each second.
+
+    \b
+    Examples:
+      dynamo transfers
+      dynamo transfers --watch
+    """
+    looks = _looks(config)
+    if watch:
+        value = dict if as_json else None
+        show.watch(lambda: next(looks), transfers_view.view, value, lambda report: report["done"])
+        return
+    report = next(looks)
+    if not report["done"]:
+        time.sleep(show.EVERY_S)  # a rate needs two looks
+        report = next(looks)
+    show.answer(as_json, report, transfers_view.view(report))
+
+
+# Planning ----------------------------------------------------------------------------------------
+
+
+def _look(config: ClusterConfig, without: str = "") -> ClusterReport:
+    check_listening(config)
+    return admin.survey(config.node_addresses, without=[without], cluster_name=config.required_name)
+
+
+def _stage(config: ClusterConfig, change: Change) -> None:
+    found = _look(config, without=change.joins)
+    if change.joins:
+        _check_joins(found, change.joins, config)
+    if change.kind is ChangeKind.REMOVE and change.node in found.by_node:
+        raise RequestError(
+            f"{change.node} answers, so it is not lost; `dynamo leave {change.node}` loses no data"
+        )
+    admin.stage(found, change)
+    click.echo(f"planned: {change}; `dynamo plan` shows its effect, `dynamo commit` starts it")
+
+
+def _check_joins(found: ClusterReport, name: str, config: ClusterConfig) -> None:
+    """Raise if a node can't join: it has to answer, have the cluster's number of partitions, belong
+    to no other cluster, and hold no old data. Otherwise the change would never complete.
+    """
+    if name not in found.by_node:
+        raise Unreachable(
+            f"{name} does not answer: {found.unreachable[name]}; start it (`dynamo serve {name}`, "
+            "`mapreduce up`), then join it"
+        )
+    own, table = found.by_node[name].ring_state, found.cluster.ring_state
+    as_new_node = (
+        f"stop it, move its data folder {config.node(name).data} away, start it again and join it "
+        "as a new node"
+    )
+    if len(own.owners) != len(table.owners):
+        raise RequestError(
+            f"{name} is configured for {len(own.owners)} partitions, and the cluster has "
+            f"{len(table.owners)}, which can't be changed: write partitions = {len(table.owners)} "
+            f"in its cluster.ini; {as_new_node}"
+        )
+    if own.ring_version.epoch > 0 and own.cluster_id != table.cluster_id:
+        raise RequestError(
+            f"{name} belongs to another cluster, of {', '.join(own.members)}; remove it there "
+            f"(`dynamo leave {name}`), then {as_new_node}"
+        )
+    if _has_old_copies(found, name):
+        raise RequestError(
+            f"{name} was removed from this cluster and still has its old data, which would bring "
+            f"back keys that were deleted since; {as_new_node}"
+        )
+
+
+def _has_old_copies(found: ClusterReport, name: str) -> bool:
+    status = admin.statuses({name: found.addresses[name]})[name]
+    return isinstance(status, dict) and bool(status["transfer"]["has_old_copies"])
+
+
+def _planned(found: ClusterReport, config: ClusterConfig) -> dict[str, Any]:
+    names = found.addresses.keys() & {*found.cluster.members, *found.by_node}
+    statuses = admin.statuses({name: found.addresses[name] for name in names})
+    try:
+        return plan_view.describe(found.cluster, statuses, config)
+    except ValueError as error:
+        raise RequestError(str(error)) from error
+
+
+def _wait_until_seen(config: ClusterConfig, rank: RingVersion, timeout_s: float) -> dict[str, str]:
+    """Wait until all live members know a ring version; return those that don't, and why."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        found = _look(config)
+        versions = {
+            name: cluster.ring_state.ring_version for name, cluster in found.by_node.items()
+        }
+        table = found.cluster.ring_state
+        unaware = [name for name in table.live if name not in versions or versions[name] < rank]
+        if not unaware or time.monotonic() > deadline:
+            return {name: found.unreachable.get(name, "not yet") for name in unaware}
+        time.sleep(POLL_S)
+
+
+# Following ---------------------------------------------------------------------------------------
+
+
+def _looks(config: ClusterConfig) -> Iterator[dict[str, Any]]:
+    """Descriptions of the change, a new one each time; from the second on with rates."""
+    before: dict[str, Any] | None = None
+    looked_at = 0.0
+    while True:
+        found = _look(config)
+        now = time.monotonic()
+        report = transfers_view.describe(found, admin.statuses(found.addresses))
+        if before:
+            report = transfers_view.with_rates(report, before, now - looked_at)
+        yield report
+        before, looked_at = report, now

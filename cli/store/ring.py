@@ -1,0 +1,246 @@
+"""The commands `dynamo ring`, `dynamo explain` and `dynamo give-up`: owners and replicas."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from dynamo.cli.options import check_listening, config_option, json_option
+from dynamo.cli.store.dashed_values import DashedValues
+from dynamo.cli.views import explanation, show
+from dynamo.cli.views.node_view import in_natural_order
+from dynamo.cli.views.plan_view import holders
+from dynamo.cli.views.ring_picture import draw
+from dynamo.config import ClusterConfig
+from dynamo.errors import CorruptData, DynamoError, RequestError, Unreachable
+from dynamo.net.client import admin, inspect
+from dynamo.protocol.messages import GetRingReply
+from dynamo.store import check_key
+from dynamo.values.ring import Ring
+from dynamo.values.versions import Siblings
+
+LINE_CHARACTERS = 80
+"""The list of owners is wrapped to lines of about this length."""
+MEMBER_CELLS: show.Cells = {
+    "member": lambda member: member["name"],
+    "owned": lambda member: member["owned"],
+    "share": lambda member: f"{member['share_percent']:.1f} %",
+    "held": lambda member: member["held"],
+    "address": lambda member: member["address"],
+}
+
+
+@click.command()
+@click.option(
+    "--svg", type=click.Path(path_type=Path, dir_okay=False), help="Draw the ring into an SVG file."
+)
+@json_option
+@config_option
+def ring(svg: Path | None, as_json: bool, config: ClusterConfig) -> None:
+    """Show the ring: the partitions of the hash space and the members that own them.
+
+    A key is stored on the owner of its partition and the next distinct members around the ring, N
+    in total. "owned" counts a member's partitions, "held" all partitions of which it has a copy.
+
+    \b
+    Examples:
+      dynamo ring
+      dynamo ring --svg ring.svg
+    """
+    table = look(config)
+    if svg:
+        svg.write_text(draw(table), encoding="utf-8")
+        click.echo(f"drew the ring into {svg}", err=True)
+    show.answer(as_json, table, () if svg else _view(table))
+    _warn_of_views(table["epoch"], table["views"])
+
+
+@click.command(cls=DashedValues)
+@click.argument("key")
+@json_option
+@config_option
+def explain(key: str, as_json: bool, config: ClusterConfig) -> None:
+    """Show the partition and the replicas of KEY, what each replica has, and why they differ.
+
+    The command reads each replica separately and repairs nothing. It also lists the hints that
+    other nodes hold for KEY. A replica is behind if it was down, unreachable or slow during a
+    write, or if the write asked for fewer replicas. Copies are concurrent if their writers did not
+    know of each other. A dot such as n1-2f-1:3 names one write: the actor that counted it, and its
+    count. The context of a copy has the highest count it knows of each actor. A key that begins
+    with / has the manifest of a file.
+
+    \b
+    Examples:
+      dynamo explain colour
+      dynamo explain /books/emma.txt --json
+    """
+    explained, views = explain_key(config, key)
+    show.answer(as_json, explained, explanation.view(explained))
+    _warn_of_views(explained["epoch"], [view for view in views if not view["error"]])
+
+
+def explain_key(config: ClusterConfig, key: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """The replicas of a key, as `explanation.explain` describes them, and what `newest_ring` says
+    about each node."""
+    check_key(key)
+    done, views = newest_ring(config)
+    found = _copies(key, done)
+    silent = {node for node, got in found.items() if isinstance(got, Unreachable)}
+    others = {node: at for node, at in done.addresses.items() if node not in silent}
+    return explanation.explain(key, done, found, inspect.hints(key, others)), views
+
+
+def _copies(key: str, ring: GetRingReply) -> dict[str, Siblings | DynamoError]:
+    """What each replica has of a key, in the order of the preference list."""
+    owners = Ring(ring.owners, ring.epoch).preference_list(key, ring.n)
+    return inspect.copies(key, {node: ring.addresses[node] for node in owners})
+
+
+@click.command("give-up", cls=DashedValues)
+@click.argument("key")
+@config_option
+def give_up(key: str, config: ClusterConfig) -> None:
+    """Drop the value of KEY if every copy of it is corrupt, so that KEY can be used again.
+
+    A corrupt copy is never returned; it is repaired automatically from an intact replica. If there
+    is none, reads and writes of KEY fail until you drop the value. If a replica has an intact copy,
+    or does not answer, this command drops nothing. `dynamo explain` shows all copies.
+
+    \b
+    Example:
+      dynamo give-up colour
+    """
+    check_key(key)
+    done, _ = newest_ring(config)
+    copies = _copies(key, done).items()
+    damaged = {node: done.addresses[node] for node, got in copies if isinstance(got, CorruptData)}
+    if not damaged:
+        raise RequestError(f"no replica that answers has a corrupt copy of {key!r}: nothing to do")
+    node = admin.give_up(key, damaged)
+    click.echo(f"{node} dropped its corrupt copy of {key!r}; the key has no value now")
+
+
+def look(config: ClusterConfig) -> dict[str, Any]:
+    """The newest ring, the change in progress, and what each node knows: what --json prints."""
+    newest, views = newest_ring(config)
+    return {**describe(newest), **describe_change(config), "views": views}
+
+
+def describe(done: GetRingReply) -> dict[str, Any]:
+    """The ring and the share of each member, in plain values."""
+    owned, held = Counter(done.owners), holders(Ring(done.owners, done.epoch), done.n)
+    members = sorted({*done.addresses, *done.owners}, key=in_natural_order)
+    return {
+        "epoch": done.epoch,
+        "partitions": len(done.owners),
+        "replicas": done.n,
+        "read_quorum": done.r,
+        "write_quorum": done.w,
+        "members": [
+            {
+                "name": member,
+                "address": done.addresses.get(member),
+                "owned": owned[member],
+                "share_percent": round(100 * owned[member] / len(done.owners), 2),
+                "held": held[member],
+            }
+            for member in members
+        ],
+        "balance": {
+            "least": min(owned[member] for member in members),
+            "most": max(owned[member] for member in members),
+            "even": round(len(done.owners) / len(members), 2),
+        },
+        "owners": list(done.owners),
+    }
+
+
+def describe_change(config: ClusterConfig) -> dict[str, Any]:
+    """The membership change in progress, if any, and nodes of cluster.ini that are not members."""
+    found = admin.survey(config.node_addresses, cluster_name=config.required_name)
+    table = found.cluster.ring_state
+    return {
+        "phase": str(table.phase),
+        "change": table.change,
+        "target": list(table.target),
+        "planned": [str(change) for change in table.staged],
+        "no_members": [name for name in config.node_addresses if name not in table.members],
+    }
+
+
+def change_lines(table: dict[str, Any]) -> Iterator[str]:
+    """
+    >>> ring = {"phase": "filling", "change": "join n4", "planned": [], "no_members": ["n5"]}
+    >>> print("\\n".join(change_lines(ring)))
+    membership change in progress (join n4); see `dynamo transfers`
+    n5 of cluster.ini is not a member; `dynamo join n5` adds it
+    """
+    if table["change"]:
+        yield f"membership change in progress ({table['change']}); see `dynamo transfers`"
+    if table["planned"]:
+        yield f"planned: {', '.join(table['planned'])}; see `dynamo plan`"
+    for name in table["no_members"]:
+        yield f"{name} of cluster.ini is not a member; `dynamo join {name}` adds it"
+
+
+def owner_lines(owners: Sequence[str]) -> Iterator[str]:
+    """The owners in order of the partitions; each line begins with the number of its first
+    partition.
+
+    >>> print("\\n".join(owner_lines(["n1", "n2", "n10", "n1"])))
+       0  n1  n2  n10 n1
+    """
+    width = max(map(len, owners)) + 1
+    per_line = max(1, (LINE_CHARACTERS - 6) // width)
+    per_line = 1 << per_line.bit_length() - 1  # a power of two: the ring's own quarters and eighths
+    for start in range(0, len(owners), per_line):
+        names = "".join(owner.ljust(width) for owner in owners[start : start + per_line])
+        yield f"{start:4}  {names}".rstrip()
+
+
+def balance_line(table: dict[str, Any]) -> str:
+    least, most, even = (table["balance"][name] for name in ("least", "most", "even"))
+    owned = f"{least}" if least == most else f"{least} to {most}"
+    verdict = "balanced" if most - least <= 1 else "out of balance"
+    return f"{verdict}: each member owns {owned} partitions, {even:g} would be even"
+
+
+def _view(table: dict[str, Any]) -> Iterator[str | show.Table]:
+    yield (
+        f"{table['partitions']} partitions, epoch {table['epoch']}, N={table['replicas']} "
+        f"R={table['read_quorum']} W={table['write_quorum']}\n"
+    )
+    yield show.table(MEMBER_CELLS, table["members"])
+    yield f"\n{balance_line(table)}"
+    yield from change_lines(table)
+    yield "\nowners by partition:"
+    yield from owner_lines(table["owners"])
+    if table["target"] and table["target"] != table["owners"]:
+        yield "\nowners after the change:"
+        yield from owner_lines(table["target"])
+
+
+def newest_ring(config: ClusterConfig) -> tuple[GetRingReply, list[dict[str, Any]]]:
+    """The ring with the highest epoch, and the epoch or the error of each node of cluster.ini."""
+    check_listening(config)
+    found = inspect.rings(list(config.node_addresses.values()), cluster=config.required_name)
+    views = []
+    for name, address in config.node_addresses.items():
+        reply = found[address]
+        error = str(reply) if isinstance(reply, DynamoError) else None
+        views.append({"node": name, "epoch": getattr(reply, "epoch", None), "error": error})
+    rings = [reply for reply in found.values() if not isinstance(reply, DynamoError)]
+    if not rings:
+        reasons = "; ".join(f"{view['node']}: {view['error']}" for view in views)
+        raise Unreachable(f"no node returned the ring ({reasons}); see `dynamo status`")
+    return max(rings, key=lambda ring: ring.epoch), views
+
+
+def _warn_of_views(epoch: int, views: Sequence[dict[str, Any]]) -> None:
+    for view in views:
+        if view["error"]:
+            click.echo(f"warning: {view['node']} does not answer: {view['error']}", err=True)
+        elif view["epoch"] != epoch:
+            click.echo(f"warning: {view['node']} is still at epoch {view['epoch']}", err=True)

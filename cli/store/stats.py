@@ -1,0 +1,155 @@
+"""The commands `dynamo status` and `dynamo stats`: state, load and latency of the nodes."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+import click
+
+from dynamo import keyfiles
+from dynamo.cli.errors import CommandError
+from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.views import node_view, show
+from dynamo.cli.views.node_view import Statuses, milliseconds, rate
+from dynamo.config import ClusterConfig
+
+KINDS = ("put", "get", "delete", "list")
+REQUEST_COLUMNS = ("node", "kind", "/s 10 s", "/s 1 min", "p50 ms", "p95 ms", "p99 ms", "p99.9 ms")
+NODE_CELLS: show.Cells = {
+    "up for": lambda status: show.duration(status["uptime_s"]),
+    "memory": lambda status: node_view.memory(status["process"]),
+    "disk": lambda status: show.size(status["disk"]["used_bytes"]),
+    "free": lambda status: show.size(status["disk"]["free_bytes"]),
+    "in flight": lambda status: f"{status['requests_in_flight']:,}",
+    "inbox": lambda status: f"{status['queues']['inbox_requests']:,}",
+    "commits/s": lambda status: rate(status["commits"]["per_s_10s"]),
+    "commit ms": lambda status: _pair(milliseconds, status["commits"], "p50_ms", "p99_ms"),
+    "writes each": lambda status: _pair(rate, status["commits"]["writes"], "p50", "p99"),
+}
+
+
+@click.command()
+@json_option
+@config_option
+def status(as_json: bool, config: ClusterConfig) -> None:
+    """Show the state of each node, and warnings; exits with 1 if a node does not answer.
+
+    "share": the part of all partitions that the node owns. "p99 ms": 99th percentile of the latency
+    of client requests in the last minute. "hints": writes that the node stores for others that are
+    down. Rates are averages of the last ten seconds; `dynamo stats` has more rates and percentiles.
+    "last full anti-entropy": when each node last finished comparing its data with all others.
+    "connected as": the name, the role and the file of your key, if the cluster has keys.
+
+    \b
+    Examples:
+      dynamo status
+      dynamo status --json
+    """
+    with open_store(config, may_be_down=True) as store:
+        found = node_view.statuses(store, config)
+    warnings = list(node_view.warnings(found))
+    key = keyfiles.chosen() if node_view.answered(found) else None
+    connected_as = key and {"name": key.name, "role": key.role, "key_file": key.path}
+    value = {"nodes": found, "warnings": warnings, "connected_as": connected_as}
+    show.answer(as_json, value, _status_view(value, config))
+    _fail_for_silent(found)
+
+
+def _status_view(value: Mapping[str, Any], config: ClusterConfig) -> Iterator[str | show.Table]:
+    yield node_view.table(value["nodes"], config)
+    yield from node_view.detail_lines(node_view.answered(value["nodes"]))
+    if key := value["connected_as"]:
+        yield f"connected as {key['name']} ({key['role']}), with {key['key_file']}"
+    yield from (f"warning: {line}" for line in value["warnings"])
+
+
+@click.command()
+@click.argument("node", required=False)
+@click.option("--watch", is_flag=True, help="Refresh every second until Ctrl-C.")
+@json_option
+@config_option
+def stats(node: str | None, watch: bool, as_json: bool, config: ClusterConfig) -> None:
+    """Show requests, commits and queues of all nodes, or of NODE.
+
+    Latencies are of client requests in the last minute, from arrival at the node until the reply
+    was ready. "commit ms" and "writes each" show the median and the 99th percentile of the duration
+    and size of commits to disk. Memory is without mapped files. With --watch --json, prints a line
+    of JSON each second.
+
+    \b
+    Examples:
+      dynamo stats
+      dynamo stats n2 --watch
+      dynamo stats --json
+    """
+    names = [config.node(node).name] if node else list(config.node_addresses)
+    with open_store(config, may_be_down=True) as store:
+
+        def read() -> dict[str, Any]:
+            found = node_view.statuses(store, config)
+            return {name: found[name] for name in names}
+
+        if watch:
+            show.watch(read, _watched, figures if as_json else None)
+            return
+        found = read()
+    show.answer(as_json, figures(found), _view(found))
+    _fail_for_silent(found)
+
+
+def _view(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
+    for table in tables(node_view.answered(found)):
+        yield table
+        yield ""
+
+
+def _watched(found: Mapping[str, Any]) -> Iterator[str | show.Table]:
+    yield from _view(found)
+    yield from (f"warning: no answer from {name}" for name in node_view.silent(found))
+
+
+def figures(found: Mapping[str, Any]) -> dict[str, Any]:
+    """What --json prints: the status of each node, and totals over all nodes."""
+    statuses = node_view.answered(found)
+    return {
+        "nodes": found,
+        "total": {kind: total_of(kind, statuses) for kind in KINDS},
+    }
+
+
+def total_of(kind: str, statuses: Statuses) -> dict[str, float]:
+    """Rates and percentiles of one kind of request over all nodes."""
+    sections = [status["requests"][kind] for status in statuses.values()]
+    seconds = node_view.histogram_of(sections)
+    rates = {key: sum(section[key] for section in sections) for key in ("per_s_10s", "per_s_60s")}
+    shares = {"p50_ms": 50.0, "p95_ms": 95.0, "p99_ms": 99.0, "p99_9_ms": 99.9}
+    return {**rates, **{key: 1000 * seconds.percentile(share) for key, share in shares.items()}}
+
+
+def tables(statuses: Statuses) -> Sequence[show.Table]:
+    """The requests of the last minute, and the state of each node."""
+    requests = show.Table(REQUEST_COLUMNS, list(_request_rows(statuses)))
+    if not requests.rows:
+        requests = show.Table(["requests"], [["no client request in the last minute"]])
+    nodes = [(name, *show.row(NODE_CELLS, status)) for name, status in statuses.items()]
+    return requests, show.Table(["node", *NODE_CELLS], nodes)
+
+
+def _request_rows(statuses: Statuses) -> Iterator[tuple[str, ...]]:
+    sections = [(name, kind, s["requests"][kind]) for name, s in statuses.items() for kind in KINDS]
+    if len(statuses) > 1:
+        sections += [("all", kind, total_of(kind, statuses)) for kind in KINDS]
+    for *names, section in sections:
+        if not section["per_s_60s"]:
+            continue
+        rates = (rate(section[key]) for key in ("per_s_10s", "per_s_60s"))
+        times = (milliseconds(section[key]) for key in ("p50_ms", "p95_ms", "p99_ms", "p99_9_ms"))
+        yield (*names, *rates, *times)
+
+
+def _pair(text: Callable[[float], str], section: Mapping[str, Any], *keys: str) -> str:
+    return " / ".join(text(section[key]) for key in keys)
+
+
+def _fail_for_silent(found: Mapping[str, Any]) -> None:
+    if silent := node_view.silent(found):
+        raise CommandError(f"no answer from {', '.join(silent)}; start nodes with `mapreduce up`")

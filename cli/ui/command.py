@@ -1,0 +1,87 @@
+"""The command `mapreduce ui`: shows the cluster in a browser."""
+
+import importlib.util
+from pathlib import Path
+
+import click
+
+from dynamo import ending
+from dynamo.cli.options import config_option, ready_option, say_ready
+from dynamo.config import ClusterConfig
+from dynamo.config.keys import address as checked
+from dynamo.config.keys import check_reach
+from dynamo.errors import RequestError
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, write_atomically
+
+ADDRESS = "127.0.0.1:7480"
+PACKAGES = ("jinja2", "starlette", "uvicorn")
+
+
+@click.command()
+@click.argument("address", required=False)
+@ready_option
+@config_option
+def ui(address: str | None, ready_fd: int | None, config: ClusterConfig) -> None:
+    """Show the cluster, its jobs and its data in a browser, until Ctrl-C.
+
+    ADDRESS is the host:port where the browser reaches it, by default that in cluster.ini, or
+    127.0.0.1:7480. The command prints a link to open. If the cluster has keys, a link works once,
+    in one browser, and then the next one is printed. The pages can do what your key permits.
+
+    With `ui = 127.0.0.1:7480` in the section [cluster], `mapreduce up` starts the dashboard in the
+    background. Then this command only prints a link.
+
+    \b
+    Examples:
+      mapreduce ui
+      mapreduce ui 127.0.0.1:8000
+    """
+    address = _checked(address or config.ui or ADDRESS, config)
+    file = link_file(config, address)
+    if ready_fd is None and (link := running_link(config, address)):
+        click.echo(f"the dashboard is running: {link}")
+        return
+    if not is_installed():
+        raise RequestError(f"the dashboard needs more packages: pip install {' '.join(PACKAGES)}")
+    from dynamo.cli.ui import server
+
+    ending.prepare_server()
+    if ready_fd is None:
+        server.serve(config, address, lambda link: click.echo(f"the dashboard is at {link}"))
+        return
+    ready = say_ready(f"the dashboard answers on {address}", ready_fd)
+    try:
+        server.serve(
+            config, address, lambda link: write_atomically(file, link.encode(), 0o600), ready
+        )
+    finally:
+        file.unlink(missing_ok=True)
+
+
+def is_installed() -> bool:
+    """True if the packages of the extra `ui` are installed."""
+    return all(map(importlib.util.find_spec, PACKAGES))
+
+
+def _checked(text: str, config: ClusterConfig) -> str:
+    """Refuse an address that other machines reach if nobody has to log in."""
+    try:
+        address = checked(text)
+        check_reach(address, config.keys is not None)
+    except ValueError as error:
+        raise RequestError(str(error)) from None
+    return address
+
+
+# Started by `mapreduce up` -----------------------------------------------------------------------
+
+
+def link_file(config: ClusterConfig, address: str) -> Path:
+    """Where a dashboard in the background writes its next link; only its user can read it."""
+    return config.data / "run" / f"ui-{address}.link"
+
+
+def running_link(config: ClusterConfig, address: str) -> str:
+    """The next link of the dashboard that `mapreduce up` has started; "" if it does not run."""
+    running = [server.name for server in ClusterProcesses(config).running() if server.kind == "ui"]
+    return link_file(config, address).read_text() if address in running else ""

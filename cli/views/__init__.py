@@ -1,0 +1,1 @@
+"""Turns the state of jobs and servers into text, tables and pictures."""

@@ -1,0 +1,237 @@
+"""What `dynamo explain` shows: the replicas of one key side by side, as plain values or text."""
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from dynamo.cli.views import show
+from dynamo.errors import CorruptData, DynamoError
+from dynamo.protocol.messages import GetRingReply
+from dynamo.values.compare import Comparison, State, compare
+from dynamo.values.contexts import BLIND, MARK, Dot, clock_time
+from dynamo.values.ring import Ring
+from dynamo.values.versions import EMPTY, Siblings, Version, reconcile
+
+SILENT = "no answer"
+DAMAGED = "damaged"
+"""States of a replica in addition to those of `dynamo.values.compare`."""
+
+
+def explain(
+    key: str,
+    ring: GetRingReply,
+    answers: Mapping[str, Siblings | DynamoError],
+    hints: Mapping[str, Mapping[str, Siblings] | DynamoError],
+) -> dict[str, Any]:
+    """Describe `key` and its replicas in plain values.
+
+    `answers` has the order of the preference list; `hints` has the hints of each node, by owner.
+    """
+    table = Ring(ring.owners, ring.epoch)
+    copies = {node: got for node, got in answers.items() if not isinstance(got, DynamoError)}
+    compared = compare(copies)
+    replicas = [
+        {
+            "node": node,
+            "address": ring.addresses.get(node),
+            **(_failed(got) if isinstance(got, DynamoError) else _answered(got, compared[node])),
+        }
+        for node, got in answers.items()
+    ]
+    return {
+        "key": key,
+        "partition": table.partition_of(key),
+        "partitions": len(ring.owners),
+        "epoch": ring.epoch,
+        "preference_list": list(answers),
+        "read_quorum": ring.r,
+        "agree": all(r["state"] == State.CURRENT and not r["contradicts"] for r in replicas),
+        "replicas": replicas,
+        "hints": [
+            {"node": node, "for": owner, **_held(copy)}
+            for node, held in hints.items()
+            if not isinstance(held, DynamoError)
+            for owner, copy in held.items()
+        ],
+        "merged": _held(reconcile(copies.values())),
+    }
+
+
+def _answered(copy: Siblings, comparison: Comparison) -> dict[str, Any]:
+    return {
+        "state": comparison.state.value,
+        "reason": _reason(copy, comparison),
+        "lacks": [_dot(version.dot) for version in comparison.lacks],
+        "replaced": [_dot(version.dot) for version in comparison.replaced],
+        "contradicts": [_dot(version.dot) for version in comparison.contradicts],
+        **_held(copy),
+    }
+
+
+def _failed(error: DynamoError) -> dict[str, Any]:
+    damaged = isinstance(error, CorruptData)
+    reason = (
+        "its copy is corrupt (checksum mismatch) and is neither read nor written"
+        if damaged
+        else str(error)
+    )
+    nothing: dict[str, Any] = {"lacks": [], "replaced": [], "contradicts": [], **_held(EMPTY)}
+    return {"state": DAMAGED if damaged else SILENT, "reason": reason, **nothing}
+
+
+def _held(copy: Siblings) -> dict[str, Any]:
+    return {
+        "versions": [
+            {
+                "dot": _dot(version.dot),
+                "tombstone": version.value is None,
+                "size_bytes": len(version.value or b""),
+                "written_at": version.written_at,
+            }
+            for version in copy.versions
+        ],
+        "context": {name: copy.context[name] for name in sorted(copy.context) if name[0] != MARK},
+    }
+
+
+def _reason(copy: Siblings, comparison: Comparison) -> str:
+    """How this copy differs from the merged value of all copies, in words."""
+    if comparison.contradicts:
+        return (
+            f"has a different value than another replica for {_named(comparison.contradicts)}: "
+            "one of the two is not what was written"
+        )
+    lacks = f"lacks {_named(comparison.lacks)}" if comparison.lacks else ""
+    replaced = _named(comparison.replaced)
+    still = f"still has {replaced}, which was replaced" if replaced else ""
+    match comparison.state:
+        case State.CURRENT if copy == EMPTY:
+            return "has no write of the key"
+        case State.CURRENT if not comparison.knows_all:
+            return "has all current versions, but not the history of every replaced one"
+        case State.CURRENT:
+            return "has all current versions"
+        case State.EMPTY:
+            return f"has no write of the key; {lacks}"
+        case State.CONCURRENT if lacks:
+            lacks += ", written concurrently with its own version"
+    return "; ".join(filter(None, (lacks, still)))
+
+
+def _named(versions: Sequence[Version]) -> str:
+    """The writes by their dots; the table has their sizes and times."""
+    names = (("the delete " if v.value is None else "") + _dot(v.dot) for v in versions)
+    return " and ".join(names)
+
+
+def _dot(dot: Dot) -> str:
+    """The name of a write; a write without a context (a blind write) is named by its time."""
+    if dot.actor.startswith(BLIND):
+        return f"blind:{clock_time(dot.counter):.6f}"
+    return f"{dot.actor}:{dot.counter}"
+
+
+# As text -----------------------------------------------------------------------------------------
+
+
+def view(explained: Mapping[str, Any]) -> Iterator[str | show.Table]:
+    """The key's partition and replicas, a table of versions, and an explanation."""
+    yield (
+        f"{explained['key']!r} is in partition {explained['partition']} of "
+        f"{explained['partitions']} (epoch {explained['epoch']}); its replicas are "
+        f"{', '.join(explained['preference_list'])}\n"
+    )
+    rows = [row for replica in explained["replicas"] for row in _rows(replica)]
+    yield show.Table(("replica", "state", "has", "size", "written", "dot"), rows)
+    yield ""
+    yield from lines(explained)
+
+
+def lines(explained: Mapping[str, Any]) -> Iterator[str]:
+    """What the replicas have, why they differ, and what can be done about it."""
+    for lines_of in (context_lines, reason_lines, hint_lines, verdict_lines):
+        yield from lines_of(explained)
+
+
+def _rows(replica: Mapping[str, Any]) -> Iterator[Sequence[object]]:
+    """A row for each version; only the first row names the replica."""
+    names = replica["node"], replica["state"]
+    if not replica["versions"]:
+        unknown = replica["state"] in (SILENT, DAMAGED)
+        yield *names, "unknown" if unknown else "nothing", "", "", ""
+    for version in replica["versions"]:
+        size = "" if version["tombstone"] else show.size(version["size_bytes"])
+        what = "tombstone" if version["tombstone"] else "value"
+        yield *names, what, size, show.moment(version["written_at"]), version["dot"]
+        names = " ", " "
+
+
+def context_lines(explained: Mapping[str, Any]) -> Iterator[str]:
+    """Each distinct context, with the replicas that have it."""
+    holders: dict[str, list[str]] = {}
+    for replica in explained["replicas"]:
+        if replica["context"]:
+            text = ", ".join(_dot(Dot(*known)) for known in replica["context"].items())
+            holders.setdefault(text, []).append(replica["node"])
+    for text, nodes in holders.items():
+        yield f"context of {', '.join(nodes)}: {text}"
+
+
+def reason_lines(explained: Mapping[str, Any]) -> Iterator[str]:
+    """Why replicas differ; replicas with the same reason share a line."""
+    nodes: dict[tuple[str, str], list[str]] = {}
+    for replica in explained["replicas"]:
+        if replica["state"] != State.CURRENT or replica["contradicts"]:
+            nodes.setdefault((replica["state"], replica["reason"]), []).append(replica["node"])
+    for (state, reason), names in nodes.items():
+        yield f"{', '.join(names)} ({state}): {reason}"
+
+
+def hint_lines(explained: Mapping[str, Any]) -> Iterator[str]:
+    """The hints that other nodes hold for replicas that were down."""
+    for hint in explained["hints"]:
+        node, owner = hint["node"], hint["for"]
+        dots = (("the delete " if v["tombstone"] else "") + v["dot"] for v in hint["versions"])
+        yield f"{node} holds a hint for {owner} with {' and '.join(dots)}"
+
+
+def verdict_lines(explained: Mapping[str, Any]) -> Iterator[str]:
+    """The merged value of all copies, and what can be done about differences."""
+    states = {replica["state"] for replica in explained["replicas"]}
+    outcome = _outcome(explained["merged"])
+    if explained["agree"]:
+        yield f"all {show.number_of(len(explained['replicas']), 'replica')} agree: {outcome}"
+    elif states <= {SILENT, DAMAGED}:
+        yield "no replica returned its copy"
+    else:
+        yield f"merged value: {outcome}"
+    if states & {State.BEHIND, State.EMPTY, State.CONCURRENT}:
+        get = f", or immediately by `dynamo get {shlex.quote(explained['key'])}`"
+        asks_several = explained["read_quorum"] > 1  # a get from one replica repairs none
+        yield f"will be repaired by anti-entropy{get if asks_several else ''}"
+    if SILENT in states:
+        yield "`dynamo status` shows which nodes answer; `mapreduce up` starts those that are down"
+    if DAMAGED in states:
+        yield _repair_outlook(explained["key"], explained["replicas"])
+
+
+def _repair_outlook(key: str, replicas: Sequence[Mapping[str, Any]]) -> str:
+    """How a corrupt copy will be repaired, or what the user has to do."""
+    if all(replica["state"] == DAMAGED for replica in replicas):
+        return (
+            "no intact copy is left to repair it from: restore a node's disk from a backup, or "
+            f"drop the value: `dynamo give-up {shlex.quote(key)}`"
+        )
+    return "the corrupt copy is repaired from the other replicas once enough of them answer"
+
+
+def _outcome(merged: Mapping[str, Any]) -> str:
+    live = [version for version in merged["versions"] if not version["tombstone"]]
+    if not merged["context"]:
+        return "the key was never written"
+    if not live:
+        return "the key is deleted"
+    sizes = " and ".join(show.size(version["size_bytes"]) for version in live)
+    if len(live) == 1:
+        return f"one value of {sizes}"
+    return f"{len(live)} siblings of {sizes}; a put with their context replaces them"

@@ -1,0 +1,358 @@
+"""The view of `dynamo status`.
+
+Each section of a node's status has one function in `SECTIONS` that describes it in text.
+"""
+
+import functools
+import shlex
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+from dynamo.cli.views import show
+from dynamo.config import ClusterConfig, NodeConfig
+from dynamo.store import Store
+from dynamo.values.histogram import Histogram
+
+Statuses = Mapping[str, dict[str, Any]]
+"""Status of each node that answered, by node name."""
+
+SKEW_S = 1.0
+"""A node's clock that differs by more than this from this machine's gets a warning."""
+
+CELLS: show.Cells = {
+    "state": lambda status: "up" if status["ring"].get("is_member", True) else "no member",
+    "share": lambda status: f"{100 * status['ring']['owned'] / status['ring']['partitions']:.1f} %",
+    "disk": lambda status: show.size(status["disk"]["used_bytes"]),
+    "puts/s": lambda status: rate(status["requests"]["put"]["per_s_10s"]),
+    "gets/s": lambda status: rate(status["requests"]["get"]["per_s_10s"]),
+    "p99 ms": lambda status: milliseconds(
+        1000 * histogram_of(status["requests"].values()).percentile(99)
+    ),
+    "hints": lambda status: f"{sum(held['copies'] for held in status['hints'].values()):,}",
+}
+"""What the table has of a node that answers."""
+COLUMNS = ("node", "address", *CELLS)
+
+
+def answered(found: Mapping[str, Any]) -> Statuses:
+    """The nodes that answered; in `found` the others have an error text instead of a status."""
+    return {name: status for name, status in found.items() if isinstance(status, dict)}
+
+
+def statuses(store: Store, config: ClusterConfig) -> dict[str, Any]:
+    """The status of each node of cluster.ini, or a text if it does not answer, by name."""
+    asked_at = time.time()
+    told = store.status()  # type: ignore[attr-defined]
+    answered_at = time.time()
+    for status in answered(told).values():
+        # The node read its clock between these two times, so a slow answer is no skew.
+        if clock := status.get("clock"):
+            status["clock_skew_s"] = clock - min(max(clock, asked_at), answered_at)
+    return {name: told[address] for name, address in config.node_addresses.items()}
+
+
+def silent(found: Mapping[str, Any]) -> list[str]:
+    return [name for name, status in found.items() if not isinstance(status, dict)]
+
+
+def table(found: Mapping[str, Any], config: ClusterConfig) -> show.Table:
+    """A row for each node of cluster.ini; in `found` some have a text instead of a status."""
+    return show.Table(COLUMNS, [_row(node, found[node.name]) for node in config.nodes])
+
+
+def _row(node: NodeConfig, status: Any) -> tuple[Any, ...]:
+    if not isinstance(status, dict):
+        return (node.name, node.address, "no answer", *[""] * (len(CELLS) - 1))
+    return (node.name, node.address, *show.row(CELLS, status))
+
+
+def memory(process: Mapping[str, Any]) -> str:
+    """Memory of a node without mapped files. Where its system does not report that, the peak memory
+    with them.
+
+    >>> memory({"anonymous_bytes": 60 << 20, "peak_memory_bytes": 200 << 20})
+    '60.0 MiB'
+    >>> memory({"anonymous_bytes": None, "peak_memory_bytes": 200 << 20})
+    '< 200.0 MiB'
+    """
+    anonymous_bytes = process.get("anonymous_bytes")  # older nodes don't report it
+    if anonymous_bytes is not None:
+        return show.size(anonymous_bytes)
+    return f"< {show.size(process['peak_memory_bytes'])}"
+
+
+def in_natural_order(name: str) -> tuple[str, int, str]:
+    """
+    >>> sorted(["n10", "n2"], key=in_natural_order)
+    ['n2', 'n10']
+    """
+    letters = name.rstrip("0123456789")
+    return letters, int(name[len(letters) :] or 0), name
+
+
+def rate(per_s: float, decimals: int = 1) -> str:
+    """
+    >>> rate(0), rate(0.25), rate(12345.6)
+    ('-', '0.2', '12,346')
+    """
+    if per_s == 0:
+        return "-"
+    return f"{per_s:.{decimals}f}" if per_s < 10 else f"{per_s:,.0f}"
+
+
+milliseconds: Callable[[float], str] = functools.partial(rate, decimals=2)
+
+
+def histogram_of(durations: Iterable[Mapping[str, Any]]) -> Histogram:
+    total = Histogram()
+    for section in durations:
+        total.update(Histogram.of_pairs(section["histogram_s"]))
+    return total
+
+
+def seen_as_down_by(name: str, statuses: Statuses) -> list[str]:
+    return [other for other, told in statuses.items() if not told["members"].get(name, True)]
+
+
+# Lines below the table ---------------------------------------------------------------------------
+
+
+def _hint_lines(name: str, hints: Mapping[str, Any]) -> Iterator[str]:
+    """
+    >>> hints = {"n2": {"copies": 1200, "age_s": 75.0, "waits_for": "n2 to answer"}}
+    >>> print(*_hint_lines("n1", hints))
+    n1 holds 1,200 hints for n2, the oldest for 1 min 15 s; waiting for n2 to answer
+    """
+    for owner, held in hints.items():
+        yield (
+            f"{name} holds {show.number_of(held['copies'], 'hint')} for {owner}, the oldest for "
+            f"{show.duration(held['age_s'])}; waiting for {held['waits_for']}"
+        )
+
+
+def _corrupt_lines(name: str, corrupt_reads: int) -> Iterator[str]:
+    if corrupt_reads:
+        yield f"{name}: {show.number_of(corrupt_reads, 'read')} found corrupt copies"
+
+
+def _damage_lines(name: str, damaged: Mapping[str, Any]) -> Iterator[str]:
+    """
+    >>> waits_for = {"k": "no other copy"}
+    >>> damaged = {"found": 7, "healed": 6, "waiting": 1, "waits_for": waits_for}
+    >>> print(*_damage_lines("n1", damaged), sep="\\n")
+    n1: 7 corrupt copies found since start, 6 repaired
+    n1: its copy of 'k' is corrupt and no replica has an intact one; `dynamo give-up k` drops it
+    """
+    if damaged["found"]:
+        copies = show.number_of(damaged["found"], "corrupt copy", "corrupt copies")
+        yield f"{name}: {copies} found since start, {damaged['healed']:,} repaired"
+    for key, reason in damaged["waits_for"].items():
+        # Slow to import: not before it is needed.
+        from dynamo.protocol.repair.corruption_repair import NO_OTHER_COPY
+
+        corrupt = f"{name}: its copy of {key!r} is corrupt"
+        if reason == NO_OTHER_COPY:
+            remedy = f"`dynamo give-up {shlex.quote(key)}` drops it"
+            yield f"{corrupt} and no replica has an intact one; {remedy}"
+        else:
+            yield f"{corrupt}; its repair is waiting for: {reason}"
+    if damaged["waiting"] > len(damaged["waits_for"]):
+        yield f"{name}: {damaged['waiting']:,} corrupt copies in total; these are the first"
+
+
+def _comparison_lines(name: str, compared: Mapping[str, Any]) -> Iterator[str]:
+    """
+    >>> peers = {"n2": {"waits_for": "n2 has not answered for 7.5 s", "age_s": 75.0}}
+    >>> compared = {"peers": peers, "filling": {"3": [], "5": ["n2"]}}
+    >>> print(*_comparison_lines("n1", compared), sep="\\n")
+    n1 is bootstrapping 2 partitions and serves no reads of them yet
+    n1 last finished anti-entropy with n2 1 min 15 s ago; n2 has not answered for 7.5 s
+    """
+    if compared["filling"]:
+        partitions = show.number_of(len(compared["filling"]), "partition")
+        yield f"{name} is bootstrapping {partitions} and serves no reads of them yet"
+    for peer, exchange in compared["peers"].items():
+        reason, age_s = exchange["waits_for"], exchange["age_s"]
+        if reason and reason != f"{peer} to answer":  # a warning reports nodes that are down
+            if age_s is None:
+                yield f"{name} has never finished anti-entropy with {peer}; {reason}"
+            else:
+                ago = f"{show.duration(age_s)} ago"
+                yield f"{name} last finished anti-entropy with {peer} {ago}; {reason}"
+
+
+def _transfer_lines(name: str, transfer: Mapping[str, Any]) -> Iterator[str]:
+    """
+    >>> transfer = {"stray_partitions": 1, "hints_without_owner": 0, "has_old_copies": True}
+    >>> print(*_transfer_lines("n1", transfer))
+    n1 has 1 partition left to hand off; see `dynamo transfers`
+    """
+    if transfer["stray_partitions"]:
+        partitions = show.number_of(transfer["stray_partitions"], "partition")
+        yield f"{name} has {partitions} left to hand off; see `dynamo transfers`"
+    if transfer["hints_without_owner"]:
+        hints = show.number_of(transfer["hints_without_owner"], "hint")
+        yield f"{name} has {hints} left to reroute; their owner has left"
+
+
+def _dead_lines(name: str, dead: Mapping[str, Any]) -> Iterator[str]:
+    """
+    >>> dead = {"waiting": 1200, "waits_for": "n2 to answer", "reaped": 7}
+    >>> print(*_dead_lines("n1", dead))
+    n1 can't reap 1,200 tombstones and expired values yet; waiting for n2 to answer
+    """
+    if dead["waits_for"]:
+        yield (
+            f"{name} can't reap {show.number_of(dead['waiting'], 'tombstone')} and expired values "
+            f"yet; waiting for {dead['waits_for']}"
+        )
+
+
+def _refusal_lines(name: str, refused: Mapping[str, int]) -> Iterator[str]:
+    """
+    >>> print(*_refusal_lines("n1", {"quorum": 3, "overloaded": 1200}))
+    n1: requests failed or refused since start: 1,200 overloaded, 3 quorum
+    """
+    if refused:
+        counts = (f"{count:,} {reason}" for reason, count in sorted(refused.items()))
+        yield f"{name}: requests failed or refused since start: {', '.join(counts)}"
+
+
+def _ring_lines(name: str, ring: Mapping[str, Any]) -> Iterator[str]:
+    """
+    >>> print(*_ring_lines("n4", {"is_member": False}))
+    n4 is not a member and forwards requests; `dynamo join n4` adds it
+    """
+    if not ring.get("is_member", True):
+        yield f"{name} is not a member and forwards requests; `dynamo join {name}` adds it"
+
+
+SECTIONS: Mapping[str, Callable[[str, Any], Iterator[str]]] = {
+    "ring": _ring_lines,
+    "hints": _hint_lines,
+    "corrupt_reads": _corrupt_lines,
+    "damaged": _damage_lines,
+    "anti_entropy": _comparison_lines,
+    "transfer": _transfer_lines,
+    "dead": _dead_lines,
+    "refused": _refusal_lines,
+}
+"""Section of a node's status -> the lines about it, given the node's name."""
+
+
+def detail_lines(statuses: Statuses) -> Iterator[str]:
+    """Lines about all nodes, then those of each section, node by node."""
+    if statuses:
+        views = (f"{name} {memory(status['process'])}" for name, status in statuses.items())
+        yield f"memory, without mapped files: {', '.join(views)}"
+    yield from _engines(statuses)
+    yield from _compared(statuses)
+    for section, lines in SECTIONS.items():
+        for name, status in statuses.items():
+            if section in status:
+                yield from lines(name, status[section])
+
+
+def _engines(statuses: Statuses) -> Iterator[str]:
+    """The storage engines of the nodes; older nodes don't report theirs.
+
+    >>> n1, n2 = ({"disk": {"engine": engine}} for engine in ("leveldb", "rocksdb"))
+    >>> print(*_engines({"n1": n1, "n2": n2}))
+    storage engine: n1 leveldb, n2 rocksdb
+    >>> print(*_engines({"n1": n1, "n2": n1}))
+    storage engine: leveldb
+    """
+    engines = {name: status["disk"].get("engine") for name, status in statuses.items()}
+    views = [f"{name} {engine}" for name, engine in engines.items() if engine]
+    if views:
+        same = set(engines.values())
+        yield f"storage engine: {', '.join(views) if len(same) > 1 else same.pop()}"
+
+
+def _compared(statuses: Statuses) -> Iterator[str]:
+    """The age of each node's last full anti-entropy: the oldest of its exchanges with other nodes.
+
+    >>> found = {"n1": {"anti_entropy": {"peers": {"n2": {"age_s": 75.0}, "n3": {"age_s": 3.0}}}}}
+    >>> print(*_compared({**found, "n2": {"anti_entropy": {"peers": {"n1": {"age_s": None}}}}}))
+    last full anti-entropy: n1 1 min 15 s ago, n2 never
+    """
+    views = []
+    for name, status in statuses.items():
+        ages = [peer["age_s"] for peer in status["anti_entropy"]["peers"].values()]
+        if ages:
+            ago = "never" if None in ages else f"{show.duration(max(ages))} ago"
+            views.append(f"{name} {ago}")
+    if views:
+        yield f"last full anti-entropy: {', '.join(views)}"
+
+
+# Warnings ----------------------------------------------------------------------------------------
+
+
+def warnings(found: Mapping[str, Any]) -> Iterator[str]:
+    """What an operator should look at; `found` has a text for each node that did not answer."""
+    statuses = answered(found)
+    for name, status in found.items():
+        if name not in statuses:
+            yield f"{name}: {status}"
+    for name, status in statuses.items():
+        yield from (f"{name}: {reason}" for reason in status.get("incompatible", {}).values())
+    yield from _down_lines(statuses)
+    for change in sorted({status["ring"].get("change", "") for status in statuses.values()} - {""}):
+        yield f"membership change in progress ({change}); see `dynamo transfers`"
+    for status in statuses.values():
+        if wrong := status["ring"].get("misconfigured"):
+            yield wrong
+    for name, status in statuses.items():
+        if skew := clock_skew(status):
+            yield f"{name}: {skew}; values expire by the nodes' clocks, so synchronize them (NTP)"
+    yield from _differing("the nodes have different ring epochs", "ring", "epoch", statuses)
+    yield from _differing("the nodes run different versions", "process", "version", statuses)
+
+
+def clock_skew(status: Mapping[str, Any]) -> str:
+    """How far a node's clock is from this machine's; "" if they agree.
+
+    >>> print(clock_skew({"clock_skew_s": -75.0}))
+    its clock is 1 min 15 s behind this machine's
+    """
+    skew_s = status.get("clock_skew_s", 0.0)
+    if abs(skew_s) <= SKEW_S:
+        return ""
+    days = abs(skew_s) / 86400
+    amount = f"{days:,.0f} days" if days >= 2 else show.duration(abs(skew_s))
+    return f"its clock is {amount} {'ahead of' if skew_s > 0 else 'behind'} this machine's"
+
+
+def _down_lines(statuses: Statuses) -> Iterator[str]:
+    """For each member that is seen as down: the nodes that see it so, and those that don't."""
+    for member in sorted({member for status in statuses.values() for member in status["members"]}):
+        sees = seen_as_down_by(member, statuses)
+        others = [name for name in statuses if name not in (*sees, member)]
+        if not sees:
+            continue
+        longest_s = max(statuses[name]["down_s"].get(member, 0.0) for name in sees)
+        text = f"{_list(sees, 'sees', 'see')} {member} as down"
+        text += f" for {show.duration(longest_s)}" if longest_s else ""
+        yield text + (f"; {_list(others, 'does', 'do')} not" if others else "")
+
+
+def _differing(what: str, section: str, unit: str, statuses: Statuses) -> Iterator[str]:
+    """One line if `unit` in `section` is not the same for all nodes."""
+    names: dict[object, list[str]] = {}
+    for name, status in statuses.items():
+        names.setdefault(status[section][unit], []).append(name)
+    if len(names) > 1:
+        views = (f"{', '.join(group)} {unit} {value}" for value, group in names.items())
+        yield f"{what}: {'; '.join(views)}"
+
+
+def _list(names: list[str], singular: str, plural: str) -> str:
+    """
+    >>> _list(["n1"], "sees", "see"), _list(["n1", "n3"], "sees", "see")
+    ('n1 sees', 'n1 and n3 see')
+    """
+    if len(names) == 1:
+        return f"{names[0]} {singular}"
+    return f"{', '.join(names[:-1])} and {names[-1]} {plural}"

@@ -1,0 +1,101 @@
+"""The state of every server of cluster.ini: `mapreduce status` without a job."""
+
+import contextlib
+from collections.abc import Mapping
+from typing import Any
+
+from dynamo.cli.errors import CommandError
+from dynamo.cli.options import open_master, open_store
+from dynamo.cli.views import node_view, show
+from dynamo.config import ClusterConfig
+from dynamo.errors import DynamoError
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+
+Row = tuple[str, str, str, str, str]
+SERVER_COLUMNS = ("kind", "name", "address", "pid", "state", "details")
+DASHBOARD = "`mapreduce ui` prints a link"
+
+
+def print_servers(config: ClusterConfig, as_json: bool) -> None:
+    """Print every server of cluster.ini; `CommandError` if one does not answer."""
+    rows = _with_pids(config, _rows(config))
+    value = [dict(zip(SERVER_COLUMNS, row)) for row in rows]
+    show.answer(as_json, value, [show.Table(SERVER_COLUMNS, rows)])
+    if silent := [f"{kind} {name}" for kind, name, _, _, state, _ in rows if state != "up"]:
+        raise CommandError(f"no answer from {', '.join(silent)}; start them with `mapreduce up`")
+
+
+def silent(config: ClusterConfig) -> list[str]:
+    """The servers of cluster.ini that do not answer."""
+    return [f"{kind} {name}" for kind, name, _, state, _ in _rows(config) if state != "up"]
+
+
+def _rows(config: ClusterConfig) -> list[Row]:
+    return [*_node_rows(config), *_master_and_worker_rows(config)]
+
+
+def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
+    """`rows` with the process ids of servers that `mapreduce up` started on this machine, and with
+    the dashboard if it is one of them."""
+    running = ClusterProcesses(config).running()
+    pids = {(server.kind, server.name): str(process.pid) for server, process in running.items()}
+    dashboards = [
+        ("ui", "", address, pid, "up", DASHBOARD)
+        for (kind, address), pid in pids.items()
+        if kind == "ui"
+    ]
+    return [*((*row[:3], pids.get(row[:2], ""), *row[3:]) for row in rows), *dashboards]
+
+
+def _node_rows(config: ClusterConfig) -> list[Row]:
+    with open_store(config, may_be_down=True) as store:
+        found = node_view.statuses(store, config)
+    return [
+        ("node", node.name, node.address, "up", _node_details(answer))
+        if isinstance(answer := found[node.name], dict)
+        else ("node", node.name, node.address, "no answer", str(answer))
+        for node in config.nodes
+    ]
+
+
+def _node_details(status: dict[str, Any]) -> str:
+    problems = *status.get("incompatible", {}).values(), node_view.clock_skew(status)
+    return "; ".join(filter(None, problems))
+
+
+def _master_and_worker_rows(config: ClusterConfig) -> list[Row]:
+    if not config.masters:
+        return []
+    masters = open_master(config)
+    leader_infos = masters.leader_infos()
+    rows = [master_row(m.name, m.address, leader_infos.get(m.address)) for m in config.masters]
+    workers = {}
+    expected = [worker.name for worker in config.workers]
+    if any(info["leads"] for info in leader_infos.values()):
+        with contextlib.suppress(DynamoError):
+            workers = {worker["name"]: worker for worker in masters.workers(expected)}
+    for worker in config.workers:
+        alive = workers.get(worker.name)
+        state = "up" if alive else "no answer"
+        rows.append(("worker", worker.name, f"next to {worker.node}", state, _slots(alive)))
+    # Other hosts may run more workers than cluster.ini names: `mapreduce up --workers`.
+    others = [alive for name, alive in workers.items() if name not in expected]
+    rows += [("worker", w["name"], f"next to {w['node']}", "up", _slots(w)) for w in others]
+    return rows
+
+
+def _slots(worker: dict[str, Any] | None) -> str:
+    if worker is None:
+        return ""
+    draining = ", draining" if worker["draining"] else ""
+    return f"{worker['running']} of {worker['slots']} slots in use{draining}"
+
+
+def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:
+    if info is None:
+        return ("master", name, address, "no answer", "")
+    if info["leads"]:
+        return ("master", name, address, "up", f"leader, term {info['term']}")
+    leader, trouble = info["leader"], info.get("trouble")
+    details = f"standby{f' of {leader}' if leader else ''}{f'; {trouble}' if trouble else ''}"
+    return ("master", name, address, "up", details)

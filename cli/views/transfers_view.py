@@ -1,0 +1,184 @@
+"""Progress of a membership change: what `dynamo transfers` shows."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from dynamo.cli.views import show
+from dynamo.cli.views.node_view import answered, in_natural_order, rate, seen_as_down_by
+from dynamo.cli.views.plan_view import Answers
+from dynamo.net.client.admin import ClusterReport
+from dynamo.values.cluster import Phase, RingState
+from dynamo.values.moves import moves
+from dynamo.values.ring import Ring
+
+PHASES = {
+    Phase.BOOTSTRAPPING: ("bootstrapping", "new owners copy their partitions"),
+    Phase.SWITCHING: ("switching", "all copies are complete, reads move to the new owners"),
+}
+
+
+def describe(found: ClusterReport, statuses: Answers) -> dict[str, Any]:
+    """The change in progress and how far each node is, in plain values: what --json prints."""
+    table = found.cluster.ring_state
+    names = sorted({*table.members, *statuses}, key=in_natural_order)
+    nodes = [_node(name, found, statuses) for name in names]
+    busy = [node["name"] for node in nodes if node["filling"]["left"] or _leftovers(node)]
+    description = {
+        "epoch": table.ring_version.epoch,
+        "phase": str(table.phase),
+        "change": table.change,
+        "planned": [str(change) for change in table.staged],
+        "nodes": nodes,
+        "done": table.phase == Phase.STABLE and not table.change and not busy,
+    }
+    return {**description, "summary": _summary(description, busy)}
+
+
+def with_rates(now: dict[str, Any], before: Mapping[str, Any], seconds: float) -> dict[str, Any]:
+    """`now` with how many keys each node has moved per second since `before`."""
+    moved = {node["name"]: node["moved_keys"] for node in before["nodes"]}
+    for node in now["nodes"]:
+        keys = node["moved_keys"] - moved.get(node["name"], node["moved_keys"])
+        node["keys_per_s"] = max(0, keys) / seconds
+    return now
+
+
+def view(report: Mapping[str, Any]) -> Iterator[str | show.Table]:
+    columns = ("node", "state", "seen", "to bootstrap", "to hand off", "keys/s", "waits for")
+    yield f"{heading(report)}\n"
+    yield show.Table(columns, list(rows(report)))
+    yield f"\n{report['summary']}"
+
+
+def rows(report: Mapping[str, Any]) -> Iterator[tuple[str, ...]]:
+    for node in report["nodes"]:
+        left, total = node["filling"]["left"], node["filling"]["total"]
+        yield (
+            node["name"],
+            node["state"],
+            "yes" if node["seen"] else "no" if node["member"] else "",
+            f"{left} of {total} partitions" if left else "",
+            _leftovers(node),
+            rate(node.get("keys_per_s", 0.0)),
+            "; ".join(node["waits_for"]),
+        )
+
+
+def heading(report: Mapping[str, Any]) -> str:
+    """
+    >>> heading({"epoch": 4, "phase": "filling", "change": "join n4"})
+    'epoch 4, bootstrapping (join n4): new owners copy their partitions'
+    """
+    if report["phase"] == Phase.STABLE:
+        return f"epoch {report['epoch']}, no partition changes owners"
+    phase, explanation = PHASES[Phase(report["phase"])]
+    return f"epoch {report['epoch']}, {phase} ({report['change']}): {explanation}"
+
+
+def _summary(report: Mapping[str, Any], busy: Sequence[str]) -> str:
+    """The state of the change in one line, and what to do about it. The nodes in `busy` have
+    something left to copy or hand off."""
+    nodes = report["nodes"]
+    absent = [node["name"] for node in nodes if node["needed"] and not node["answers"]]
+    if report["phase"] == Phase.STABLE and not report["change"]:
+        return _when_stable(nodes, busy)
+    change = report["change"] or "the change"
+    if absent:
+        names = ", ".join(absent)
+        does = "does" if len(absent) == 1 else "do"
+        return (
+            f"{change} is waiting for {names}, which {does} not answer: start it, or if it is lost "
+            f"permanently: `dynamo remove {absent[0]}`"
+        )
+    if report["phase"] == Phase.STABLE:
+        left = [node["name"] for node in nodes if node["leaving"]]
+        return f"{', '.join(left)} still has data to hand off; don't stop it yet"
+    to_fill = sum(node["filling"]["left"] for node in nodes)
+    if to_fill:
+        return f"{change}: {show.number_of(to_fill, 'partition')} left to bootstrap"
+    return f"{change}: nearly done, waiting for all members to learn of it"
+
+
+def _when_stable(nodes: list[dict[str, Any]], busy: Sequence[str]) -> str:
+    if busy:
+        return f"done except for {', '.join(busy)}: the table shows what is left"
+    gone = [node["name"] for node in nodes if node["answers"] and not node["member"]]
+    if not gone:
+        return "done: no change is in progress"
+    are = "is not a member" if len(gone) == 1 else "are not members"
+    return (
+        f"done: no change is in progress; {', '.join(gone)} {are} and may be stopped now, "
+        f"or added with `dynamo join {gone[0]}`"
+    )
+
+
+def _node(name: str, found: ClusterReport, statuses: Answers) -> dict[str, Any]:
+    table = found.cluster.ring_state
+    answers = answered(statuses)
+    status: Mapping[str, Any] = answers.get(name, {})
+    seen = found.cluster.seen.get(name)
+    down_by = seen_as_down_by(name, answers)
+    member = name in table.members
+    entropy, transfer = status.get("anti_entropy", {}), status.get("transfer", {})
+    filling = entropy.get("filling", {})
+    return {
+        "name": name,
+        "address": found.addresses.get(name, ""),
+        "state": _state(name, table, name in answers),
+        "member": member,
+        "needed": name in table.live,
+        "answers": name in answers,
+        "leaving": name in table.leaving,
+        "seen": seen is not None and seen.ring_version == table.ring_version,
+        "ready": seen is not None and seen.ring_version == table.ring_version and seen.ready,
+        "down_s": max(
+            (answers[other].get("down_s", {}).get(name, 0.0) for other in down_by), default=0.0
+        ),
+        "seen_as_down_by": down_by,
+        "filling": {"left": len(filling), "total": max(len(filling), _gains(table, name))},
+        "stray_partitions": transfer.get("stray_partitions", 0),
+        "hints_without_owner": transfer.get("hints_without_owner", 0),
+        "moved_keys": entropy.get("repaired", 0) + transfer.get("dropped", 0),
+        "waits_for": list(_waits(name, found, entropy if filling else {}, down_by)),
+    }
+
+
+def _state(name: str, table: RingState, answers: bool) -> str:
+    if name in table.dead or name in table.removed:
+        return "removed"
+    if not answers:
+        return "no answer"
+    if name not in table.members:
+        return "no member"
+    return "leaving" if name in table.leaving else "up"
+
+
+def _gains(table: RingState, name: str) -> int:
+    """The number of partitions of which a node gets a new copy."""
+    target = Ring(table.target or table.owners)
+    return sum(name in move.takers for move in moves(Ring(table.owners), target, table.n))
+
+
+def _waits(
+    name: str, found: ClusterReport, entropy: Mapping[str, Any], down_by: list[str]
+) -> Iterator[str]:
+    """What a node is waiting for; `entropy` is empty if it has nothing to bootstrap."""
+    if name in found.unreachable and name in found.cluster.ring_state.live:
+        yield f"an answer: {found.unreachable[name]}"
+    elif down_by and name in found.cluster.ring_state.live:
+        yield f"{', '.join(down_by)} to reach it"
+    for peer, exchange in entropy.get("peers", {}).items():
+        if exchange.get("waits_for"):
+            yield (
+                exchange["waits_for"]
+                if peer in exchange["waits_for"]
+                else f"{peer}: {exchange['waits_for']}"
+            )
+
+
+def _leftovers(node: Mapping[str, Any]) -> str:
+    parts = (
+        (node["stray_partitions"], "partition"),
+        (node["hints_without_owner"], "hint"),
+    )
+    return ", ".join(show.number_of(count, noun) for count, noun in parts if count)

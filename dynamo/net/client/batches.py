@@ -1,0 +1,186 @@
+"""Batches: keys that one request carries because the same nodes store them.
+
+A call with many keys is cut into batches of one partition each, which have the same owners even
+while partitions move to other nodes. They are sent in windows, at most two at a time.
+
+Single puts and gets of many callers are coalesced: requests that arrive together become one, and
+each caller gets its own reply. For a node a put in a batch takes a third of the time of a single
+one. Puts are coalesced if their keys have the same owners, gets if their keys are of one partition:
+whether a node can answer a get depends on the partition (`dynamo.protocol.replica.bootstrap`).
+A node refuses puts whose owners differ by its own ring state; then each is sent alone.
+"""
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+
+import msgspec
+
+from dynamo.net.client.calls import Operation, Outcome, PartlyWritten
+from dynamo.protocol.messages import ErrorReply, Get, GetReply, Put
+from dynamo.values.ring import Ring
+
+BATCH_KEYS = 500
+BATCH_BYTES = 1 << 20
+"""Limits of one batch; a single value may be larger."""
+FEW_KEYS = 8
+"""A get of a batch with at most this many keys becomes one request for each key: values that are
+read a few at a time may be large, and the size of a reply is limited."""
+SMALL_BYTES = 4096
+"""Larger values are not coalesced: they gain nothing in a batch."""
+BATCH_MEMBERS = BATCH_BYTES // SMALL_BYTES
+LARGE_BATCH = 100
+"""A batch with at least this many members gains little from travelling with others."""
+LATER_S = 0.1
+"""How much later the deadline of a batch is than those of its members, which time out alone."""
+WINDOW_KEYS = 5_000
+WINDOW_BYTES = 16 << 20
+"""A window is complete when it reaches one of these limits."""
+
+Batch = Sequence[str]
+SizeBytes = Callable[[str], int]
+"""Returns the size of a key's value."""
+
+
+def batches_of(keys: Iterable[str], ring: Ring, size_bytes: SizeBytes) -> Iterator[Batch]:
+    """Cut `keys` into batches.
+
+    >>> [len(batch) for batch in batches_of(map(str, range(1000)), Ring(("n1",)), lambda key: 0)]
+    [500, 500]
+    """
+    by_partition: dict[int, list[str]] = {}
+    for key in keys:
+        by_partition.setdefault(ring.partition_of(key), []).append(key)
+    for partition_keys in by_partition.values():
+        yield from _cut(partition_keys, size_bytes)
+
+
+def singly(batches: Iterable[Batch]) -> Iterator[Batch]:
+    """Large batches unchanged, small ones as single keys."""
+    for batch in batches:
+        if len(batch) > FEW_KEYS:
+            yield batch
+        else:
+            yield from ([key] for key in batch)
+
+
+def windows(batches: Iterable[Batch], size_bytes: SizeBytes) -> Iterator[list[Batch]]:
+    window: list[Batch] = []
+    keys = window_bytes = 0
+    for batch in batches:
+        window.append(batch)
+        keys += len(batch)
+        window_bytes += sum(map(size_bytes, batch))
+        if keys >= WINDOW_KEYS or window_bytes >= WINDOW_BYTES:
+            yield window
+            window, keys, window_bytes = [], 0, 0
+    if window:
+        yield window
+
+
+def _cut(keys: Sequence[str], size_bytes: SizeBytes) -> Iterator[Batch]:
+    batch: list[str] = []
+    batch_bytes = 0
+    for key in keys:
+        size = size_bytes(key)
+        if batch and (len(batch) >= BATCH_KEYS or batch_bytes + size > BATCH_BYTES):
+            yield batch
+            batch, batch_bytes = [], 0
+        batch.append(key)
+        batch_bytes += size
+    if batch:
+        yield batch
+
+
+class CoalescedOperation(Operation):
+    """A batch of puts, or of gets. Its members are the callers' operations."""
+
+    __slots__ = ("members",)
+
+    def __init__(self, id: int, members: Sequence[Operation]) -> None:
+        first = members[0]
+        super().__init__(first.name, first.key, _batch_request(id, members), first.timeout_s)
+        self.members = members
+        for member in members:
+            member.sent_as, member.sent_at = id, member.began_at
+        self.began_at = max(member.began_at for member in members)
+        self.deadline = max(member.deadline for member in members) + LATER_S
+
+    @property
+    def is_large(self) -> bool:
+        return len(self.members) >= LARGE_BATCH
+
+    def shares(self, outcome: Outcome) -> Iterator[tuple[Operation, Outcome | None]]:
+        """Each member with its part of the outcome, or with None if it must be sent again."""
+        if isinstance(outcome, GetReply):
+            copies = list(outcome.siblings)
+            for member, copy in zip(self.members, copies):
+                yield member, GetReply(member.request.id, (copy,), outcome.nodes)
+            for member in self.members[len(copies) :]:
+                yield member, None
+        elif isinstance(outcome, PartlyWritten):
+            for member in self.members:
+                yield member, outcome.failed.get(member.key, outcome.reply)
+        else:
+            again = isinstance(outcome, ErrorReply) and outcome.concerns_one_key
+            if again:
+                self._pass_on_time()
+            for member in self.members:
+                yield member, None if again else outcome
+
+    def _pass_on_time(self) -> None:
+        """Give the batch's time to the puts that it may have written, the last of each key. With
+        its own time each would be another write."""
+        if isinstance(self.request, Put):
+            written_at = self.request.written_at
+            for member in {member.key: member for member in self.members}.values():
+                member.request = msgspec.structs.replace(member.request, written_at=written_at)
+                member.began_at = self.began_at
+
+
+def coalesce(
+    operations: Iterable[Operation], ring: Ring, n: int, next_id: Callable[[], int]
+) -> Iterator[Operation]:
+    """The operations to send: those that fit together as batches, the others unchanged. `n` is the
+    cluster's."""
+    groups: dict[Hashable, list[Operation]] = {}
+    for operation in operations:
+        group = _group_of(operation, ring, n)
+        if group is None:
+            yield operation
+        else:
+            groups.setdefault(group, []).append(operation)
+    for members in groups.values():
+        for start in range(0, len(members), BATCH_MEMBERS):
+            batch = members[start : start + BATCH_MEMBERS]
+            yield batch[0] if len(batch) == 1 else CoalescedOperation(next_id(), batch)
+
+
+def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
+    """What the operations of a batch have in common; None if this one must be sent alone."""
+    request = operation.request
+    if operation.has_many_keys or not isinstance(request, Put | Get):
+        return None
+    common = operation.name, operation.timeout_s
+    if isinstance(request, Get):
+        return *common, ring.partition_of(request.key), request.n, request.r
+    (item,) = request.items
+    if item.context is not None or request.condition or len(item.value or b"") > SMALL_BYTES:
+        return None
+    kind = request.durable, request.expires_at, request.ephemeral, request.first_try
+    owners = frozenset(ring.preference_list(request.key, request.n or n))
+    return *common, owners, request.n, request.w, kind
+
+
+def _batch_request(id: int, members: Sequence[Operation]) -> Put | Get:
+    requests: list[Put | Get] = [member.request for member in members]  # type: ignore[misc]
+    first = requests[0]
+    if isinstance(first, Get):
+        keys = tuple([request.key for request in requests])
+        return msgspec.structs.replace(first, id=id, keys=keys)
+    puts: list[Put] = requests  # type: ignore[assignment]
+    # All puts are concurrent, so each may have the latest of their timestamps.
+    return msgspec.structs.replace(
+        first,
+        id=id,
+        items=tuple([put.items[0] for put in puts]),
+        written_at=max([put.written_at for put in puts]),
+    )

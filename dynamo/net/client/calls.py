@@ -1,0 +1,173 @@
+"""A call that a thread waits for. It has one or more operations, each with one request."""
+
+import random
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any, Generic, NamedTuple, TypeVar
+
+import msgspec
+
+from dynamo.errors import DynamoError, OutcomeUnknown
+from dynamo.interrupts import RemoteResult
+from dynamo.net import wire
+from dynamo.net.transport.failures import failure
+from dynamo.protocol.messages import (
+    ClientRequest,
+    Envelope,
+    ErrorReply,
+    Get,
+    Message,
+    Put,
+    PutReply,
+)
+from dynamo.protocol.overtaken import OvertakenPut
+
+
+class PartlyWritten(NamedTuple):
+    """The outcome of a put of which some keys have failed. `reply` is that of the others."""
+
+    reply: PutReply
+    failed: Mapping[str, DynamoError]
+
+
+Outcome = Message | DynamoError | PartlyWritten
+"""The result of one operation."""
+
+Result = TypeVar("Result")
+
+
+class Operation:
+    """One request in progress. It ends at the latest `timeout_s` after its creation."""
+
+    __slots__ = (
+        "again_at",
+        "began_at",
+        "call",
+        "deadline",
+        "failed",
+        "key",
+        "name",
+        "overtaken",
+        "request",
+        "sent_as",
+        "sent_at",
+        "timeout_s",
+        "tried",
+        "weight",
+    )
+
+    def __init__(
+        self, name: str, key: str, request: ClientRequest, timeout_s: float, began_at: float = 0.0
+    ) -> None:
+        self.name = name
+        self.key = key
+        self.request = request
+        self.timeout_s = timeout_s
+        now = time.monotonic()
+        self.deadline = now + timeout_s
+        self.began_at = began_at or now
+        """For a put, the monotonic clock just before it got its time."""
+        self.sent_at = 0.0
+        """When the request was first sent; 0.0 while no node can have it."""
+        self.tried: set[str] = set()
+        """Nodes that did not answer, or did not reach a quorum."""
+        self.failed: ErrorReply | None = None
+        """The best of the quorum errors so far; see `dynamo.net.client.router`."""
+        self.sent_as = request.id
+        """The id of the request that carries it: its own, or that of its batch."""
+        self.overtaken: tuple[OvertakenPut, PutReply] | None = None
+        """The rounds of a put that was overtaken, and the reply to the first."""
+        self.again_at = 0.0
+        """When all nodes may be tried again."""
+        self.weight = wire.estimated_bytes(Envelope("", "", request))
+        self.call: Call[Any]
+
+    @property
+    def is_large(self) -> bool:
+        """True if it would gain little from travelling with others."""
+        return self.has_many_keys
+
+    @property
+    def has_many_keys(self) -> bool:
+        request = self.request
+        if isinstance(request, Put):
+            return len(request.items) > 1
+        return isinstance(request, Get) and len(request.keys) > 1
+
+    def next_round(self, reply: PutReply, id: int) -> bool:
+        """Take a reply to an overtaken put. True if there is another request, which has `id`."""
+        put: Put = self.request  # type: ignore[assignment]
+        if self.overtaken is None:
+            self.overtaken = OvertakenPut(put.written_at, self.began_at, random.random), reply
+        rounds, _ = self.overtaken
+        rounds.sent_at = self.sent_at
+        following = rounds.next_round(put, reply, time.monotonic(), time.time())
+        if following is not None:
+            self.request = msgspec.structs.replace(following, id=id)
+            self.sent_at, self.failed = 0.0, None
+        return following is not None
+
+    def outcome_after(self, last: Outcome) -> Outcome:
+        """The outcome of the whole operation, given that of its last request."""
+        if self.overtaken is None:
+            return last
+        rounds, reply = self.overtaken
+        failed: dict[str, DynamoError] = {
+            key: OutcomeUnknown(self.name, key, later_s) for key, later_s in rounds.unknown.items()
+        }
+        put: Put = self.request  # type: ignore[assignment]
+        if isinstance(last, ErrorReply):
+            last = failure(last, self.name, put.key)
+        if isinstance(last, DynamoError):
+            failed.update({key: last for left in (put, *rounds.waiting) for key in left.keys})
+        reply = last if isinstance(last, PutReply) else reply
+        return PartlyWritten(reply, failed) if failed else reply
+
+
+class Call(Generic[Result]):
+    """The operations of one call.
+
+    `finish` receives their outcomes, replies or errors, in the order of the operations. `future`
+    has its result, or the error that it raises.
+    """
+
+    def __init__(
+        self, operations: Sequence[Operation], finish: Callable[[Sequence[Outcome]], Result]
+    ) -> None:
+        self.operations = operations
+        self.future: Future[Result] = RemoteResult()
+        # Requests can't be taken back: `cancel` returns False, and the result is accepted.
+        self.future.set_running_or_notify_cancel()
+        self._finish = finish
+        self._outcomes: dict[int, Outcome] = {}
+        for operation in operations:
+            operation.call = self
+
+    def settle(self, operation: Operation, outcome: Outcome) -> None:
+        """Record the outcome of one operation; the last one completes the future.
+
+        An error reply becomes an exception, unless other keys of the batch may succeed alone.
+        """
+        if isinstance(outcome, ErrorReply) and not (
+            outcome.concerns_one_key and operation.has_many_keys
+        ):
+            outcome = failure(outcome, operation.name, operation.key)
+        self._outcomes[operation.request.id] = outcome
+        if len(self._outcomes) == len(self.operations):
+            self._complete()
+
+    def _complete(self) -> None:
+        outcomes = [self._outcomes[operation.request.id] for operation in self.operations]
+        # This ends a reference cycle. With many callers the garbage collector would otherwise take
+        # half of the client's processor time.
+        for operation in self.operations:
+            del operation.call
+        with suppress(SystemExit):  # raised by a callback, it would end the client's thread
+            try:
+                result = self._finish(outcomes)
+            except Exception as error:
+                self.future.set_exception(error)
+            else:
+                self.future.set_result(result)

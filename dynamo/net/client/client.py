@@ -1,0 +1,400 @@
+"""The client of a running cluster. It is thread-safe.
+
+A background thread runs the sockets. Requests that threads make while an earlier call to a node is
+in flight travel together in the next one, so a hundred threads cost little more than one. A request
+goes to a replica of its key (to the node that `prefer` names, if it is one), and to the next
+replica if that one does not answer.
+"""
+
+import os
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from functools import partial
+from itertools import count, repeat
+from typing import Generic, TypeVar, cast
+from uuid import uuid4
+
+import dynamo.keyfiles as keyfiles
+from dynamo.addresses import check_all
+from dynamo.errors import BatchFailed, DynamoError
+from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
+from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
+from dynamo.net.client.router import Router
+from dynamo.net.identity import Identity
+from dynamo.net.transport.hub import HubThread
+from dynamo.net.transport.probe import (
+    LoadByAddress,
+    StatusByAddress,
+    note_other_versions,
+    statuses_of,
+)
+from dynamo.net.transport.sockets import SocketContext
+from dynamo.options import PutOptions, ReadOptions
+from dynamo.protocol.messages import (
+    ClientRequest,
+    Condition,
+    ErrorReply,
+    Get,
+    GetReply,
+    GetRing,
+    Item,
+    ListKeys,
+    ListKeysReply,
+    Message,
+    Put,
+    PutReply,
+    repeated,
+)
+from dynamo.store import Reading, Store, Written, check_key, check_value
+from dynamo.values.ring import Ring
+from dynamo.values.versions import Context
+
+PAGE_KEYS = 1000
+"""Keys in one page of a listing."""
+WINDOWS_IN_FLIGHT = 2
+"""Of one multi-key call; see `dynamo.net.client.batches`."""
+
+Result = TypeVar("Result")
+
+
+class Client(Store):
+    """The store of the cluster that the nodes at `addresses` belong to.
+
+    `addresses` are "host:port" of one, some or all nodes; the first that answers returns the ring.
+    Raises `RequestError` for an invalid address. A client can't be used after a fork: the child
+    makes its own. A process without network reaches the nodes through the sockets that a
+    `dynamo.net.server.proxy.Proxy` has in the folder `relay`. `key` is the path of a key file, by
+    default the one that the environment variable DYNAMO_KEY names; "" for none. With `cluster`,
+    nodes refuse the client unless their cluster has this name.
+
+        with Client(["127.0.0.1:7401"]) as store:
+            store.put("colour", b"green")
+    """
+
+    def __init__(
+        self,
+        addresses: str | Iterable[str],
+        *,
+        prefer: str | None = None,
+        timeout_s: float = 10.0,
+        relay: str = "",
+        key: str | os.PathLike[str] | None = None,
+        cluster: str = "",
+    ) -> None:
+        self._addresses = check_all(addresses)
+        self._timeout_s = timeout_s
+        self._ids = count(1)
+        self._context = SocketContext(keyfiles.chosen(key), Identity(cluster))
+        self._hub = HubThread("dynamo-client")
+        client_id = f"client-{uuid4().hex}"
+        self._router = self._hub.call(  # where it starts its greenlets
+            lambda: Router(client_id, self._addresses, prefer, self._context, relay)
+        )
+        self._hub.at_end = self._router.close
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End the background thread. Waiting and later calls raise `Unreachable` immediately."""
+        if self._hub.close():
+            self._context.destroy(linger=0)
+
+    def locate(
+        self, key: str, *, n: int | None = None, timeout_s: float | None = None
+    ) -> tuple[str, ...]:
+        check_key(key)
+        ring, default_n = self._known_ring("locate", key, timeout_s)
+        return ring.preference_list(key, n or default_n)
+
+    def status(self, timeout_s: float = 2.0) -> StatusByAddress:
+        """The status of each node in `addresses`, by address; a string if it does not answer."""
+        statuses = self._hub.call(lambda: statuses_of(self._addresses, timeout_s, self._context))
+        note_other_versions(statuses)
+        return statuses
+
+    def last_hour(self, timeout_s: float = 2.0) -> LoadByAddress:
+        """The load of each node, as in `Metrics.last_hour`, by address; a string if it does not
+        answer."""
+        return self._hub.call(
+            lambda: statuses_of(self._addresses, timeout_s, self._context, "last_hour")
+        )
+
+    def put_async(
+        self,
+        key: str,
+        value: bytes,
+        *,
+        context: Context | None = None,
+        n: int | None = None,
+        w: int | None = None,
+        timeout_s: float | None = None,
+        durable: bool | None = None,
+        ttl_s: float | None = None,
+        ephemeral: bool = False,
+        if_absent: bool = False,
+        if_context: Context | None = None,
+    ) -> "Future[Written]":
+        """Start a put; the future has the result or the error of `put`.
+
+        For programs with hundreds of concurrent operations and few threads. The future completes
+        within the timeout and can't be cancelled. Its callbacks run in the client's thread and must
+        not block. Use `asyncio.wrap_future` to await it.
+        """
+        check_key(key)
+        check_value(value)
+        options = PutOptions(
+            context, n, w, timeout_s, durable, ttl_s, ephemeral, if_absent, if_context
+        )
+        return self._begin_write(key, value, options)
+
+    def get_async(
+        self,
+        key: str,
+        *,
+        n: int | None = None,
+        r: int | None = None,
+        timeout_s: float | None = None,
+    ) -> "Future[Reading]":
+        """Start a get; see `put_async`."""
+        check_key(key)
+        return self._begin_read(key, ReadOptions(n, r, timeout_s))
+
+    def _begin_read(self, key: str, options: ReadOptions) -> "Future[Reading]":
+        request = self._get_request([key], options)
+        return self._begin(
+            "get", [(key, request)], options.timeout_s, lambda done: _readings(_only(done))[0]
+        )
+
+    def _begin_write(self, key: str, value: bytes | None, options: PutOptions) -> "Future[Written]":
+        began_at = time.monotonic()
+        request = self._put_request({key: value}, [key], options, time.time())
+        name = "delete" if value is None else "put"
+        return self._begin(
+            name,
+            [(key, request)],
+            options.timeout_s,
+            lambda done: next(_written(_only(done))),
+            began_at,
+        )
+
+    def _read(self, key: str, options: ReadOptions) -> Reading:
+        return self._begin_read(key, options).result()
+
+    def _write(self, key: str, value: bytes | None, options: PutOptions) -> Written:
+        return self._begin_write(key, value, options).result()
+
+    def _list(self, prefix: str, after: str, options: ReadOptions) -> Iterator[str]:
+        n, r = options.n or 0, options.r or 0
+        while True:
+            request = ListKeys(next(self._ids), prefix, after, PAGE_KEYS, n, r)
+            page = cast(ListKeysReply, self._ask("list", prefix, request, options.timeout_s))
+            yield from page.keys
+            after = page.after
+            if not after:
+                return
+
+    def _read_many(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Reading]:
+        tally = _Tally("get", _readings)
+
+        def request(batch: Batch) -> ClientRequest:
+            return self._get_request(batch, options)
+
+        missing, timeout_s = keys, options.timeout_s
+        while missing:  # a reply at its size limit lacks the last keys of the batch
+            batches = singly(self._batches("get", missing, _unknown_size, timeout_s))
+            self._send_all(tally, batches, _unknown_size, request, timeout_s)
+            missing = [key for key in missing if key not in tally.done and key not in tally.failed]
+        return tally.result(keys)
+
+    def _write_many(
+        self, items: Mapping[str, bytes | None], options: PutOptions
+    ) -> dict[str, Written]:
+        tally = _Tally("delete" if None in items.values() else "put", _written)
+        began_at, now, timeout_s = time.monotonic(), time.time(), options.timeout_s
+
+        def size_bytes(key: str) -> int:
+            return len(items[key] or b"")
+
+        def request(batch: Batch) -> ClientRequest:
+            return self._put_request(items, batch, options, now)
+
+        batches = self._batches(tally.operation, list(items), size_bytes, timeout_s)
+        self._send_all(tally, batches, size_bytes, request, timeout_s, began_at)
+        return tally.result(items)
+
+    def _get_request(self, batch: Batch, options: ReadOptions) -> Get:
+        return Get(next(self._ids), tuple(batch), options.n or 0, options.r or 0)
+
+    def _put_request(
+        self, items: Mapping[str, bytes | None], batch: Batch, options: PutOptions, now: float
+    ) -> Put:
+        return Put(
+            next(self._ids),
+            tuple([Item(key, items[key], options.seen) for key in batch]),
+            now,
+            options.n or 0,
+            options.w or 0,
+            durable=options.fsync,
+            expires_at=options.expires_at(now),
+            ephemeral=options.ephemeral,
+            condition=_condition(options),
+            first_try=True,
+        )
+
+    def _batches(
+        self, name: str, keys: Sequence[str], size_bytes: SizeBytes, timeout_s: float | None
+    ) -> Iterable[Batch]:
+        """`keys` in batches. A single key needs no ring, so it does not wait for one."""
+        if len(keys) <= 1:
+            return [keys] if keys else []
+        return batches_of(keys, self._known_ring(name, keys[0], timeout_s)[0], size_bytes)
+
+    def _send_all(
+        self,
+        tally: "_Tally[Result]",
+        batches: Iterable[Batch],
+        size_bytes: SizeBytes,
+        request: Callable[[Batch], ClientRequest],
+        timeout_s: float | None,
+        began_at: float = 0.0,
+    ) -> None:
+        """Send a request for each batch; add the outcomes to `tally`.
+
+        If one key made a batch fail, all its keys are sent again, each alone.
+        """
+
+        def send(window: Sequence[Batch], again: bool = False) -> "Future[Sequence[Outcome]]":
+            requests = [(batch[0], request(batch)) for batch in window]
+            if again:
+                requests = [(key, repeated(message)) for key, message in requests]
+            return self._begin(tally.operation, requests, timeout_s, lambda done: done, began_at)
+
+        alone: list[Batch] = []
+        for batch, outcome in _in_turn(windows(batches, size_bytes), send):
+            if isinstance(outcome, ErrorReply):
+                alone += [[key] for key in batch]
+            else:
+                tally.add(batch, outcome)
+        for batch, outcome in _in_turn(windows(alone, size_bytes), partial(send, again=True)):
+            tally.add(batch, outcome)
+
+    def _known_ring(self, name: str, key: str, timeout_s: float | None) -> tuple[Ring, int]:
+        """The latest known ring, and the cluster's n."""
+        if self._router.known is None:  # the router fetches the ring before it sends any request
+            self._ask(name, key, GetRing(next(self._ids)), timeout_s)
+        assert self._router.known
+        return self._router.known
+
+    def _ask(self, name: str, key: str, request: ClientRequest, timeout_s: float | None) -> Message:
+        return self._begin(name, [(key, request)], timeout_s, _only).result()
+
+    def _begin(
+        self,
+        name: str,
+        requests: Sequence[tuple[str, ClientRequest]],
+        timeout_s: float | None,
+        finish: Callable[[Sequence[Outcome]], Result],
+        began_at: float = 0.0,
+    ) -> "Future[Result]":
+        """Pass requests to the hub, which completes the future by its deadline. Puts need
+        `began_at`: see `Operation`."""
+        limit_s = timeout_s or self._timeout_s
+        operations = [Operation(name, key, request, limit_s, began_at) for key, request in requests]
+        call = Call(operations, finish)
+        self._hub.post(partial(self._router.dispatch, call))
+        return call.future
+
+
+class _Tally(Generic[Result]):
+    """The results and errors of a multi-key call, by key. `results` takes the results of a batch
+    from the reply to it."""
+
+    def __init__(self, operation: str, results: Callable[[Message], Iterable[Result]]) -> None:
+        self.operation = operation
+        self.done: dict[str, Result] = {}
+        self.failed: dict[str, DynamoError] = {}
+        self._results = results
+
+    def add(self, batch: Batch, outcome: Outcome) -> None:
+        if isinstance(outcome, DynamoError):
+            self.failed.update(dict.fromkeys(batch, outcome))
+        elif isinstance(outcome, PartlyWritten):
+            self.failed.update(outcome.failed)
+            self.add([key for key in batch if key not in outcome.failed], outcome.reply)
+        else:
+            self.done.update(zip(batch, self._results(outcome)))
+
+    def result(self, keys: Iterable[str]) -> dict[str, Result]:
+        """The results of `keys`, in their order. Raises `BatchFailed` if some failed.
+
+        A call with one key raises the error of that key.
+        """
+        if not self.failed:
+            return {key: self.done[key] for key in keys}
+        if len(self.failed) == 1 and not self.done:
+            raise next(iter(self.failed.values()))
+        raise BatchFailed(self.operation, self.done, self.failed)
+
+
+def _only(outcomes: Sequence[Outcome]) -> Message:
+    """The reply to the only operation of a call; raises its error."""
+    (outcome,) = outcomes
+    if isinstance(outcome, DynamoError):
+        raise outcome
+    if isinstance(outcome, PartlyWritten):
+        raise next(iter(outcome.failed.values()))
+    return outcome
+
+
+def _readings(reply: Message) -> list[Reading]:
+    """The readings in the reply to a get, in the order of the keys."""
+    got = cast(GetReply, reply)
+    return [Reading(copy.values, copy.context, got.nodes) for copy in got.siblings]
+
+
+def _written(reply: Message) -> Iterator[Written]:
+    """The result of each key in a put."""
+    return repeat(Written(cast(PutReply, reply).nodes))
+
+
+def _in_turn(
+    windows: Iterable[Sequence[Batch]],
+    send: Callable[[Sequence[Batch]], "Future[Sequence[Outcome]]"],
+) -> Iterator[tuple[Batch, Outcome]]:
+    """Send `WINDOWS_IN_FLIGHT` windows at a time; yield the outcome of each batch.
+
+    Once all requests of a window have failed, nothing more is sent, and the remaining batches fail
+    with the same error.
+    """
+    in_flight: deque[tuple[Sequence[Batch], Future[Sequence[Outcome]]]] = deque()
+    fatal: DynamoError | None = None
+    for window in windows:
+        if len(in_flight) == WINDOWS_IN_FLIGHT:
+            sent, future = in_flight.popleft()
+            outcomes = future.result()
+            yield from zip(sent, outcomes)
+            errors = [outcome for outcome in outcomes if isinstance(outcome, DynamoError)]
+            if len(errors) == len(outcomes):
+                fatal = fatal or errors[0]
+        if fatal:
+            yield from ((batch, fatal) for batch in window)
+        else:
+            in_flight.append((window, send(window)))
+    for sent, future in in_flight:
+        yield from zip(sent, future.result())
+
+
+def _condition(options: PutOptions) -> Condition:
+    if options.if_absent:
+        return Condition.ABSENT
+    return Condition.NONE if options.if_context is None else Condition.UNCHANGED
+
+
+def _unknown_size(key: str) -> int:
+    return 0

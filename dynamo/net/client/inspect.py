@@ -1,0 +1,132 @@
+"""Reads the state of single nodes, without quorums.
+
+A get merges the replicas' copies and repairs differences, so it can't show them. These functions
+ask each node separately and change nothing. For commands and tests; programs use
+`dynamo.net.client`.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import TypeVar
+
+import gevent
+
+import dynamo.keyfiles as keyfiles
+from dynamo.errors import CorruptData, DynamoError
+from dynamo.keyfiles import KeyFile
+from dynamo.net.identity import ANY_CLUSTER, Identity
+from dynamo.net.transport.failures import failure
+from dynamo.net.transport.hub import HubThread
+from dynamo.net.transport.probe import ask, statuses_of
+from dynamo.net.transport.sockets import SocketContext
+from dynamo.protocol.messages import (
+    ErrorReply,
+    FetchCopies,
+    FetchCopiesReply,
+    FetchHints,
+    FetchHintsReply,
+    GetRing,
+    GetRingReply,
+    Message,
+    Request,
+)
+from dynamo.values.versions import Siblings
+
+TIMEOUT_S = 2.0
+"""How long a node that accepts connections may take to answer."""
+REQUEST_ID = 1
+"""Each requester sends one request to a node, so all may have the same id."""
+
+Result = TypeVar("Result")
+
+
+def rings(
+    addresses: Sequence[str], timeout_s: float = TIMEOUT_S, cluster: str = ""
+) -> dict[str, GetRingReply | DynamoError]:
+    """The ring as known to the node at each of `addresses` ("host:port"), or its error. With
+    `cluster`, only nodes of a cluster with this name answer."""
+    nodes = {address: address for address in addresses}
+    replies = ask_each(nodes, GetRing(REQUEST_ID), timeout_s, Identity(cluster))
+    return {
+        address: expected(GetRingReply, reply, "ring", address)
+        for address, reply in replies.items()
+    }
+
+
+def copies(
+    key: str, addresses: Mapping[str, str], timeout_s: float = TIMEOUT_S
+) -> dict[str, Siblings | DynamoError]:
+    """The copy of `key` on each node, by node name; `addresses` has name -> "host:port".
+
+    It is `dynamo.values.versions.EMPTY` if the node has none, `CorruptData` if the copy fails its
+    checksum, and `Unreachable` if the node does not answer.
+    """
+    replies = ask_each(addresses, FetchCopies(REQUEST_ID, (key,)), timeout_s)
+    fetched = {
+        node: expected(FetchCopiesReply, reply, "fetch", key) for node, reply in replies.items()
+    }
+    return {
+        node: reply if isinstance(reply, DynamoError) else reply.siblings[0]
+        for node, reply in fetched.items()
+    }
+
+
+def hints(key: str, addresses: Mapping[str, str]) -> dict[str, dict[str, Siblings] | DynamoError]:
+    """The hints for `key` on each node, by the name of the owner they are for."""
+    replies = ask_each(addresses, FetchHints(REQUEST_ID, key))
+    fetched = {
+        node: expected(FetchHintsReply, reply, "fetch", key) for node, reply in replies.items()
+    }
+    return {
+        node: reply if isinstance(reply, DynamoError) else reply.hints
+        for node, reply in fetched.items()
+    }
+
+
+def ask_each(
+    addresses: Mapping[str, str],
+    request: Request,
+    timeout_s: float = TIMEOUT_S,
+    cluster: Identity = ANY_CLUSTER,
+) -> dict[str, Message | DynamoError]:
+    """The reply of each node to `request`, whose id is `REQUEST_ID`. Asks all in parallel."""
+
+    def ask_all(context: SocketContext) -> dict[str, Message | DynamoError]:
+        context.cluster = cluster
+        asked = {
+            node: gevent.spawn(ask, address, request, timeout_s, context)
+            for node, address in addresses.items()
+        }
+        return {node: greenlet.get() for node, greenlet in asked.items()}
+
+    return in_hub(ask_all)
+
+
+def answering(addresses: Collection[str], key: KeyFile | None) -> set[str]:
+    """Those of `addresses` whose servers, nodes or masters, answer a client with `key`."""
+    answers = in_hub(
+        lambda context: statuses_of(list(addresses), TIMEOUT_S, context, "_zerorpc_ping"), key
+    )
+    return {address for address, answer in answers.items() if not isinstance(answer, str)}
+
+
+def in_hub(work: Callable[[SocketContext], Result], key: KeyFile | None = None) -> Result:
+    """Run `work` in a temporary hub with its own context, by default with the key of this process;
+    return its result."""
+    context = SocketContext(key or keyfiles.chosen())
+    hub = HubThread("dynamo-inspect")
+    try:
+        return hub.call(lambda: work(context))
+    finally:
+        hub.close()
+        context.destroy(linger=0)
+
+
+def expected(
+    kind: type[Result], reply: Message | DynamoError, operation: str, key: str
+) -> Result | DynamoError:
+    """The reply to `operation` if it has type `kind`, else an error."""
+    if isinstance(reply, kind | DynamoError):
+        return reply
+    if isinstance(reply, ErrorReply):
+        return failure(reply, operation, key)
+    return CorruptData(f"{operation} of {key!r} got an unexpected {type(reply).__name__}")

@@ -1,0 +1,171 @@
+"""Keeps a client's ring up to date.
+
+Members join and leave while a client runs; in the end none of its first addresses may be left. So
+the client asks a member for the ring every few seconds, and immediately when a link fails, and
+adopts each newer version.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from random import Random
+
+import gevent
+import gevent.event
+
+from dynamo.errors import DynamoError
+from dynamo.net.identity import Incompatible
+from dynamo.net.transport.connection import KeyRefused
+from dynamo.net.transport.link import SILENCE_S, Link, OnLost, OnReplies, Prepare
+from dynamo.net.transport.probe import ask
+from dynamo.net.transport.sockets import SocketContext
+from dynamo.protocol.messages import Envelope, GetRing, GetRingReply
+from dynamo.values.ring import Ring
+
+REFRESH_S = 3.0
+"""Average interval between two requests for the ring."""
+LEAST_S = 0.25
+"""Minimum interval."""
+REQUEST_ID = 0
+"""The id of these requests; ids of the client's operations begin with 1."""
+_random = Random()
+"""An own generator: programs may rely on the numbers of Python's global one."""
+
+
+class RingRefresh:
+    """The latest ring, and a link to each member, in one hub.
+
+    `on_replies`, `on_lost` and `prepare` are those of `Link`, for the client's own requests;
+    `on_ring_change` is called after each change of the ring or of the members' addresses.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        seeds: Sequence[str],
+        prefer: str | None,
+        on_replies: OnReplies,
+        on_lost: OnLost,
+        on_ring_change: Callable[[], None],
+        prepare: Prepare,
+        context: SocketContext,
+        relay: str = "",
+    ) -> None:
+        self._me = me
+        self._relay = relay
+        self._seeds = seeds
+        self._prefer = prefer
+        self._on_client_replies = on_replies
+        self._on_client_lost = on_lost
+        self._on_ring_change = on_ring_change
+        self._prepare_for_client = prepare
+        self._context = context
+        self.known: tuple[Ring, int] | None = None
+        """The ring and the number of replicas (N); None until the first node has answered."""
+        self.refused: KeyRefused | Incompatible | None = None
+        """Set while no node answers, and one does not accept this client."""
+        self.links: dict[str, Link] = {}
+        self.favourites: list[str] = []
+        """All members in this client's order of preference. It is random, so that clients spread
+        over the nodes."""
+        self._preference: dict[str, float] = {}
+        """Each member's place in that order; it never changes."""
+        self._retired: list[Link] = []
+        """Links to members that have left, until their last reply has arrived."""
+        self._is_stale = gevent.event.Event()
+        self._greenlet = gevent.spawn(self._run)
+
+    @property
+    def addresses(self) -> list[str]:
+        """Addresses of the current members, and the addresses that the client was given."""
+        now = [link.address for link in self.links.values()]
+        return list(dict.fromkeys([*now, *self._seeds]))
+
+    def close(self) -> None:
+        self._greenlet.kill()
+        for link in (*self.links.values(), *self._retired):
+            link.close()
+
+    def _run(self) -> None:
+        while True:
+            self._ask()
+            self._close_idle()
+            self._is_stale.clear()
+            wait_s = REFRESH_S * (0.75 + _random.random() / 2) if self.known else 0.0
+            gevent.sleep(LEAST_S if self.known else LEAST_S / 5)
+            self._is_stale.wait(wait_s)
+
+    def _ask(self) -> None:
+        """Ask a member for the ring over its link; if none is up, try all known addresses.
+
+        The first node that knows the id of its cluster pins the client to that cluster.
+        """
+        up = [node for node, link in self.links.items() if link.up]
+        if up and self._context.cluster.id:
+            node = _random.choice(up)
+            self.links[node].send([Envelope(self._me, node, GetRing(REQUEST_ID))])
+            return
+        refused = None
+        for address in self.addresses:
+            reply = ask(
+                address, GetRing(REQUEST_ID), SILENCE_S, self._context, self._relay, pin=True
+            )
+            if isinstance(reply, GetRingReply):
+                self._update(reply)
+                return
+            if isinstance(reply, KeyRefused | Incompatible):
+                refused = reply
+        self.refused = refused
+
+    def _on_replies(self, replies: list[Envelope]) -> None:
+        for reply in replies:
+            if reply.message.id == REQUEST_ID and isinstance(reply.message, GetRingReply):
+                self._update(reply.message)
+        self._on_client_replies(_of_client(replies))
+
+    def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
+        self._is_stale.set()
+        if requests := _of_client(requests):
+            self._on_client_lost(requests, error)
+
+    def _prepare(self, request: Envelope) -> Envelope | None:
+        is_own = request.message.id == REQUEST_ID
+        return request if is_own else self._prepare_for_client(request)
+
+    def _update(self, reply: GetRingReply) -> None:
+        """Adopt the ring of a reply, unless it is older than the known one."""
+        self.refused = None
+        ring = Ring(reply.owners, reply.epoch)
+        if self.known and ring.epoch < self.known[0].epoch:
+            return
+        changed = self._relink(reply.addresses) or self.known != (ring, reply.n)
+        self.known = ring, reply.n
+        if changed:
+            self._on_ring_change()
+
+    def _relink(self, addresses: dict[str, str]) -> bool:
+        """Have links to exactly these members; returns False if nothing changed."""
+        before = {node: link.address for node, link in self.links.items()}
+        for node in [node for node, at in before.items() if addresses.get(node) != at]:
+            self._retired.append(self.links.pop(node))
+        for node in addresses.keys() - self.links.keys():
+            self.links[node] = Link(
+                self._me,
+                addresses[node],
+                self._on_replies,
+                self._on_lost,
+                self._context,
+                self._prepare,
+                self._relay,
+            )
+            self._preference.setdefault(node, _random.random())
+        self.favourites = sorted(self.links, key=lambda n: (n != self._prefer, self._preference[n]))
+        return before != addresses
+
+    def _close_idle(self) -> None:
+        idle = [link for link in self._retired if link.idle]
+        self._retired = [link for link in self._retired if link not in idle]
+        for link in idle:
+            link.close()
+
+
+def _of_client(envelopes: Iterable[Envelope]) -> list[Envelope]:
+    return [envelope for envelope in envelopes if envelope.message.id != REQUEST_ID]

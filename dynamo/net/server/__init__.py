@@ -1,0 +1,1 @@
+"""A node as a process: its driver, the calls that it serves, and its metrics."""

@@ -1,0 +1,352 @@
+"""The driver of a node: step, send copies, commit, reply.
+
+    take all waiting envelopes → node.step → send copies → one commit with one fsync → send the rest
+
+A commit runs in a thread. Meanwhile the hub accepts calls, and their requests are the batch of the
+next step (group commit).
+
+If a commit fails, the memory of the node is ahead of its disk, but nothing of that has been
+acknowledged. The driver replaces the `Node`, not the process: it loads a read-only one from the
+disk and gives it all unanswered requests. It does the same when the disk accepts writes again.
+"""
+
+import logging
+import math
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from itertools import count
+from typing import Any, TypeVar
+
+import gevent
+import gevent.event
+import msgspec
+from gevent.hub import get_hub
+
+from dynamo.disk.contract import Disk
+from dynamo.errors import DynamoError, NodeFailed, Overloaded, ReadOnly, Unreachable
+from dynamo.keyfiles import Role
+from dynamo.net import wire
+from dynamo.net.server.metrics import Metrics
+from dynamo.net.server.permissions import OPERATORS, filter_frame, refusal_for
+from dynamo.net.server.resources import Resources
+from dynamo.net.server.session import Session
+from dynamo.net.server.state_log import StateLog
+from dynamo.net.transport.access import ANYONE, Caller
+from dynamo.net.transport.failures import failure
+from dynamo.net.transport.link import HOLD_S, Links, PeerRestarted, PeerStopped
+from dynamo.net.transport.queue import Budget, EnvelopeQueue
+from dynamo.net.transport.sockets import shared
+from dynamo.protocol.messages import (
+    Envelope,
+    ErrorReason,
+    ErrorReply,
+    KeyRequest,
+    Message,
+    Request,
+    RequestLost,
+)
+from dynamo.protocol.node import Node, Step
+
+log = logging.getLogger("dynamo.loop")
+
+STEP_BYTES = 8 << 20
+"""About how much one step takes from the inbox, and how much it reads from the disk. This bounds
+the time of a step, during which the hub is busy, and the size of its replies."""
+MIN_STEP_BYTES = 64 << 10
+"""How much a step takes from the inbox between two checks of what it has read."""
+WAITED_S = 0.05
+"""A shorter wait in the inbox is not subtracted from a request's timeout."""
+ANSWERS_BYTES = 256 << 20
+"""Limit for the replies to all callers that have not been fetched."""
+SESSION_TIMEOUT_S = 30.0
+"""A caller that has not called for this long is gone; its session is dropped."""
+SESSIONS_KEPT = 1000
+"""Idle sessions above this number are dropped."""
+OWN = "own-"
+"""The senders of this server's own requests begin with this: no client's metrics count them."""
+POLL_S = 2.0
+"""How often a read-only disk is checked for accepting writes again."""
+
+Result = TypeVar("Result")
+
+
+class NodeLoop:
+    """Runs one `Node` with its disk and its links to the other members, all in one hub.
+
+    `make_node` loads the node from the disk, each time with a new incarnation; its argument is
+    `read_only` of `Node`.
+    """
+
+    def __init__(self, make_node: Callable[[str], Node], disk: Disk) -> None:
+        self._make_node = make_node
+        node = self.node = make_node("")
+        self.handled: Counter[str] = Counter()
+        """Number of messages handled, by type."""
+        self.metrics = Metrics(time.monotonic())
+        self._state_log = StateLog(node.name, time.monotonic())
+        self._resources = Resources(disk)
+        self._disk = disk
+        self._inbox = EnvelopeQueue()
+        self._sessions: dict[str, Session] = {}
+        self._answers = Budget(ANSWERS_BYTES)
+        self._poll_at = math.inf
+        """When to check next whether the disk accepts writes again."""
+        self._plain_calls = count(1)
+        self._settled: gevent.event.AsyncResult = gevent.event.AsyncResult()
+        self._stopping = False
+        self._links = Links(
+            node.name, lambda: self.node.view.addresses, self._on_replies, self._on_lost, shared()
+        )
+
+    def exchange(self, frame: bytes, caller: Caller = ANYONE) -> bytearray:
+        """Accept a caller's requests; return the replies that are ready for it.
+
+        See `dynamo.net.transport.link`.
+        """
+        decoded = wire.decode(frame)
+        refused: list[Envelope] = []
+        if caller.role is not Role.SERVER or decoded.address.startswith(OPERATORS):
+            decoded, refused = filter_frame(decoded, refusal_for(caller))
+        address, _, envelopes, connection = decoded
+        if address in self.node.view.members:
+            self._state_log.heard(address, time.monotonic())
+            self._links.heard(address)
+        session = self._submit(address, envelopes)
+        ready = session.collect(HOLD_S, connection)
+        return wire.encode(wire.Frame(self.node.name, session.undelivered, ready + refused))
+
+    def ask(
+        self,
+        operation: str,
+        key: str,
+        make: Callable[[int], Message],
+        timeout_s: float,
+        caller: str = "plain-",
+    ) -> Message:
+        """The node's reply to one request. Raises `DynamoError` if it fails, or has none in
+        time."""
+        address = f"{caller}{next(self._plain_calls)}"
+        session = self._submit(address, [Envelope(address, self.node.name, make(1))])
+        replies = session.collect(timeout_s + 1.0)
+        self._sessions.pop(address, None)
+        session.drop()
+        if not replies:
+            raise Unreachable(f"{operation} of {key!r} had no answer after {timeout_s} s")
+        reply = replies[0].message
+        if isinstance(reply, ErrorReply):
+            raise failure(reply, operation, key)
+        return reply
+
+    def run(self) -> None:
+        """Serve until `stop` is called.
+
+        Raises `NodeFailed` if the disk can't be read, or if the cluster is not the configured one.
+        """
+        while not self._stopping:
+            self._inbox.wait(self._until_wake())
+            if time.monotonic() >= self._poll_at:
+                self._poll_disk()
+            step = self.node.step(self._next_envelopes(), time.monotonic(), time.time())
+            self._send(step.before_commit)
+            if self._committed(step):
+                self._send(step.after_commit)
+            if self.node.gossip.incompatible:
+                raise NodeFailed(self.node.gossip.incompatible)
+            if not self._settled.ready() and self.node.gossip.settled:
+                self._settled.set(None)
+            self._state_log.check(self.node, self.metrics.refused, time.monotonic())
+
+    def _next_envelopes(self) -> Iterator[Envelope]:
+        """Envelopes from the inbox, up to the limits of one step."""
+        left_bytes, read_limit = STEP_BYTES, self.node.read_bytes + STEP_BYTES
+        while left_bytes > 0 and self.node.read_bytes < read_limit:
+            bytes_before, waited_s = self._inbox.bytes, self._inbox.waiting_s
+            envelopes = self._inbox.take(MIN_STEP_BYTES)
+            if not envelopes:
+                return
+            left_bytes -= bytes_before - self._inbox.bytes
+            self.handled.update(type(envelope.message).__name__ for envelope in envelopes)
+            self.node.now = time.monotonic()
+            yield from self._in_time(envelopes, waited_s)
+            if self._inbox:  # let the hub answer exchanges, or callers consider this node down
+                gevent.idle(get_hub().loop.MAXPRI)
+
+    def _in_time(self, envelopes: list[Envelope], waited_s: float) -> Iterator[Envelope]:
+        """The requests whose callers still wait, with the remaining timeout; refuse the others."""
+        for envelope in envelopes:
+            message = envelope.message
+            if waited_s < WAITED_S or not isinstance(message, KeyRequest) or not message.timeout_s:
+                yield envelope
+            elif waited_s < message.timeout_s:
+                left_s = message.timeout_s - waited_s
+                message = msgspec.structs.replace(message, timeout_s=left_s)
+                yield msgspec.structs.replace(envelope, message=message)
+            elif session := self._sessions.get(envelope.sender):
+                detail = f"it timed out in the queue of {self.node.name}, after {waited_s:.1f} s"
+                failed = ErrorReply(message.id, ErrorReason.OVERLOADED, f"{detail}; send less")
+                session.answer(envelope.reply(failed))
+
+    def _committed(self, step: Step) -> bool:
+        """Commit in a thread. False if the disk is read-only: then the node has been replaced."""
+        try:
+            if step.writes:
+                began = time.monotonic()
+                _in_thread(lambda: self._disk.commit(step.writes, sync=step.sync))
+                self.metrics.committed(len(step.writes), began)
+        except ReadOnly as error:
+            log.warning("node %s is read-only: %s", self.node.name, error)
+            self._poll_at = time.monotonic() + POLL_S
+            self._replace_node(f"{self.node.name} is read-only: {error}")
+            return False
+        return True
+
+    def _poll_disk(self) -> None:
+        """Replace the node if its disk accepts writes again."""
+        try:
+            _in_thread(self._disk.recover)
+        except ReadOnly as error:
+            log.debug("node %s is still read-only: %s", self.node.name, error)
+            self._poll_at = time.monotonic() + POLL_S
+        else:
+            log.warning("node %s accepts writes again", self.node.name)
+            self._poll_at = math.inf
+            self._replace_node("")
+
+    def _replace_node(self, read_only: str) -> None:
+        """Load a new node from the disk, and give it all unanswered requests."""
+        self.node = self._make_node(read_only)
+        self._state_log.node_replaced()
+        self._inbox.clear()
+        for session in self._sessions.values():
+            self._inbox.force([request.repeated() for request in session.unanswered])
+
+    def status(self) -> dict[str, Any]:
+        """This node's state and metrics, in plain values with string keys."""
+        now = time.monotonic()
+        own = self.node.status(now, time.time())
+        return {
+            **own,
+            **self._state_log.status(now),
+            **self.metrics.status(now),
+            **self._resources.status(own["ring"]["partitions"]),
+            "queues": self._queues(),
+            "handled": dict(self.handled),
+            "protocol": wire.VERSION[0],
+            "incompatible": self._links.refusals(),
+        }
+
+    def _queues(self) -> dict[str, Any]:
+        """Sizes of the inbox, of the replies not fetched, and of the queues to other members."""
+        sessions = self._sessions.values()
+        return {
+            "inbox_requests": len(self._inbox),
+            "inbox_bytes": self._inbox.bytes,
+            "callers": len(sessions),
+            "unanswered": sum(session.in_progress for session in sessions),
+            "to_members": self._links.backlogs(),
+        }
+
+    def wait_until_settled(self, timeout_s: float | None = None) -> bool:
+        """Wait until the node serves requests: it then knows that its disk is up to date.
+
+        False if that takes longer than `timeout_s`.
+        """
+        self._settled.wait(timeout_s)
+        return bool(self._settled.ready())
+
+    def stop(self) -> None:
+        """Make `run` return after the current step has been committed and sent."""
+        self._stopping = True
+        self._inbox.wake()
+
+    def close(self) -> None:
+        """Close the links to the other members."""
+        self._links.close()
+
+    def _until_wake(self) -> float | None:
+        wakes = self.node.next_wake(), self._state_log.next_check(), self._poll_at
+        wake_at = min(at for at in wakes if at is not None)
+        return None if wake_at == math.inf else max(wake_at - time.monotonic(), 0.0)
+
+    def _submit(self, address: str, envelopes: list[Envelope]) -> Session:
+        session = self._sessions.get(address)
+        if session is None:
+            self._drop_idle_sessions()
+            session = self._sessions[address] = Session(
+                self.metrics,
+                of_client=not address.startswith(OWN) and address not in self.node.view.members,
+                budget=self._answers,
+            )
+        me = self.node.name
+        requests = [
+            # A caller may know only this node's address, not its name
+            # (`dynamo.net.transport.probe`).
+            envelope if envelope.receiver == me else msgspec.structs.replace(envelope, receiver=me)
+            for envelope in envelopes
+            if isinstance(envelope.message, Request) and not session.has(envelope)
+        ]
+        session.expect(requests)
+        if requests and not self._inbox.put(requests):
+            detail = f"the queue of {self.node.name} is full, {self._inbox.bytes:,} bytes"
+            for request in requests:
+                failed = ErrorReply(
+                    request.message.id, ErrorReason.OVERLOADED, f"{detail}; send less"
+                )
+                session.answer(request.reply(failed))
+        return session
+
+    def _drop_idle_sessions(self) -> None:
+        """Drop the sessions of callers that are gone and, if there are many, all idle ones."""
+        gone_at = time.monotonic() - SESSION_TIMEOUT_S
+        for address, session in list(self._sessions.items()):
+            idle = session.idle and len(self._sessions) > SESSIONS_KEPT
+            if idle or (session.heard_at < gone_at and not session.in_progress):
+                self._sessions.pop(address).drop()
+
+    def _send(self, envelopes: list[Envelope]) -> None:
+        """Put replies into the sessions of their callers; send requests to their members."""
+        by_peer: dict[str, list[Envelope]] = {}
+        for envelope in envelopes:
+            if isinstance(envelope.message, Request):
+                by_peer.setdefault(envelope.receiver, []).append(envelope)
+            elif session := self._sessions.get(envelope.receiver):
+                session.answer(envelope)
+        for peer, requests in by_peer.items():
+            self._links.send(peer, requests)
+
+    def _on_replies(self, replies: list[Envelope]) -> None:
+        if replies:
+            self._state_log.heard(replies[0].sender, time.monotonic())
+        self._inbox.force(replies)  # the node itself bounds the number of its own requests
+
+    def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
+        """Pass the loss to the node's next step. A member with a full queue is not down."""
+        log.debug("%d requests lost: %s", len(requests), error)
+        full = isinstance(error, Overloaded)
+        if isinstance(error, PeerStopped):
+            self._state_log.gone(requests[0].receiver)  # all were sent over one link
+        self._state_log.refused_by(self._links.refusals())
+        failures = []
+        for request in requests:
+            id = request.message.id
+            lost = RequestLost(id, silent=not isinstance(error, PeerRestarted))
+            failure = ErrorReply(id, ErrorReason.OVERLOADED, str(error)) if full else lost
+            failures.append(Envelope(request.receiver, self.node.name, failure))
+        self._inbox.force(failures)
+
+
+def _in_thread(work: Callable[[], Result]) -> Result:
+    """Run `work` in a thread, so that the hub stays responsive; return or raise its result."""
+
+    def caught() -> tuple[Result, None] | tuple[None, Exception]:
+        """Return errors: gevent prints each one that leaves a thread, even if it is handled."""
+        try:
+            return work(), None
+        except Exception as error:
+            return None, error
+
+    result, error = get_hub().threadpool.apply(caught)
+    if error is not None:
+        raise error
+    return result  # type: ignore[no-any-return]

@@ -1,0 +1,244 @@
+"""A node as a server: the calls that it offers to zerorpc clients, and its start."""
+
+import gc
+import logging
+import random
+import secrets
+import signal
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import gevent
+import msgspec
+from zmq.error import ZMQError
+
+import dynamo.people as people
+from dynamo.config import ClusterConfig
+from dynamo.disk.engines import default_engine, open_disk
+from dynamo.disk.local import LocalDisk
+from dynamo.errors import NodeFailed, NotPermitted, OutcomeUnknown
+from dynamo.net import wire
+from dynamo.net.identity import Identity
+from dynamo.net.server import exporter, node_metrics, relocation
+from dynamo.net.server.loop import OWN, NodeLoop
+from dynamo.net.server.permissions import refusal_for
+from dynamo.net.transport.access import access_control, caller
+from dynamo.net.transport.rpc import Server, allow_connections
+from dynamo.net.transport.sockets import shared
+from dynamo.options import PutOptions
+from dynamo.protocol.messages import (
+    Get,
+    GetReply,
+    GetRing,
+    GetRingReply,
+    Item,
+    Message,
+    Put,
+    PutReply,
+)
+from dynamo.protocol.node import Node
+from dynamo.protocol.overtaken import OvertakenPut
+from dynamo.protocol.settings import Settings
+from dynamo.store import check_key, check_value
+from dynamo.values.cluster import initial_state
+from dynamo.values.ring import Ring
+
+log = logging.getLogger("dynamo.server")
+
+START_TIMEOUT_S = 2.0
+"""How long a starting node waits until its disk and its port are free."""
+
+Result = TypeVar("Result")
+
+
+class NodeService:
+    """The calls of a node. zerorpc publishes every public method of this class.
+
+    `exchange` is for dynamo's own clients and nodes. The other calls are for zerorpc clients in any
+    language. Values are bytes; strings are stored as UTF-8. An invalid argument raises an error
+    with the reason.
+    """
+
+    def __init__(self, loop: NodeLoop, timeout_s: float) -> None:
+        self._loop = loop
+        self._timeout_s = timeout_s
+
+    def exchange(self, frame: bytes) -> bytearray:
+        """Accept a frame of requests, return a frame of replies; see `dynamo.net.wire`."""
+        return self._loop.exchange(frame, caller.get())
+
+    def put(self, key: str, value: bytes | str, ttl_s: float | None = None) -> dict[str, Any]:
+        """Store `value` under `key`, replacing older values. It expires after `ttl_s`, if given."""
+        data = value.encode() if isinstance(value, str) else value
+        check_key(key)
+        check_value(data)
+        return self._write("put", key, data, PutOptions(ttl_s=ttl_s))
+
+    def get(self, key: str) -> dict[str, Any]:
+        """The values of `key`, newest first: none if the key is missing, several if siblings."""
+        check_key(key)
+        reply = self._ask("get", key, lambda id: Get(id, (key,)))
+        assert isinstance(reply, GetReply)
+        (siblings,) = reply.siblings
+        return {"values": list(siblings.values), "nodes": list(reply.nodes)}
+
+    def delete(self, key: str) -> dict[str, Any]:
+        """Delete `key`; a missing key is not an error."""
+        check_key(key)
+        return self._write("delete", key, None, PutOptions())
+
+    def locate(self, key: str) -> list[str]:
+        """The names of the nodes on the key's preference list, the owner of its partition first."""
+        check_key(key)
+        reply = self._ask("locate", key, GetRing)
+        assert isinstance(reply, GetRingReply)
+        return list(Ring(reply.owners, reply.epoch).preference_list(key, reply.n))
+
+    def status(self) -> dict[str, Any]:
+        """This node's state and metrics."""
+        return self._loop.status()
+
+    def last_hour(self) -> list[list[float]]:
+        """Puts, gets and latency of this node in each ten seconds; see `Metrics.last_hour`."""
+        return self._loop.metrics.last_hour(time.monotonic())
+
+    def _write(
+        self, operation: str, key: str, value: bytes | None, options: PutOptions
+    ) -> dict[str, Any]:
+        began_at, now = time.monotonic(), time.time()
+        put = Put(0, (Item(key, value),), now, expires_at=options.expires_at(now), first_try=True)
+        rounds = OvertakenPut(now, began_at, random.random)
+        reply = self._put(operation, put)
+        while following := rounds.next_round(put, reply, time.monotonic(), time.time()):
+            put, reply = following, self._put(operation, following)
+        if rounds.unknown:
+            raise OutcomeUnknown(operation, key, rounds.unknown[key])
+        return {"nodes": list(reply.nodes)}
+
+    def _put(self, operation: str, put: Put) -> PutReply:
+        if refusal := refusal_for(caller.get())(put):
+            raise NotPermitted(refusal)
+        reply = self._ask(operation, put.key, lambda id: msgspec.structs.replace(put, id=id))
+        assert isinstance(reply, PutReply)
+        return reply
+
+    def _ask(self, operation: str, key: str, make: Callable[[int], Message]) -> Message:
+        return self._loop.ask(operation, key, make, self._timeout_s)
+
+
+def _people(loop: NodeLoop, timeout_s: float) -> tuple[bytes, ...]:
+    """The stored list of people, for this server itself."""
+    reply = loop.ask("get", people.KEY, lambda id: Get(id, (people.KEY,)), timeout_s, OWN)
+    assert isinstance(reply, GetReply)
+    return reply.siblings[0].values
+
+
+def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
+    """Run the node `name` of `config` in this process until SIGTERM or SIGINT.
+
+    Calls `ready` when the node serves requests. Raises `NodeFailed` if it can't start, because its
+    port is in use or its disk can't be opened, and `ConfigError` if its disk is a copy from other
+    addresses.
+    """
+    logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs every error it returns
+    allow_connections()
+    node = next(node for node in config.nodes if node.name == name)
+    disk = _with_retries(
+        lambda: open_disk(
+            node.data,
+            node.engine or default_engine(),
+            node=name,
+            fsync=config.fsync,
+            reserve_bytes=config.reserve_mb << 20,
+        )
+    )
+    relocation.check_address(config, name, disk)
+    loop = NodeLoop(lambda reason: _node_of(config, name, disk, reason), disk)
+    exporter.serve(
+        f"node {name}", node.metrics, node_metrics.METRICS, lambda: node_metrics.figures(loop)
+    )
+    access = access_control(shared(), lambda: _people(loop, config.timeout_s))
+    service = NodeService(loop, config.timeout_s)
+    rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
+    _with_retries(lambda: _listen(rpc, name, node.address))
+    _set_identity(config, loop)
+    calls = gevent.spawn(rpc.run)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        gevent.signal_handler(number, loop.stop)
+    # Reference counting frees nearly all objects of a request. Looking for cycles after each 700
+    # new objects, as by default, would cost an eighth of the put rate.
+    gc.set_threshold(100_000, 20, 20)
+    log.info("node %s listens on %s", name, node.address)
+    announcement = gevent.spawn(_announce, config, loop, ready)
+    try:
+        loop.run()
+    finally:
+        announcement.kill()
+        calls.kill()
+        loop.close()
+        rpc.close()
+        disk.close()
+
+
+def _set_identity(config: ClusterConfig, loop: NodeLoop) -> None:
+    """Name the node's cluster in all calls. In epoch 0 it has no id: the node may be new to an
+    existing cluster."""
+    ring_state = loop.node.view.table
+    cluster_id = ring_state.cluster_id if ring_state.ring_version.epoch else ""
+    shared().cluster = Identity(config.name, cluster_id)
+
+
+def _announce(config: ClusterConfig, loop: NodeLoop, ready: Callable[[], None]) -> None:
+    """Call `ready` when the node serves requests; log the reason if that takes long."""
+    if not loop.wait_until_settled(START_TIMEOUT_S):
+        others = ", ".join(name for name in loop.node.view.members if name != loop.node.name)
+        log.warning(
+            "node %s is waiting for %s: the nodes of a new cluster serve no requests until they "
+            "have reached each other",
+            loop.node.name,
+            others,
+        )
+        loop.wait_until_settled()
+    _set_identity(config, loop)
+    ready()
+
+
+def _with_retries(attempt: Callable[[], Result]) -> Result:
+    """Retry for `START_TIMEOUT_S`: a node killed just now may still hold its lock and its port."""
+    deadline = time.monotonic() + START_TIMEOUT_S
+    while True:
+        try:
+            return attempt()
+        except NodeFailed:
+            if time.monotonic() > deadline:
+                raise
+        gevent.sleep(0.05)
+
+
+def _listen(rpc: Server, name: str, address: str) -> None:
+    try:
+        rpc.listen(address)
+    except ZMQError as error:
+        raise NodeFailed(
+            f"node {name} can't listen on {address}: {error}; "
+            "stop what uses the port, or give the node another address in cluster.ini"
+        ) from error
+
+
+def _node_of(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) -> Node:
+    return Node(
+        name,
+        initial_state(config.node_addresses, config.partitions, config.replicas),
+        Settings(
+            config.replicas,
+            config.read_quorum,
+            config.write_quorum,
+            timeout_s=config.timeout_s,
+            reap_after_s=config.reap_after_s,
+        ),
+        disk,
+        incarnation=secrets.randbits(38),
+        read_only=read_only,
+        lost_records=disk.records_lost or disk.moved_aside is not None,
+    )

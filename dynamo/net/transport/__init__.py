@@ -1,0 +1,1 @@
+"""Connections between processes: sockets, their keys, zerorpc and bounded queues."""

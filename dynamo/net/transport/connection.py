@@ -1,0 +1,175 @@
+"""A zerorpc connection to a node that detects immediately when the node's process has exited.
+
+A zerorpc call to a killed process waits for its full timeout, because ZeroMQ reconnects silently.
+But ZeroMQ reports to a socket monitor. When a process exits, the kernel closes its connections, and
+refuses new ones, within a millisecond. A slow or stopped process keeps its connections; only a
+timeout detects that.
+"""
+
+import sys
+from collections.abc import Callable
+from contextlib import closing, suppress
+from itertools import count
+from typing import Any, TypeVar
+
+import gevent
+import zerorpc
+from gevent.hub import get_hub
+from zmq.constants import NOBLOCK, PAIR, Event
+from zmq.error import Again, ZMQError
+from zmq.sugar.socket import Socket
+
+from dynamo.errors import Unreachable
+from dynamo.net.identity import Identity, refusal
+from dynamo.net.transport.rpc import Client, no_socket
+from dynamo.net.transport.sockets import SocketContext
+
+GONE = Event.DISCONNECTED | Event.CLOSED
+"""A connection was closed, or an attempt to connect failed."""
+REFUSED = Event.HANDSHAKE_FAILED_AUTH
+"""The server does not accept the key."""
+OTHER_KEY = Event.HANDSHAKE_FAILED_NO_DETAIL | Event.HANDSHAKE_FAILED_PROTOCOL
+"""The connection was closed during the handshake: the server has another key, or no key."""
+
+_numbers = count()
+
+Result = TypeVar("Result")
+
+
+class ConnectionLost(Unreachable):
+    """The other end closed the connection; calls on it get no answer."""
+
+
+class HandshakeFailed(ConnectionLost):
+    """The connection was closed before any call: the server may have another key, and the next
+    connection tries that."""
+
+
+class KeyRefused(ConnectionLost):
+    """The server does not accept the key of this connection, or has none that it knows."""
+
+
+def on_connection(
+    address: str,
+    timeout_s: float,
+    context: SocketContext,
+    work: "Callable[[Connection], Result]",
+    relay: str = "",
+) -> Result:
+    """Call `work` with a new connection, for which it tries all keys that the server may have."""
+    while True:
+        with closing(Connection(address, timeout_s, context, relay)) as connection:
+            try:
+                return work(connection)
+            except HandshakeFailed:
+                continue
+
+
+class Connection:
+    """A connection to the server at `address` ("host:port"), for any number of greenlets.
+
+    Raises `Unreachable` if this process can have no further socket.
+    """
+
+    def __init__(
+        self, address: str, timeout_s: float, context: SocketContext, relay: str = ""
+    ) -> None:
+        self._address = address
+        self._context = context
+        self._rpc = Client(timeout_s, context)
+        self._callers: set[gevent.Greenlet] = set()
+        """The greenlets that wait for an answer."""
+        self.lost: tuple[type[ConnectionLost], str] | None = None
+        """The error of all further calls, once the other end has closed the connection. It is not
+        kept as an exception: that would be a reference cycle."""
+        self._monitored = self._rpc.socket
+        monitor = f"inproc://connection-{next(_numbers)}"  # names stay in use for a while
+        try:
+            self._monitored.monitor(monitor, GONE | REFUSED | OTHER_KEY)
+            self._events = Socket(context, PAIR)
+        except ZMQError as error:
+            self._monitored.disable_monitor()
+            self._rpc.close()
+            raise no_socket(error) from error
+        # No limit: a full queue would block ZeroMQ's thread, and so all sockets of the context.
+        self._events.rcvhwm = 0
+        self._events.connect(monitor)
+        self._ready = get_hub().loop.io(self._events.FD, 1)
+        self._ready.start(self._read_events)
+        self._read_events()  # ZeroMQ signals new events only after a read that found none
+        self._rpc.connect(address, relay)
+
+    @property
+    def cluster(self) -> Identity:
+        """The server's cluster, once it has answered."""
+        return self._rpc.cluster
+
+    def __call__(self, method: str, *args: object, timeout_s: float | None = None) -> Any:
+        """Call a method of the server.
+
+        Raises `ConnectionLost` as soon as the connection is closed, `zerorpc.TimeoutExpired` after
+        `timeout_s` (default: that of the connection), `Incompatible`, and `zerorpc.RemoteError`.
+        """
+        if self.lost is not None:
+            raise _error(self.lost)
+        caller = gevent.getcurrent()
+        self._callers.add(caller)
+        try:
+            answer = self._rpc(method, *args, timeout=timeout_s)
+            self._context.handshakes_failed.pop(self._address, None)
+            return answer
+        except zerorpc.RemoteError as error:
+            raise refusal(self._address, error.name, error.msg) or error from None
+        finally:
+            self._callers.discard(caller)
+
+    def close(self) -> None:
+        """Close the connection. Never blocks, and may be called twice.
+
+        The monitor is closed first, because a context waits for all its sockets when it ends.
+        """
+        if self._monitored.closed:
+            return
+        self._ready.stop()
+        self._ready.close()
+        self._monitored.disable_monitor()
+        self._events.close(linger=0)
+        self._rpc.close()
+
+    def _read_events(self) -> None:
+        """Read the monitor's events, in the hub. If the connection is closed, interrupt the callers
+        that wait for an answer, as a timeout would."""
+        with suppress(Again):
+            while self.lost is None:
+                event, _ = self._events.recv_multipart(NOBLOCK)
+                self.lost = self._reason(Event(int.from_bytes(event[:2], sys.byteorder)))
+        if self.lost is not None:
+            self._ready.stop()
+            self._monitored.disable_monitor()  # each attempt to connect again would add an event
+            for caller in list(self._callers):
+                caller.throw(_error(self.lost))
+
+    def _reason(self, event: Event) -> tuple[type[ConnectionLost], str]:
+        key = self._context.key
+        if event in REFUSED and key is not None:
+            return KeyRefused, (
+                f"the server at {self._address} does not accept {key}: it was revoked, or is for "
+                "another cluster; ask an administrator of the cluster for a key"
+            )
+        if event in OTHER_KEY and not self._context.has_other_key(self._address):
+            return HandshakeFailed, f"the server at {self._address} closed the connection at once"
+        if event in OTHER_KEY:
+            return KeyRefused, (
+                f"the server at {self._address} needs a key: name a key file with DYNAMO_KEY"
+                if key is None
+                else f"the server at {self._address} has no keys, or other ones than {key} names"
+            )
+        self._context.handshakes_failed.pop(self._address, None)
+        if event is Event.CLOSED:
+            return ConnectionLost, f"nothing listens at {self._address}"
+        return ConnectionLost, f"the server at {self._address} has ended"
+
+
+def _error(lost: tuple[type[ConnectionLost], str]) -> ConnectionLost:
+    kind, reason = lost
+    return kind(reason)

@@ -1,0 +1,347 @@
+"""A link carries requests from one process to one node, and the replies back. `Links` has all links
+of a node to the other members.
+
+A link makes one zerorpc call at a time, an *exchange*. Requests that arrive meanwhile travel
+together in the next one. This batching makes the store fast: a zerorpc call costs a quarter of a
+millisecond, with one request or five hundred. A single request does not wait.
+
+An exchange returns when the node has answered all requests of this link, or after a short hold, so
+a slow request does not delay the others. The next exchange fetches the remaining replies.
+
+An exchange therefore also shows whether the node is up, however long its requests take. If its
+process has exited, the link notices immediately (`dynamo.net.transport.connection`); if it is
+silent, after a timeout that adapts to slow exchanges (`Patience`). The link then accepts no
+requests and probes the node with empty exchanges until it answers.
+"""
+
+import secrets
+import time
+from collections.abc import Callable, Mapping
+
+import gevent
+import gevent.event
+import zerorpc
+
+from dynamo.errors import CorruptData, DynamoError, Overloaded, Unreachable
+from dynamo.net import wire
+from dynamo.net.identity import Incompatible
+from dynamo.net.transport.connection import Connection, ConnectionLost
+from dynamo.net.transport.queue import EnvelopeQueue
+from dynamo.net.transport.sockets import SocketContext
+from dynamo.protocol.messages import Envelope, Pong
+
+HOLD_S = 0.05
+"""How long a node holds an exchange open for replies that are not ready."""
+IN_FLIGHT_LIMIT_BYTES = 128 << 20
+"""Size of the unanswered requests above which no more are sent."""
+SILENCE_S = 2.0
+"""Minimum time after the hold before a silent node counts as down."""
+RETRY_S = (0.1, 1.0)
+"""First and longest interval between probes of a node that is down; it doubles each time."""
+LONGEST_S = 10.0
+"""Maximum of the adaptive timeout."""
+MEMBER_SILENCE_S = 1.0
+"""As `SILENCE_S`, for links between members: fallbacks can replace one that is down."""
+
+Prepare = Callable[[Envelope], Envelope | None]
+OnReplies = Callable[[list[Envelope]], None]
+OnLost = Callable[[list[Envelope], DynamoError], None]
+
+
+class PeerRestarted(Unreachable):
+    """The node has restarted since the request was sent, and does not know it."""
+
+
+class PeerStopped(Unreachable):
+    """The node's process has ended, or nothing listens at its address."""
+
+
+class Patience:
+    """Estimates how long an exchange may take, as TCP's retransmission timer does (RFC 6298).
+
+    `expected_s` is the smoothed mean of past durations plus four times their mean deviation, at
+    most `LONGEST_S`.
+
+    >>> patience = Patience()
+    >>> for _ in range(100):
+    ...     patience.took(1.0)
+    >>> round(patience.expected_s, 1)
+    1.0
+    """
+
+    def __init__(self) -> None:
+        self._mean_s = 0.0
+        self._deviation_s = 0.0
+
+    def took(self, for_s: float) -> None:
+        """Record the duration of an exchange; if it timed out, the timeout."""
+        error_s = for_s - self._mean_s
+        self._mean_s += error_s / 8
+        self._deviation_s += (abs(error_s) - self._deviation_s) / 4
+
+    @property
+    def expected_s(self) -> float:
+        return min(self._mean_s + 4 * self._deviation_s, LONGEST_S)
+
+
+class Link:
+    """Sends requests from `me` to the node at `address` ("host:port"), in one greenlet.
+
+    `on_replies` receives the node's replies. `on_lost` receives requests that will get no reply,
+    and the reason; the node may have carried them out. `prepare` is called immediately before a
+    request is sent, which may be long after `send`: it returns the request to send, or None if its
+    caller no longer waits. All three run in the hub and must not block. With `relay` the link uses
+    a socket in that folder (`dynamo.net.server.proxy`). `silence_s` replaces `SILENCE_S`.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        address: str,
+        on_replies: OnReplies,
+        on_lost: OnLost,
+        context: SocketContext,
+        prepare: Prepare | None = None,
+        relay: str = "",
+        silence_s: float | None = None,
+    ) -> None:
+        self.address = address
+        self._relay = relay
+        self._silence_s = silence_s
+        self._patience = Patience()
+        self._me = me
+        self._on_replies = on_replies
+        self._on_lost = on_lost
+        self._context = context
+        self._prepare = prepare
+        self._queue = EnvelopeQueue()
+        self._waiting: set[int] = set()
+        """Ids of the requests in the queue."""
+        self._open: dict[int, Envelope] = {}
+        """Unanswered requests, by id."""
+        self._open_bytes = 0
+        """Their estimated size."""
+        self._connection: Connection | None = None
+        self._connection_id = wire.ConnectionId(incarnation=secrets.randbits(53), number=0)
+        self.up = True
+        """False after the node did not answer, until it answers a probe or calls this process."""
+        self.refusal = ""
+        """Why the node is `Incompatible`, as of the last exchange; "" if it is not."""
+        self._is_back = gevent.event.Event()
+        """Set when a node that was down calls this process."""
+        self._greenlet = gevent.spawn(self._run)
+
+    @property
+    def backlog(self) -> int:
+        """Number of requests that wait for the current exchange to end."""
+        return len(self._queue)
+
+    @property
+    def unanswered(self) -> int:
+        """Number of requests that are queued or unanswered."""
+        return len(self._waiting) + len(self._open)
+
+    @property
+    def idle(self) -> bool:
+        """True if no request is queued or unanswered."""
+        return not self._waiting and not self._open
+
+    def send(self, requests: list[Envelope]) -> None:
+        """Send requests when the current exchange ends; never blocks.
+
+        Requests that are queued or unanswered already are ignored.
+        """
+        requests = [
+            request
+            for request in requests
+            if request.message.id not in self._waiting and request.message.id not in self._open
+        ]
+        if not self.up:
+            self._on_lost(requests, Unreachable(f"the node at {self.address} does not answer"))
+        elif not self._queue.put(requests):
+            detail = f"the queue to {self.address} is full; use fewer callers or smaller batches"
+            self._on_lost(requests, Overloaded(detail))
+        else:
+            self._waiting.update(request.message.id for request in requests)
+
+    def heard(self) -> None:
+        """The node has called this process, so it is up."""
+        self.up = True
+        self._is_back.set()
+
+    def has_queued(self, id: int) -> bool:
+        """True if this request has not been sent yet."""
+        return id in self._waiting
+
+    def close(self) -> None:
+        self._greenlet.kill()
+        self._disconnect()
+
+    def _run(self) -> None:
+        while True:
+            if not self.up:
+                self._await_return()
+            if not self._open:
+                self._queue.wait()
+            full = self._open_bytes >= IN_FLIGHT_LIMIT_BYTES
+            batch = [] if full else self._take(wire.FRAME_LIMIT_BYTES)
+            if not batch and not self._open:
+                continue  # the callers of all queued requests have stopped waiting
+            if answer := self._try(batch):
+                self._receive(answer)
+
+    def _await_return(self) -> None:
+        """Probe the node with empty exchanges until it answers or calls this process."""
+        wait_s, longest_s = RETRY_S
+        while not self.up and not self._is_back.wait(wait_s):
+            if answer := self._try([]):
+                self.up = True
+                self._on_replies(answer.envelopes)  # late replies may still be useful
+            wait_s = min(wait_s * 2, longest_s)
+
+    def _try(self, batch: list[Envelope]) -> wire.Frame | None:
+        """The node's answer to a frame, or None: then all unanswered requests are lost."""
+        try:
+            return self._exchange(batch)
+        except ConnectionLost as error:
+            self._fail(PeerStopped(str(error)))
+        except (zerorpc.TimeoutExpired, zerorpc.LostRemote, zerorpc.RemoteError) as error:
+            self._fail(self._silence(f"{type(error).__name__}: {error}"))
+        except CorruptData as error:
+            self._fail(self._silence(str(error)))
+        except Unreachable as error:
+            self._fail(error)
+        return None
+
+    def _silence(self, reason: str) -> Unreachable:
+        return Unreachable(f"the node at {self.address} does not answer ({reason})")
+
+    def _take(self, limit_bytes: int) -> list[Envelope]:
+        """Move requests from the queue to the unanswered ones, and return them."""
+        batch = self._queue.take(limit_bytes)
+        self._waiting.difference_update([request.message.id for request in batch])
+        if self._prepare is not None:
+            batch = [request for request in map(self._prepare, batch) if request is not None]
+        for request in batch:
+            self._open[request.message.id] = request
+            self._open_bytes += wire.estimated_bytes(request)
+        return batch
+
+    def _exchange(self, batch: list[Envelope]) -> wire.Frame:
+        if self._connection is not None and self._connection.lost:
+            self._disconnect()  # closed since the last exchange; the node may have restarted
+        if self._connection is None:
+            self._connection = Connection(
+                self.address, HOLD_S + SILENCE_S, self._context, self._relay
+            )
+            incarnation, number = self._connection_id
+            self._connection_id = wire.ConnectionId(incarnation, number + 1)
+        frame = wire.Frame(self._me, len(self._open), batch, self._connection_id)
+        encoded = wire.encode(frame)
+        least_s = SILENCE_S if self._silence_s is None else self._silence_s
+        timeout_s = HOLD_S + max(least_s, self._patience.expected_s)
+        began = time.monotonic()
+        try:
+            answer = self._connection("exchange", encoded, timeout_s=timeout_s)
+        finally:  # count timeouts too: those exchanges would have taken even longer
+            self._patience.took(time.monotonic() - began)
+        self.refusal = ""
+        return wire.decode(answer)
+
+    def _receive(self, answer: wire.Frame) -> None:
+        for reply in answer.envelopes:
+            if request := self._open.pop(reply.message.id, None):
+                self._open_bytes -= wire.estimated_bytes(request)
+        self._on_replies(answer.envelopes)
+        if self._open and not answer.unanswered:  # the node does not know the open requests
+            self._lose(PeerRestarted(f"the node at {self.address} restarted and lost its requests"))
+
+    def _fail(self, reason: Unreachable) -> None:
+        """Mark the node down and reconnect: a zerorpc client may hang after a timeout."""
+        self._disconnect()
+        self.up = False
+        self.refusal = str(reason) if isinstance(reason, Incompatible) else ""
+        self._is_back.clear()
+        self._take(limit_bytes=1 << 62)
+        self._lose(reason)
+
+    def _lose(self, reason: Unreachable) -> None:
+        lost = list(self._open.values())
+        self._open.clear()
+        self._open_bytes = 0
+        if lost:
+            self._on_lost(lost, reason)
+
+    def _disconnect(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+
+class Links:
+    """The links of the node `me` to the other members, created when first needed.
+
+    `addresses` returns the current address of each member. A link is replaced when its member's
+    address changes.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        addresses: Callable[[], Mapping[str, str]],
+        on_replies: OnReplies,
+        on_lost: OnLost,
+        context: SocketContext,
+    ) -> None:
+        self._me = me
+        self._addresses = addresses
+        self._on_replies = on_replies
+        self._on_lost = on_lost
+        self._context = context
+        self._links: dict[str, Link] = {}
+
+    def send(self, peer: str, requests: list[Envelope]) -> None:
+        """Send requests to a member; see `Link.send`."""
+        link = self._link(peer)
+        if link is None:
+            self._on_lost(requests, Unreachable(f"{peer} is no longer a member of the cluster"))
+        else:
+            link.send(requests)
+
+    def heard(self, peer: str) -> None:
+        """A member has called this node. If it was down, it is up again; the node learns it."""
+        link = self._links.get(peer)
+        if link is not None and not link.up:
+            link.heard()
+            self._on_replies([Envelope(peer, self._me, Pong(0))])
+
+    def refusals(self) -> dict[str, str]:
+        """Member -> why the server at its address is `Incompatible`."""
+        members = self._addresses()
+        return {
+            peer: link.refusal
+            for peer, link in self._links.items()
+            if link.refusal and peer in members
+        }
+
+    def backlogs(self) -> dict[str, int]:
+        """Member -> number of requests queued for it."""
+        return {peer: link.backlog for peer, link in self._links.items()}
+
+    def close(self) -> None:
+        for link in self._links.values():
+            link.close()
+        self._links.clear()
+
+    def _link(self, peer: str) -> Link | None:
+        address = self._addresses().get(peer)
+        link = self._links.get(peer)
+        if link is not None and link.address != address:
+            del self._links[peer]
+            link.close()
+            link = None
+        if link is None and address is not None:
+            callbacks = self._on_replies, self._on_lost
+            link = Link(self._me, address, *callbacks, self._context, silence_s=MEMBER_SILENCE_S)
+            self._links[peer] = link
+        return link

@@ -1,0 +1,113 @@
+"""Asks nodes without a link: for inspection, and before the ring is known."""
+
+import time
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+from uuid import uuid4
+
+import gevent
+import zerorpc
+
+from dynamo.errors import CorruptData, DynamoError, Unreachable
+from dynamo.net import wire
+from dynamo.net.identity import Incompatible, other_version
+from dynamo.net.transport.connection import Connection, ConnectionLost, on_connection
+from dynamo.net.transport.sockets import SocketContext
+from dynamo.protocol.messages import Envelope, Message, Request
+
+StatusByAddress = dict[str, dict[str, Any] | str]
+LoadByAddress = dict[str, list[list[float]] | str]
+
+
+def ask(
+    address: str,
+    request: Request,
+    timeout_s: float,
+    context: SocketContext,
+    relay: str = "",
+    *,
+    pin: bool = False,
+) -> Message | DynamoError:
+    """The reply of the node at `address` ("host:port"), or an error.
+
+    With `relay` it uses a socket in that folder (`dynamo.net.server.proxy`). Blocks its greenlet
+    for at most about `timeout_s`; returns immediately if nothing listens at the address. With
+    `pin`, all later calls of `context` are meant for the cluster of this node only.
+    """
+    deadline = time.monotonic() + timeout_s
+
+    def exchange(connection: Connection) -> Message | None:
+        reply = _reply_of(connection, address, request, deadline)
+        if pin and reply and not context.cluster.id:
+            context.cluster = connection.cluster
+        return reply
+
+    try:
+        reply = on_connection(address, timeout_s, context, exchange, relay)
+    except Unreachable as error:
+        return error.with_traceback(None)
+    except zerorpc.TimeoutExpired:
+        reply = None
+    except zerorpc.RemoteError as error:
+        return Unreachable(f"{address} can't read the request: {error.msg}")
+    except CorruptData as error:
+        return Unreachable(f"the answer from {address} can't be read: {error}")
+    return reply or Unreachable(f"{address} listens but did not answer within {timeout_s:g} s")
+
+
+def _reply_of(
+    connection: Connection, address: str, request: Request, deadline: float
+) -> Message | None:
+    """Exchange frames until the node has answered `request`; None if it doesn't in time.
+
+    An exchange returns after a short hold (see `dynamo.net.transport.link`), so a slow request
+    needs several.
+    """
+    sender = f"asking-{uuid4().hex}"
+    sent = [Envelope(sender, address, request)]
+    while time.monotonic() < deadline:
+        frame = wire.Frame(sender, 1 - len(sent), sent)
+        answer = wire.decode(connection("exchange", wire.encode(frame)))
+        for envelope in answer.envelopes:
+            return envelope.message
+        if not answer.unanswered:  # the node has restarted and does not know the request
+            return None
+        sent = []
+    return None
+
+
+def statuses_of(
+    addresses: Sequence[str], timeout_s: float, context: SocketContext, call: str = "status"
+) -> dict[str, Any]:
+    """What each node answers to `call`, or a string with the reason if it does not answer.
+
+    Asks all nodes in parallel, in the hub of this greenlet."""
+    asked = {
+        address: gevent.spawn(_answer_of, address, timeout_s, context, call)
+        for address in addresses
+    }
+    return {address: greenlet.get() for address, greenlet in asked.items()}
+
+
+def note_other_versions(statuses: StatusByAddress) -> None:
+    """Add this process to "incompatible" in the status of each node that would refuse its frames.
+    `status` is a plain call, which all releases answer."""
+    ours = wire.VERSION[0]
+    for address, status in statuses.items():
+        if isinstance(status, dict) and status.get("protocol") != ours:
+            reason = other_version(address, status.get("protocol", "4 or earlier"), ours)
+            status.setdefault("incompatible", {})["this client"] = reason
+
+
+def _answer_of(address: str, timeout_s: float, context: SocketContext, call: str) -> Any:
+    asked = partial(on_connection, address, timeout_s, context, lambda connection: connection(call))
+    try:
+        try:
+            return asked()
+        except ConnectionLost:  # a server that changes its key closes its connections
+            return asked()
+    except Incompatible as error:
+        return str(error)
+    except (Unreachable, zerorpc.TimeoutExpired, zerorpc.RemoteError) as error:
+        return f"no answer: {error}"

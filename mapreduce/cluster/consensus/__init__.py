@@ -1,0 +1,1 @@
+"""Raft between the masters: it elects the leader and makes decisions final."""

@@ -1,0 +1,231 @@
+"""Elects the leading master and makes final decisions, with Raft (pysyncobj).
+
+The masters of a cluster replicate three things: the current **term**, which each new leader
+increases, the name of that leader, and **decisions**. A decision is a key and its value. The first
+value decided for a key is final, and a master can't decide anything once its term has ended. So a
+master that was paused in the middle of something learns that it is too late.
+
+A single master holds an election of one, so that its terms and decisions survive a restart.
+Everything is stored in the master's folder: `raft.journal`, which is a `RaftLog`, and `raft.dump`,
+the state after its first entries.
+
+pysyncobj runs a thread of its own; call the methods here from any other thread. See Ongaro and
+Ousterhout, "In search of an understandable consensus algorithm".
+"""
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pysyncobj.config import FAIL_REASON
+from pysyncobj.transport import TransportNotReadyError
+
+from dynamo.errors import DynamoError, NodeFailed
+from mapreduce.cluster.consensus.raft import MAJORITY_LOST_S, Replicated, join
+from mapreduce.cluster.consensus.raft_transport import ReadKey
+from mapreduce.cluster.consensus.raftlog import RaftLog
+from mapreduce.errors import TermOver
+
+log = logging.getLogger("mapreduce.master")
+
+DECISION_TIMEOUT_S = 3.0
+RESIGN_S = 10.0
+"""A leader that can't reach the store for this long resigns: another master may reach it."""
+
+
+class LeaderInfo(NamedTuple):
+    """A master's view of the leadership. `term` is 0 unless it leads itself."""
+
+    term: int = 0
+    leader: str = ""
+    """The name of the leading master; "" if not known."""
+
+
+class Undecided(DynamoError):
+    """The masters did not agree in time. The decision may have been made; repeating it is safe."""
+
+
+class Election:
+    """Takes part in the election as the master `name`, one of `members` (name -> host:port).
+
+    `on_change` is called in another thread whenever `leader_info` has changed. With a key, only
+    masters that have it too can take part; without one, the port must be out of reach for everyone
+    else. `read_key` is called in another thread too. Raises `NodeFailed` if the port or the folder
+    can't be used. Masters with another name as `cluster` are ignored.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        members: Mapping[str, str],
+        folder: Path,
+        on_change: Callable[[], None] = lambda: None,
+        read_key: ReadKey = lambda: None,
+        cluster: str = "",
+    ) -> None:
+        self._name = name
+        self._names = {address: member for member, address in members.items()}
+        self._on_change = on_change
+        self._term = 0
+        self._lowest_term = 0
+        self._is_raising = False
+        self._resigns = False
+        self._leader_info = LeaderInfo()
+        self._checked_at = time.monotonic()
+        self._decisions = Replicated()
+        self._log_trouble = ""
+        """Why the log can't be written; "" if it can."""
+        logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)  # errors are raised here
+        try:
+            folder.mkdir(parents=True, exist_ok=True)
+            self._log = RaftLog(folder, self._on_log_trouble)
+            self._raft = join(name, members, folder, self._log, self._decisions, read_key, cluster)
+        except OSError as error:
+            raise NodeFailed(f"master {name} can't use its folder {folder}: {error}") from error
+        except TransportNotReadyError as error:
+            self._log._destroy()
+            raise NodeFailed(
+                f"master {name} can't listen on {members[name]} for the election; stop what uses "
+                "the port, or give the master another `election` in cluster.ini"
+            ) from error
+        self._lost = self._log.must_catch_up and len(members) > 1
+        """True while this master must not vote because it has lost its log."""
+        if self._log.damage:
+            log.warning(
+                "master %s: %s. The file was renamed. %s",
+                name,
+                self._log.damage,
+                _ONE_OF_SEVERAL if len(members) > 1 else _SINGLE,
+            )
+        self._raft.addOnTickCallback(self._check)
+
+    def close(self) -> None:
+        """Leave the election; the others elect another leader."""
+        self._log.close()
+        self._raft.removeOnTickCallback(self._check)
+        self._raft.destroy_synchronous()
+
+    @property
+    def leader_info(self) -> LeaderInfo:
+        """Which master leads, and the term if it is this one."""
+        return self._leader_info
+
+    @property
+    def was_paused(self) -> bool:
+        """True after the process was paused for so long that another master may lead by now, until
+        it has checked."""
+        return time.monotonic() - self._checked_at > MAJORITY_LOST_S
+
+    @property
+    def trouble(self) -> str:
+        """Why this master can't lead or vote; "" if it can."""
+        lost = "has lost its log, votes again after it has caught up with a leader"
+        return self._log_trouble or (lost if self._lost else "")
+
+    @property
+    def decided(self) -> dict[str, str]:
+        """All decisions. A leader has those of all earlier terms."""
+        return dict(self._decisions.decided)
+
+    def decide(self, key: str, value: str, term: int) -> str:
+        """Decide `value` for `key`, unless a value was decided before; returns the final value.
+
+        Raises `TermOver` if a newer term than `term` has begun, and `Undecided` if no majority of
+        the masters has answered in time.
+        """
+        return str(self._replicate(self._decisions.decide, key, value, term))
+
+    def confirm(self, term: int) -> None:
+        """Return if no newer term had begun before this call; raises like `decide`."""
+        self._replicate(self._decisions.is_present, term)
+
+    def forget(self, keys: Iterable[str], term: int) -> None:
+        """Drop decisions that are no longer needed. Raises like `decide`."""
+        self._replicate(self._decisions.forget, list(keys), term)
+
+    def raise_above(self, term: int) -> None:
+        """Begin a new term above `term`, which the store or a worker has seen: the masters' folders
+        are older than that, or were lost."""
+        self._lowest_term = max(self._lowest_term, term + 1)
+        self._term = 0
+
+    def resign(self) -> None:
+        """Hand leadership to another master, if there is one that has all entries."""
+        self._resigns = True
+
+    def _replicate(self, call: Callable[..., Any], *args: Any) -> Any:
+        """Make a call at every master. Its last argument is a term, and its result is false if that
+        is over."""
+        answered = threading.Event()
+        answers: list[tuple[Any, int]] = []
+
+        def on_answer(result: Any, error: int) -> None:
+            answers.append((result, error))
+            answered.set()
+
+        call(*args, callback=on_answer)
+        if not answered.wait(DECISION_TIMEOUT_S):
+            raise Undecided(f"no majority of the masters has answered in {DECISION_TIMEOUT_S:g} s")
+        result, error = answers[0]
+        if error != FAIL_REASON.SUCCESS:
+            raise Undecided(f"the leader has changed, or the masters are busy (reason {error})")
+        if not result:
+            raise TermOver(args[-1])
+        return result
+
+    # In pysyncobj's thread -----------------------------------------------------------------------
+
+    def _check(self) -> None:
+        """Update `leader_info`. pysyncobj calls this at every step of the protocol."""
+        self._checked_at = time.monotonic()
+        if self._lost and not self._log.must_catch_up:
+            self._lost = False
+            log.warning("master %s has caught up and votes again", self._name)
+        if self._resigns:
+            self._resigns = False
+            self._raft.transferLeadership()
+        leads = self._term > 0 and self._decisions.term == self._term
+        if not self._raft._isLeader():
+            self._term, self._is_raising, leads = 0, False, False
+        elif not leads and not self._is_raising:
+            self._is_raising = True
+            self._decisions.raise_term(self._name, self._lowest_term, callback=self._raised)
+        leader_info = LeaderInfo(self._term, self._name) if leads else LeaderInfo(0, self._leader())
+        if leader_info != self._leader_info:
+            self._leader_info = leader_info
+            self._on_change()
+
+    def _on_log_trouble(self, trouble: str) -> None:
+        """Give up the lead while the log can't be written: this thread waits for it, and another
+        master may lead by then."""
+        self._log_trouble = trouble
+        if trouble:
+            log.warning("master %s %s; it can't lead until there is space", self._name, trouble)
+            self._term, self._leader_info = 0, LeaderInfo()
+            self._on_change()
+        else:
+            log.warning("master %s can write its log again", self._name)
+
+    def _raised(self, term: int | None, error: int) -> None:
+        self._is_raising = False
+        if error == FAIL_REASON.SUCCESS and term is not None and term >= self._lowest_term:
+            self._term = term
+
+    def _leader(self) -> str:
+        """The name of another master that leads; "" if none is known."""
+        leader = self._raft._getLeader()
+        name = "" if leader is None else self._names.get(leader.id, "")
+        return "" if name == self._name else name
+
+
+_ONE_OF_SEVERAL = (
+    "It does not vote until it has caught up with a leader. If most masters have lost their logs, "
+    "none can be elected: see docs/masters.md"
+)
+_SINGLE = (
+    "Decisions about runs that were ending are lost, so running jobs may repeat work. All jobs, "
+    "results and finished tasks are in the store"
+)

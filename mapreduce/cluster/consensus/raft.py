@@ -1,0 +1,263 @@
+"""Raft for the masters, with pysyncobj: the replicated state, a rule for votes, and the timeouts.
+
+pysyncobj runs a thread of its own. See Ongaro and Ousterhout, "In search of an understandable
+consensus algorithm".
+"""
+
+import functools
+import math
+import os
+import time
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Any
+
+from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, replicated
+from pysyncobj.config import SERIALIZER_STATE
+from pysyncobj.node import Node, TCPNode
+from pysyncobj.serializer import Serializer
+from pysyncobj.transport import Transport
+
+from dynamo.disk.engines import sync_folder
+from mapreduce.cluster.consensus.raft_transport import RaftTransport, ReadKey
+from mapreduce.cluster.consensus.raftlog import RaftLog
+
+HEARTBEAT_S = 0.1
+TIMEOUT_S = (0.6, 1.2)
+"""The election timeout, chosen at random in this range: a master without a message from a leader
+for this long becomes a candidate."""
+LEADER_FRESH_S = 0.4
+"""A master votes for no other candidate for this long after a message from the leader, while they
+are connected. It is shorter than the election timeout, so it does not delay the election after a
+leader has failed."""
+LEADER_GONE_S = 0.2
+"""If the connection to the leader has been closed for this long, its process has ended or can't be
+reached. Then the first of the other masters becomes a candidate, the next one after twice the time,
+so that they don't compete. A slow or paused leader keeps its connections."""
+MAJORITY_LOST_S = 1.0
+"""A leader that has had no contact with a majority for this long steps down."""
+BATCH_BYTES = 4 << 20
+"""Entries of the log, or the state, are sent in parts of this size. A message may be lost, so all
+that a master lacks should be in one."""
+
+
+class Replicated(SyncObjConsumer):  # type: ignore[misc]
+    """The replicated state. Its methods run at every master, in the same order."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.term = 0
+        self.leader = ""
+        self.decided: dict[str, str] = {}
+
+    @replicated  # type: ignore[untyped-decorator]
+    def raise_term(self, leader: str, at_least: int) -> int:
+        self.term = max(self.term + 1, at_least)
+        self.leader = leader
+        return self.term
+
+    @replicated  # type: ignore[untyped-decorator]
+    def is_present(self, term: int) -> bool:
+        return term >= self.term
+
+    @replicated  # type: ignore[untyped-decorator]
+    def decide(self, key: str, value: str, term: int) -> str | None:
+        return self.decided.setdefault(key, value) if term >= self.term else None
+
+    @replicated  # type: ignore[untyped-decorator]
+    def forget(self, keys: list[str], term: int) -> bool:
+        if term < self.term:
+            return False
+        for key in keys:
+            self.decided.pop(key, None)
+        return True
+
+
+class _StickyTransport(RaftTransport):
+    """The network of several masters. A master in contact with the leader votes for no other.
+
+    Suppose two masters can't reach each other, and all others reach both. The one without contact
+    to the leader becomes a candidate again and again. If the others voted for it, leadership would
+    alternate between the two. (Ongaro, "Consensus: bridging theory and practice", section 4.2.3.
+    The leader itself accepts every vote request: otherwise a master that returns with a newer term
+    would stay excluded.)
+    """
+
+    def __init__(
+        self,
+        raft: "Raft",
+        me: TCPNode,
+        others: Collection[TCPNode],
+        read_key: ReadKey,
+        cluster: str,
+    ) -> None:
+        super().__init__(raft, me, others, read_key, cluster)
+        self._log = raft.log
+        self._may_vote_without_log = len(others) == 1
+        """With two masters, both have every decision, so the only other candidate lacks none."""
+        self._others = others
+        self._leader: TCPNode | None = None
+        self._leader_term = 0
+        self._heard_at = -math.inf
+
+    def send(self, node: TCPNode, message: dict[str, Any]) -> bool:
+        """Write the log to disk, then send the message. A candidate that has lost its log can't win
+        votes: its request only makes the others begin a term newer than any it can have voted in.
+        """
+        self._log.flush()
+        if message["type"] == "request_vote" and self._log.must_catch_up:
+            message = {**message, "last_log_index": 0, "last_log_term": 0}
+        return super().send(node, message)
+
+    def _on_tick(self) -> None:
+        """Become a candidate soon if the leader has ended, without waiting for the timeout."""
+        super()._on_tick()
+        if self._leader and self.disconnected_s(self._leader) > LEADER_GONE_S * self._rank:
+            leader, self._leader = self._leader, None
+            super()._onMessageReceived(leader, {"type": "timeout_now", "term": self._leader_term})
+
+    @property
+    def _rank(self) -> int:
+        """The place of this master among those that are not the leader, from 1."""
+        before = [node for node in self._others if node.address < self._me.address]
+        return 1 + len(before) - (self._leader in before)
+
+    def _onMessageReceived(self, node: TCPNode, message: dict[str, Any]) -> None:  # noqa: N802, theirs
+        kind = message.get("type")
+        if kind == "append_entries":
+            self._leader, self._heard_at = node, time.monotonic()
+            self._leader_term = message["term"]
+            message = self._without_known_entries(message)
+        if kind != "request_vote" or self._may_vote_for(node):
+            super()._onMessageReceived(node, message)
+
+    def _without_known_entries(self, message: dict[str, Any]) -> dict[str, Any]:
+        """The leader repeats entries that were not acknowledged yet. pysyncobj would delete the
+        known ones, and all after them, and warn that the state may be wrong. If the last entry of
+        the log has the leader's term, the leader has the whole log too, so only later ones matter.
+        """
+        _, last, term = self._log[-1]
+        if "entries" not in message or term != message["term"]:
+            return message
+        if message["prevLogIdx"] is None or message["prevLogIdx"] >= last:
+            return message
+        entries = [entry for entry in message["entries"] if entry[1] > last]
+        return {**message, "prevLogIdx": last, "prevLogTerm": term, "entries": entries}
+
+    def _may_vote_for(self, node: Node) -> bool:
+        if self._log.must_catch_up and not self._may_vote_without_log:
+            return False
+        is_fresh = time.monotonic() - self._heard_at < LEADER_FRESH_S
+        has_leader = is_fresh and self._leader and not self.disconnected_s(self._leader)
+        return node == self._leader or not has_leader
+
+
+class Snapshots:
+    """The snapshot at `path`, with the methods of pysyncobj's `Serializer`, which does not sync.
+
+    A new snapshot, written here or received from the leader, is synced before it replaces the old
+    one, and before the log drops the entries that it includes.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._new_path = path.with_name(f"{path.name}.new")
+        self._reader = _serializer(path)
+        self._writer = _serializer(self._new_path)
+
+    def __getattr__(self, name: str) -> Any:
+        """The methods that load the snapshot, and send it to other masters."""
+        return getattr(self._reader, name)
+
+    def serialize(self, state: object, index: int) -> None:
+        self._writer.serialize(state, index)
+
+    def checkSerializing(self) -> tuple[int, int | None]:  # noqa: N802, theirs
+        outcome, index = self._writer.checkSerializing()
+        if outcome == SERIALIZER_STATE.SUCCESS and not self._install():
+            outcome = SERIALIZER_STATE.FAILED
+        return outcome, index
+
+    def setTransmissionData(self, part: object) -> bool:  # noqa: N802, theirs
+        return bool(self._writer.setTransmissionData(part)) and self._install()
+
+    def _install(self) -> bool:
+        """Replace the snapshot with the new one. False if the disk fails."""
+        try:
+            with self._new_path.open("rb") as file:
+                os.fsync(file.fileno())
+            self._new_path.replace(self._path)
+            sync_folder(self._path.parent)
+        except OSError:
+            return False
+        self._reader = _serializer(self._path)  # transmissions of the old one start again
+        return True
+
+
+def _serializer(path: Path) -> Serializer:
+    hooks = dict.fromkeys(("serializer", "deserializer", "serializeChecker"))
+    return Serializer(str(path), BATCH_BYTES, tryUseFork=False, **hooks)
+
+
+class Raft(SyncObj):  # type: ignore[misc]
+    """pysyncobj with a `RaftLog` and `Snapshots` instead of its own journal and serializer."""
+
+    def __init__(self, log: RaftLog, snapshots: Snapshots, *args: Any, **options: Any) -> None:
+        self.log = log
+        self._snapshots = snapshots
+        super().__init__(*args, **options)
+
+    @property
+    def _SyncObj__raftLog(self) -> RaftLog:  # noqa: N802, theirs
+        return self.log
+
+    @_SyncObj__raftLog.setter
+    def _SyncObj__raftLog(self, own: object) -> None:  # noqa: N802, theirs
+        """Ignore the journal in memory that pysyncobj creates if there is no `journalFile`."""
+
+    @property
+    def _SyncObj__serializer(self) -> Snapshots:  # noqa: N802, theirs
+        return self._snapshots
+
+    @_SyncObj__serializer.setter
+    def _SyncObj__serializer(self, own: object) -> None:  # noqa: N802, theirs
+        """Ignore the serializer that pysyncobj creates."""
+
+
+def join(
+    name: str,
+    members: Mapping[str, str],
+    folder: Path,
+    log: RaftLog,
+    state: Replicated,
+    read_key: ReadKey,
+    cluster: str,
+) -> Raft:
+    """Join the election as the master `name` among `members` (name -> host:port). Raises
+    `TransportNotReadyError` if it can't listen."""
+    address = members[name]
+    others = [TCPNode(member) for member in members.values() if member != address]
+    is_single = not others
+    conf = SyncObjConf(
+        autoTickPeriod=0.01 if is_single else 0.05,
+        appendEntriesPeriod=0.03 if is_single else HEARTBEAT_S,
+        raftMinTimeout=0.1 if is_single else TIMEOUT_S[0],
+        raftMaxTimeout=0.15 if is_single else TIMEOUT_S[1],
+        leaderFallbackTimeout=MAJORITY_LOST_S,
+        appendEntriesUseBatch=False,  # send decisions immediately, not with the next heartbeat
+        appendEntriesBatchSizeBytes=BATCH_BYTES,
+        fullDumpFile=str(folder / "raft.dump"),
+    )
+    return Raft(
+        log,
+        Snapshots(Path(conf.fullDumpFile)),
+        Node(name) if is_single else TCPNode(address),
+        others,
+        conf,
+        consumers=[state],
+        transportClass=(
+            Transport
+            if is_single
+            else functools.partial(_StickyTransport, read_key=read_key, cluster=cluster)
+        ),
+    )

@@ -1,0 +1,245 @@
+"""Carries the messages of Raft between masters over ZeroMQ, as a transport of pysyncobj.
+
+A master listens at one address, and has a socket of its own to send to each other master. With a
+key, connections are encrypted (CURVE), and ZeroMQ accepts only those of the cluster's servers:
+nothing that others send is decoded. Without a key, whoever reaches the port can run code in the
+master, because Raft's log contains pickles.
+
+Messages can be lost, as Raft allows: it repeats what a master lacks. None are queued for a master
+that is down. Messages of one master are never handled in another order than it sent them, because
+pysyncobj would delete newer entries of the log. A master that was paused may receive old messages,
+but those of an earlier term change nothing.
+"""
+
+import logging
+import math
+import time
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+from pysyncobj import SyncObj
+from pysyncobj.node import TCPNode
+from pysyncobj.poller import POLL_EVENT_TYPE
+from pysyncobj.transport import Transport, TransportNotReadyError
+from zmq.constants import NOBLOCK, POLLOUT, PULL, PUSH, REP
+from zmq.error import Again, ZMQError
+from zmq.sugar.context import Context
+from zmq.utils import z85
+
+from dynamo.errors import UNDECODABLE
+from dynamo.keyfiles import KeyFile
+from dynamo.net.identity import Identity
+from dynamo.net.transport.access import ZAP
+from dynamo.net.transport.sockets import secure_client, secure_server, server_keys
+
+log = logging.getLogger("mapreduce.master")
+
+HELLO_S = 0.5
+"""How often a master tells each other one that it is there."""
+SILENCE_S = 2.0
+"""A master that was not heard for this long is considered disconnected, and is connected anew."""
+QUEUED = 100
+"""Messages that wait for a master that is connected; further ones are lost."""
+MESSAGE_BYTES = 16 << 20
+"""ZeroMQ closes a connection that sends a larger message."""
+
+
+ReadKey = Callable[[], KeyFile | None]
+"""Returns the current key of the servers, or None."""
+
+
+class _Message(msgspec.Struct, array_like=True):
+    sender: str
+    """The address at which the sender listens."""
+    sent_at_ns: int
+    """By the sender's monotonic clock."""
+    content: dict[str, Any] | None = None
+    """None if it only says that the sender is there."""
+    cluster: str = ""
+    """The name of the sender's cluster."""
+
+
+_decoder = msgspec.msgpack.Decoder(_Message)
+
+
+class _Peer:
+    """Another master, and the socket that sends to it."""
+
+    def __init__(self, node: TCPNode, cluster: str) -> None:
+        self.node = node
+        self._cluster = self._heard_cluster = cluster
+        self.heard_at = self.greeted_at = self.connected_at = -math.inf
+        self.was_connected = False
+        """What pysyncobj was told."""
+        self._newest_ns = 0
+        """When the newest message of this master was sent."""
+        self._socket: Any = None
+
+    def connect(self, context: Context, key: KeyFile | None) -> None:
+        """Connect, or replace the connection. ZeroMQ also reconnects by itself, but not after each
+        error."""
+        if self._socket is not None:
+            self._socket.close(linger=0)
+        self._socket = context.socket(PUSH)
+        self._socket.sndhwm = QUEUED
+        self._socket.immediate = True  # queue nothing until there is a connection
+        self._socket.handshake_ivl = int(SILENCE_S * 1000)
+        self.connected_at = time.monotonic()
+        if ip := self.node.ip:  # from pysyncobj's cache: a slow DNS server must not delay messages
+            # While the servers' key is changed, one of several is right. A socket with a key can't
+            # return to none, so "" comes first.
+            for server in sorted(server_keys(key)):
+                if key and server:
+                    secure_client(self._socket, key, server)
+                self._socket.connect(f"tcp://{ip}:{self.node.port}")
+
+    @property
+    def is_silent(self) -> bool:
+        return time.monotonic() - self.heard_at > SILENCE_S
+
+    @property
+    def is_connected(self) -> bool:
+        """True if messages pass in both directions."""
+        return not self.is_silent and bool(self._socket.events & POLLOUT)
+
+    def is_ours(self, message: _Message) -> bool:
+        """False if the master at this address belongs to another cluster; logs that once."""
+        is_ours = Identity(self._cluster).matches(Identity(message.cluster))
+        if not is_ours and message.cluster != self._heard_cluster:
+            log.warning(
+                "the master at %s is ignored: it belongs to the cluster %r, not to %r",
+                message.sender,
+                message.cluster,
+                self._cluster,
+            )
+        self._heard_cluster = message.cluster
+        return is_ours
+
+    def hear(self, message: _Message) -> bool:
+        """Return False if a newer message has overtaken this one on another connection. After a
+        silence the sender may have another clock, as it may have been restarted elsewhere."""
+        if message.sent_at_ns < self._newest_ns and not self.is_silent:
+            return False
+        self._newest_ns = message.sent_at_ns
+        self.heard_at = time.monotonic()
+        return True
+
+    def send(self, sender: str, content: dict[str, Any] | None = None) -> bool:
+        """Return False if there is no connection, or if too many messages wait."""
+        message = _Message(sender, time.monotonic_ns(), content, self._cluster)
+        try:
+            self._socket.send(msgspec.msgpack.encode(message), NOBLOCK)
+        except Again:
+            return False
+        return True
+
+
+class RaftTransport(Transport):  # type: ignore[misc]
+    """Connects the master `me` with `others`. When the key changes, all connections are replaced.
+
+    After the constructor, everything runs in pysyncobj's thread. Raises `TransportNotReadyError`
+    if it can't listen.
+    """
+
+    def __init__(
+        self,
+        raft: SyncObj,
+        me: TCPNode,
+        others: Collection[TCPNode],
+        read_key: ReadKey,
+        cluster: str = "",
+    ) -> None:
+        super().__init__(raft, me, others)
+        self._poller = raft._poller
+        self._me = me
+        self._peers = {node.address: _Peer(node, cluster) for node in others}
+        self._read_key = read_key
+        self._key = read_key()
+        self._sockets: dict[Any, Callable[..., None]] = {}
+        """The sockets that are read, and what handles their messages."""
+        try:
+            self._open()
+        except ZMQError as error:
+            self.destroy()
+            raise TransportNotReadyError(str(error)) from error
+        raft.addOnTickCallback(self._on_tick)
+
+    def send(self, node: TCPNode, message: dict[str, Any]) -> bool:
+        peer = self._peers[node.address]
+        return not peer.is_silent and peer.send(self._me.address, message)
+
+    def disconnected_s(self, node: TCPNode) -> float:
+        """For how many seconds there has been no connection to another master; 0.0 if there is."""
+        peer = self._peers[node.address]
+        return 0.0 if peer.is_connected else time.monotonic() - peer.connected_at
+
+    def destroy(self) -> None:
+        for socket in self._sockets:
+            self._poller.unsubscribe(socket.fd)
+        self._sockets = {}
+        self._context.destroy(linger=0)
+
+    def _open(self) -> None:
+        self._context = Context()
+        self._questions = self._context.socket(REP)
+        self._questions.bind(ZAP)
+        incoming = self._context.socket(PULL)
+        incoming.maxmsgsize = MESSAGE_BYTES
+        incoming.handshake_ivl = incoming.heartbeat_ivl = int(SILENCE_S * 1000)
+        if self._key and not self._key.accepts_plain:
+            secure_server(incoming, self._key)
+        incoming.bind(f"tcp://{self._me.ip}:{self._me.port}")
+        for peer in self._peers.values():
+            peer.connect(self._context, self._key)
+        self._sockets = {self._questions: self._answer, incoming: self._receive}
+        for socket in self._sockets:
+            self._poller.subscribe(socket.fd, self._read, POLL_EVENT_TYPE.READ)
+
+    def _on_tick(self) -> None:
+        """Keep the connections, and tell pysyncobj which there are. It calls this at least every
+        50 ms."""
+        if self._key != (key := self._read_key()) or not self._sockets:
+            self.destroy()
+            self._key = key
+            self._open()
+        self._read()  # an error in pysyncobj may have ended the last reading too early
+        now = time.monotonic()
+        for peer in self._peers.values():
+            if now - peer.greeted_at > HELLO_S and peer.send(self._me.address):
+                peer.greeted_at = now
+            is_connected = peer.is_connected
+            if is_connected != peer.was_connected:
+                peer.was_connected = is_connected
+                tell = self._onNodeConnected if is_connected else self._onNodeDisconnected
+                tell(peer.node)
+            if is_connected:
+                peer.connected_at = now
+            elif now - peer.connected_at > SILENCE_S:
+                peer.connect(self._context, self._key)
+
+    def _read(self, *_: int) -> None:
+        """Read the sockets until they are empty: only then ZeroMQ signals new messages."""
+        for socket, handle in self._sockets.items():
+            with suppress(Again):
+                while True:
+                    handle(*socket.recv_multipart(NOBLOCK))
+
+    def _answer(self, version: bytes, request: bytes, *about: bytes) -> None:
+        """Answer ZeroMQ's question whether a connection is accepted (ZAP, ZeroMQ RFC 27)."""
+        _domain, _address, _identity, mechanism, *credentials = about
+        servers = self._key.servers if self._key else ()
+        is_server = mechanism == b"CURVE" and z85.encode(credentials[0]).decode() in servers
+        status = b"200" if is_server else b"400"
+        self._questions.send_multipart([version, request, status, b"", b"", b""])
+
+    def _receive(self, data: bytes, *_: bytes) -> None:
+        """Pass on a message of another master; ignore others."""
+        try:
+            message = _decoder.decode(data)
+        except UNDECODABLE:
+            return
+        peer = self._peers.get(message.sender)
+        if peer and peer.is_ours(message) and peer.hear(message) and message.content is not None:
+            self._onMessageReceived(peer.node, message.content)

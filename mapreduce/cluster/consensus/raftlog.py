@@ -1,0 +1,242 @@
+"""The persistent state of a master in Raft: its log, term and vote.
+
+It replaces pysyncobj's own journal, a sparse memory-mapped file: on a full disk, writing to that
+kills the process, and it has no checksums. This one has the same methods, and the file format of
+`raftfile`.
+
+Everything is synced to the disk before it is sent or committed (`flush`): a master that forgot its
+vote in a power failure could vote twice in a term. If the disk is full or fails, `flush` waits; to
+the other masters this one then looks paused.
+
+A master whose log is corrupt or lost has forgotten votes and entries. It must not vote until it has
+caught up (`must_catch_up`). So it joins with a term above any in which it can have voted; once it
+has an entry of a later term, it has all decisions.
+"""
+
+import os
+import time
+from collections.abc import Callable
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+from dynamo.disk.engines import sync_folder
+from mapreduce.cluster.consensus.raftfile import (
+    HEAD_BYTES,
+    MAGIC,
+    Entry,
+    Kept,
+    Vote,
+    first_needed,
+    load,
+    record,
+)
+
+RESERVED_BYTES = 1 << 20
+"""Space allocated in advance: enough for thousands of decisions on a full disk."""
+REWRITTEN_BYTES = 4 << 20
+"""The file is rewritten when it has doubled and grown by this much."""
+RETRY_S = 0.5
+
+
+class RaftLog:
+    """The log in `folder`. Used in pysyncobj's thread.
+
+    `on_trouble` is called in that thread with the reason when the log can't be written, and with ""
+    when it can be written again. Raises `OSError` if the folder can't be used at all.
+    """
+
+    def __init__(self, folder: Path, on_trouble: Callable[[str], None] = lambda trouble: None):
+        self._path = folder / "raft.journal"
+        self._on_trouble = on_trouble
+        self._closing = Event()
+        self._file = -1
+        self._end = self._reserved = self._rewrite_at = 0
+        self._unwritten = bytearray()
+        self._trouble = ""
+        contents = load(folder)
+        self._entries, self._vote, self.damage = contents.entries, contents.vote, contents.damage
+        if self.damage:
+            joined = max(self._vote.term + 1, time.time_ns() // 1_000_000)
+            self._vote = Vote(joined, None, joined)
+        if contents.end:
+            self._continue_at(contents.end)
+        else:
+            self._begin_file()
+        if place := first_needed(folder, self._entries):
+            self.deleteEntriesTo(place)
+
+    @property
+    def must_catch_up(self) -> bool:
+        """True while this master may lack entries that it has acknowledged."""
+        return bool(self._vote.joined) and self._last_term < self._vote.joined
+
+    @property
+    def _last_term(self) -> int:
+        return self._entries[-1][2] if self._entries else 0
+
+    def flush(self) -> None:
+        """Return when all changes are on the disk. Raises `OSError` only if closed meanwhile."""
+        while self._unwritten or self._trouble:
+            try:
+                self._write()
+            except OSError as error:
+                self._fail(error)
+                if self._closing.wait(RETRY_S):
+                    raise
+            else:
+                if self._trouble:
+                    self._trouble = ""
+                    self._on_trouble("")
+
+    def close(self) -> None:
+        """Stop waiting for disk space. May be called from any thread."""
+        self._closing.set()
+
+    # What pysyncobj calls ------------------------------------------------------------------------
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def __getitem__(self, place: Any) -> Any:
+        return self._entries[place]
+
+    def add(self, command: bytes, index: int, term: int) -> None:
+        self._entries.append((command, index, term))
+        self._append(Entry(index, term, command))
+
+    def clear(self) -> None:
+        self._keep(0, 0)
+
+    def deleteEntriesFrom(self, place: int) -> None:  # noqa: N802, theirs
+        self._keep(0, place)
+
+    def deleteEntriesTo(self, place: int) -> None:  # noqa: N802, theirs
+        self._keep(place, len(self._entries))
+
+    def setCurrentTerm(self, term: int, candidate: str | None) -> None:  # noqa: N802, theirs
+        self._vote = Vote(term, candidate, self._vote.joined)
+        self._append(self._vote)
+
+    def getCurrentTerm(self) -> int:  # noqa: N802, theirs
+        return self._vote.term
+
+    def getVotedForNodeId(self) -> str | None:  # noqa: N802, theirs
+        return self._vote.candidate
+
+    def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802, theirs
+        """Called before entries are applied. The index itself is not stored: after a restart it
+        comes from the leader."""
+        self.flush()
+
+    def getRaftCommitIndex(self) -> int:  # noqa: N802, theirs
+        return self._entries[0][1] if self._entries else 1
+
+    def onOneSecondTimer(self) -> None:  # noqa: N802, theirs
+        pass
+
+    def _destroy(self) -> None:
+        self._closing.set()
+        try:
+            self.flush()
+        except OSError:
+            pass  # it was never acknowledged
+        finally:
+            if self._file >= 0:
+                os.close(self._file)
+                self._file = -1
+
+    # The file ------------------------------------------------------------------------------------
+
+    def _continue_at(self, end: int) -> None:
+        """Continue an existing file at offset `end`, in its reserved space."""
+        self._file = os.open(self._path, os.O_RDWR | os.O_CLOEXEC)
+        self._end, self._reserved = end, os.fstat(self._file).st_size
+        self._rewrite_at = REWRITTEN_BYTES
+        if os.pread(self._file, HEAD_BYTES, end).strip(b"\0"):  # an incomplete record
+            os.ftruncate(self._file, end)
+            self._reserved = end
+        os.fsync(self._file)  # the last process may have died between a write and its sync
+        sync_folder(self._path.parent)
+
+    def _begin_file(self) -> None:
+        is_first = not (self._entries or self.damage)
+        try:
+            self._rewrite()
+            sync_folder(self._path.parent)
+            sync_folder(self._path.parent.parent)  # the folder itself may be new
+            self._path.with_name("raft.journal.meta").unlink(missing_ok=True)  # pysyncobj's format
+        except OSError as error:
+            if is_first:
+                raise
+            self._fail(error)
+
+    def _keep(self, first: int, stop: int) -> None:
+        self._entries = self._entries[first:stop]
+        self._append(Kept(first, stop))
+
+    def _append(self, change: Entry | Kept | Vote) -> None:
+        self._unwritten += record(change)
+
+    def _fail(self, error: OSError) -> None:
+        """After a failed write the file may be corrupt: the next write replaces all of it."""
+        self._rewrite_at = 0
+        if not self._trouble:
+            self._trouble = f"can't write {self._path}: {error.strerror}"
+            self._on_trouble(self._trouble)
+
+    def _write(self) -> None:
+        if self._end >= self._rewrite_at:
+            try:
+                self._rewrite()
+            except OSError:
+                if self._trouble:
+                    raise
+            else:
+                sync_folder(self._path.parent)
+                return
+        end = self._end + len(self._unwritten)
+        self._reserve(end)
+        _write_at(self._file, self._unwritten, self._end)
+        os.fsync(self._file)
+        self._end = end
+        self._unwritten.clear()
+
+    def _reserve(self, end: int) -> None:
+        """Allocate space up to `end`, and `RESERVED_BYTES` more if the disk has it."""
+        if end + RESERVED_BYTES // 2 > self._reserved:
+            try:
+                os.posix_fallocate(self._file, 0, end + RESERVED_BYTES)
+                self._reserved = end + RESERVED_BYTES
+            except OSError:
+                if end > self._reserved:
+                    raise
+
+    def _rewrite(self) -> None:
+        """Replace the file with a shorter one of the same meaning. The caller syncs the folder."""
+        entries = [record(Entry(index, term, command)) for command, index, term in self._entries]
+        contents = b"".join([MAGIC, record(self._vote), *entries])
+        path = self._path.with_suffix(".new")
+        file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o666)
+        try:
+            os.posix_fallocate(file, 0, len(contents) + RESERVED_BYTES)
+            _write_at(file, contents, 0)
+            os.fsync(file)
+            path.replace(self._path)
+        except OSError:
+            os.close(file)
+            path.unlink(missing_ok=True)
+            raise
+        if self._file >= 0:
+            os.close(self._file)
+        self._file, self._end = file, len(contents)
+        self._reserved = self._end + RESERVED_BYTES
+        self._rewrite_at = 2 * self._end + REWRITTEN_BYTES
+        self._unwritten.clear()
+
+
+def _write_at(file: int, data: bytes | bytearray, offset: int) -> None:
+    left = memoryview(data)
+    while left:
+        written = os.pwrite(file, left, offset)
+        left, offset = left[written:], offset + written

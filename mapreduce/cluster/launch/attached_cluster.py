@@ -1,0 +1,69 @@
+"""Runs a cluster on this machine for as long as another program wants it: `mapreduce.LocalCluster`.
+
+    python -m mapreduce.cluster.launch.attached_cluster NODES WORKERS [FOLDER]
+
+When all servers answer, it prints the path of cluster.ini, and in the next line that of the key
+file, or nothing if an existing cluster.ini has no keys. It stops them on SIGTERM, or when its
+stdin ends, as it does when the other program is killed. Without FOLDER the files are in a temporary
+one, which it deletes.
+"""
+
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from dynamo import ending, keyfiles
+from dynamo.config import ClusterConfig, load
+from dynamo.errors import DynamoError, RequestError
+from mapreduce.cluster.launch import new_config
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+
+
+def main(nodes: int, workers: int, folder: str = "") -> None:
+    """Run the cluster. Raises `DynamoError` or OSError if it can't start."""
+    with ExitStack() as stack:
+        place = folder or stack.enter_context(
+            tempfile.TemporaryDirectory(prefix="mapreduce-cluster-")
+        )
+        config = _config(Path(place), nodes, workers)
+        cluster = ClusterProcesses(config, caller=sys.stdin.fileno())
+        if running := cluster.running():
+            raise RequestError(
+                f"{len(running)} servers of {config.path} are running already; connect to them "
+                f"with Cluster({str(config.path)!r}), or stop them with `mapreduce down`"
+            )
+        try:
+            cluster.up(_ignore)
+            print(config.path)
+            print(config.keys / keyfiles.SERVER_KEY if config.keys else "", flush=True)
+            sys.stdin.read()
+        finally:
+            with ending.held_back():
+                cluster.down(_ignore)
+
+
+def _config(folder: Path, nodes: int, workers: int) -> ClusterConfig:
+    """The folder's cluster.ini, which is written if there is none."""
+    path = folder.resolve() / "cluster.ini"
+    config = load(path) if path.exists() else new_config.write(path, nodes, workers)
+    if (found := (len(config.nodes), len(config.workers))) != (nodes, workers):
+        raise RequestError(
+            f"{path} has {found[0]} nodes and {found[1]} workers, not {nodes} and {workers}; "
+            f"write LocalCluster(nodes={found[0]}, workers={found[1]}, ...), or name another folder"
+        )
+    return config
+
+
+def _ignore(_line: str) -> None:
+    """Servers are reported only if they fail."""
+
+
+if __name__ == "__main__":
+    try:
+        with ending.by_signal():
+            main(int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:])
+    except (DynamoError, OSError) as error:
+        sys.exit(str(error))
+    except KeyboardInterrupt:
+        sys.exit(1)

@@ -1,0 +1,72 @@
+"""Gives a cluster its keys: a folder with `server.key`, and the line in cluster.ini that names it.
+
+Whoever has `server.key` can do everything. So only its owner may read it, and git leaves it out.
+"""
+
+import codecs
+import re
+import shutil
+import time
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from dynamo import keyfiles
+from dynamo.config import ClusterConfig
+from dynamo.config.sections import read_sections
+from dynamo.errors import ConfigError
+
+FOLDER = "keys"
+SETTING = f"keys = {FOLDER}"
+ROLLING_S = 30 * 86400.0
+"""How long a running cluster may take to get keys everywhere."""
+
+
+def create(folder: Path, cluster: str, rolling: bool = False) -> None:
+    """Create `folder` with a key for the servers of `cluster`. With `rolling` they also serve
+    clients without keys. A key that is there is kept: an earlier call may have been interrupted."""
+    from dynamo.net.transport.sockets import new_key  # slow to import
+
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    (folder / ".gitignore").write_text("*\n")
+    if (folder / keyfiles.SERVER_KEY).exists():
+        keyfiles.read(folder / keyfiles.SERVER_KEY)
+    else:
+        key = new_key("server", cluster=cluster)
+        if rolling:
+            key = replace(key, accepts_plain=True, plain_until=time.time() + ROLLING_S)
+        keyfiles.write(folder / keyfiles.SERVER_KEY, key)
+
+
+def check(config: ClusterConfig) -> None:
+    """Raise `ConfigError` if the servers of this machine can't use their key."""
+    if config.keys is None:
+        return
+    path = config.keys / keyfiles.SERVER_KEY
+    if not path.exists():
+        raise ConfigError(
+            f"{path}: no such file; copy it from another host of this cluster, or make the key of "
+            "a new one with `mapreduce keys init`"
+        )
+    keyfiles.read(path)
+
+
+def add_setting(path: Path) -> None:
+    """Write `SETTING` into [cluster] of a cluster.ini that lacks it, and leave every other byte as
+    it is."""
+    path = path.resolve()
+    data = path.read_bytes()
+    encoding = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}.get(
+        data[:2], "utf-8"
+    )
+    lines = re.findall(r"[^\r\n]*(?:\r\n?|\n|$)", data.decode(encoding))
+    (line_end,) = re.findall(r"[\r\n]+", lines[0]) or ["\n"]
+    if clusters := read_sections(path)["cluster"]:
+        header = clusters[0].line - 1
+        lines[header] = lines[header].rstrip("\r\n") + f"{line_end}{SETTING}{line_end}"
+    else:
+        lines.append(f"{line_end}[cluster]{line_end}{SETTING}{line_end}")
+    partial = path.with_name(f".{path.name}.new")
+    partial.write_bytes("".join(lines).encode(encoding))
+    shutil.copymode(path, partial)
+    partial.replace(path)

@@ -1,0 +1,316 @@
+"""Starts and stops the servers of cluster.ini on this machine, as background processes.
+
+    <data>/run/KIND-NAME.json     process id, start time and host, so that `down` ends only our own
+    <data>/log/KIND-NAME.log      output of the process
+    <data>/run/lock               locked while `up` or `down` run
+
+Nodes start first, then masters, workers and the dashboard. Each process reports on a pipe that it
+answers. If it ends, the pipe is closed, so a failure is detected immediately. With several hosts, a
+server may have to wait for servers on other hosts; `up` does not wait for that.
+"""
+
+import contextlib
+import fcntl
+import os
+import select
+import sys
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+
+import msgspec
+
+from dynamo import ending
+from dynamo.config import ClusterConfig
+from dynamo.errors import UNDECODABLE, DynamoError
+from mapreduce.cluster.launch import processes
+from mapreduce.cluster.launch.processes import Process
+
+START_S = 30.0
+"""How long a server may take until it answers."""
+OTHERS_S = 5.0
+"""How long `up` waits for a server that may depend on other hosts."""
+STOP_S = 10.0
+"""How long a server may take to end before it is killed."""
+LOG_LINES = 8
+"""Lines of the log that are shown when a server fails."""
+
+Say = Callable[[str], None]
+
+
+class ServerFailed(DynamoError):
+    """A server that `up` has started does not answer."""
+
+
+class Server(msgspec.Struct, frozen=True):
+    """One process. Its kind is "node", "master" or "worker", or "ui" for the dashboard."""
+
+    kind: str
+    name: str
+    host: str
+    address: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+    @property
+    def label(self) -> str:
+        """The name of its files, and its argument for `mapreduce down`."""
+        return f"{self.kind}-{self.name}"
+
+
+class Record(Process, frozen=True):
+    """What run/KIND-NAME.json stores about a started server."""
+
+    host: str = ""
+    path: str = ""
+    """Where the record was written. A copy of the data folder has the original's records."""
+
+
+def servers(config: ClusterConfig) -> list[Server]:
+    """Everything in cluster.ini, in the order in which it has to start."""
+    return [
+        *(Server("node", node.name, node.host, node.address) for node in config.nodes),
+        *(Server("master", master.name, master.host, master.address) for master in config.masters),
+        *(Server("worker", worker.name, worker.host) for worker in config.workers),
+        *([_dashboard(config, config.ui)] if config.ui else ()),
+    ]
+
+
+def _dashboard(config: ClusterConfig, address: str) -> Server:
+    """The dashboard, on the host of its address, or on the first one."""
+    hosts = [host.name for host in config.hosts]
+    host = address.rpartition(":")[0]
+    return Server("ui", address, host if host in hosts else hosts[0])
+
+
+class ClusterProcesses:
+    """The server processes of one cluster.ini. Later commands find them by their records."""
+
+    def __init__(self, config: ClusterConfig, caller: int | None = None) -> None:
+        """`caller` is a file descriptor that the caller keeps open; `up` stops if it is closed."""
+        self._config = config
+        self._caller = [] if caller is None else [caller]
+        self._run = config.data / "run"
+        self._log = config.data / "log"
+
+    def up(self, say: Say, host: str | None = None) -> None:
+        """Start the servers that are not running, all or those of `host`, and wait until they
+        answer.
+
+        If one fails, the servers that this call started are stopped again, and `DynamoError` names
+        the failed one and shows the end of its log. If only the dashboard fails, the others run on:
+        they don't need it.
+        """
+        with self._locked():
+            started: list[Server] = []
+            try:
+                for kind in ("node", "master", "worker"):
+                    self._start_kind(kind, host, started, say)
+                self._start_dashboard(host, started, say)
+            except BaseException:
+                self._stop(started)
+                raise
+
+    def down(self, say: Say, host: str | None = None, only: Collection[str] = ()) -> None:
+        """Stop the servers that `up` started, workers first.
+
+        `host` limits this to servers of one host, `only` to servers with these labels.
+        """
+        if not self._run.is_dir():
+            return
+        with self._locked():
+            recorded = [
+                server
+                for server in self._recorded()
+                if (host is None or server.host in (host, ""))
+                and (not only or server.label in only)
+            ]
+            for kind in ("ui", "worker", "master", "node"):
+                self._stop_and_say([s for s in recorded if s.kind == kind and self.process(s)], say)
+            for server in recorded:
+                self._record(server).unlink(missing_ok=True)
+
+    def retire(self, say: Say, host: str, drain: Callable[[list[str]], None]) -> None:
+        """Stop the workers of `host` that the configuration does not have. Calls `drain` with their
+        names first."""
+        with self._locked():
+            wanted = servers(self._config)
+            surplus = [
+                server
+                for server in self.running()
+                if (server.kind, server.host) == ("worker", host) and server not in wanted
+            ]
+            if surplus:
+                drain([server.name for server in surplus])
+                self._stop_and_say(surplus, say)
+
+    def process(self, server: Server) -> Process | None:
+        """The process of a server, or None if it is not running."""
+        if record := _read_record(self._record(server)):
+            process = Process(record.pid, record.started)
+            return process if process.alive else None
+        return None
+
+    def running(self) -> dict[Server, Process]:
+        """The running servers and their processes."""
+        found = ((server, self.process(server)) for server in self._recorded())
+        return {server: process for server, process in found if process}
+
+    def log(self, server: Server) -> Path:
+        return self._log / f"{server.label}.log"
+
+    def command(self, server: Server) -> list[str]:
+        """The command that runs a server, without --ready-fd."""
+        config = str(self._config.path.resolve())
+        python = [sys.executable, "-P"]  # -P: import no modules from the current folder
+        module, verb = ("dynamo", "serve") if server.kind == "node" else ("mapreduce", server.kind)
+        return [*python, "-m", f"dynamo.cli.{module}", verb, server.name, "--config", config]
+
+    def _record(self, server: Server) -> Path:
+        return self._run / f"{server.label}.json"
+
+    def _recorded(self) -> list[Server]:
+        """All servers with a record, including those no longer in cluster.ini."""
+        known = {self._record(server): server for server in servers(self._config)}
+        return [
+            known.get(path) or Server(kind, name, record.host if record else "")
+            for path in sorted(self._run.glob("*-*.json"))
+            for (kind, _, name), record in [(path.stem.partition("-"), _read_record(path))]
+        ]
+
+    def _start_kind(self, kind: str, host: str | None, started: list[Server], say: Say) -> None:
+        """Start all servers of one kind in parallel, then wait for them."""
+        wanted = [s for s in servers(self._config) if s.kind == kind and host in (None, s.host)]
+        pipes: dict[Server, int] = {}
+        log_starts: dict[Server, int] = {}
+        alone = {server.host for server in servers(self._config)} <= {host}
+        wait_s = START_S if host is None or alone else OTHERS_S
+        deadline = time.monotonic() + wait_s
+        try:
+            for server in wanted:
+                if process := self.process(server):
+                    say(f"{server} is already running (process {process.pid})")
+                    continue
+                log = self.log(server)
+                log_starts[server] = log.stat().st_size if log.exists() else 0
+                started.append(server)
+                with ending.held_back():  # a process without a record would never be stopped
+                    pipes[server] = self._launch(server)
+            waiting = dict(pipes)
+            for server in self._as_they_answer(pipes, deadline, log_starts, wait_s < START_S):
+                del waiting[server]
+                say(f"{server} answers" + (f" on {server.address}" if server.address else ""))
+            for server in waiting:
+                say(f"{server} is running, waiting for servers on other hosts")
+        finally:
+            for pipe in pipes.values():
+                os.close(pipe)
+
+    def _start_dashboard(self, host: str | None, started: list[Server], say: Say) -> None:
+        try:
+            self._start_kind("ui", host, started, say)
+        except ServerFailed as failed:
+            self._stop([server for server in started if server.kind == "ui"])
+            say(
+                f"warning: the cluster runs without its dashboard: {failed}\n"
+                "when this is solved, `mapreduce up` starts the dashboard"
+            )
+
+    def _launch(self, server: Server) -> int:
+        """Start a server and record it. Returns the pipe on which it reports that it answers."""
+        reading, writing = os.pipe()
+        command = [*self.command(server), "--ready-fd", str(writing)]
+        try:
+            process = processes.start(command, self.log(server), pass_fds=[writing])
+        except BaseException:
+            os.close(reading)
+            raise
+        finally:
+            os.close(writing)
+        record = Record(process.pid, process.started, server.host, str(self._record(server)))
+        write_atomically(self._record(server), msgspec.json.encode(record))
+        return reading
+
+    def _as_they_answer(
+        self,
+        pipes: Mapping[Server, int],
+        deadline: float,
+        log_starts: Mapping[Server, int],
+        may_wait: bool,
+    ) -> Iterator[Server]:
+        """Yields each server as soon as it answers. Raises `ServerFailed` if one ends, or if it
+        does not answer in time and `may_wait` is false."""
+        waiting = {pipe: server for server, pipe in pipes.items()}
+        while waiting:
+            wait_s = max(0.0, deadline - time.monotonic())
+            readable, _, _ = select.select([*waiting, *self._caller], [], [], wait_s)
+            if not waiting.keys() >= set(readable):
+                raise DynamoError("stopped: the process that called `mapreduce up` is gone")
+            if may_wait and not readable:
+                return
+            ended = [waiting[pipe] for pipe in readable if not os.read(pipe, 16)]
+            if ended or not readable:
+                server = ended[0] if ended else next(iter(waiting.values()))
+                what = "has ended" if ended else f"does not answer after {START_S:.0f} s"
+                end = _end_of(self.log(server), log_starts[server])
+                raise ServerFailed(f"{server} {what}; its log {self.log(server)} ends with:\n{end}")
+            for pipe in readable:
+                yield waiting.pop(pipe)
+
+    def _stop_and_say(self, running: Sequence[Server], say: Say) -> None:
+        stubborn = self._stop(running)
+        for server in running:
+            say(f"{server} stopped" + (" by force (SIGKILL)" if server in stubborn else ""))
+
+    def _stop(self, running: Sequence[Server]) -> list[Server]:
+        """End the processes of servers and delete their records. Returns those that were killed."""
+        found = {server: process for server in running if (process := self.process(server))}
+        with ending.held_back():
+            killed = processes.stop(found.values(), STOP_S)
+        for server in running:
+            self._record(server).unlink(missing_ok=True)
+        return [server for server, process in found.items() if process in killed]
+
+    @contextlib.contextmanager
+    def _locked(self) -> Iterator[None]:
+        """Prevent two commands from starting and stopping servers at the same time."""
+        self._run.mkdir(parents=True, exist_ok=True)
+        self._log.mkdir(parents=True, exist_ok=True)
+        with (self._run / "lock").open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise DynamoError(
+                    "another `mapreduce up` or `down` is running on this cluster; wait for its end"
+                ) from None
+            yield
+
+
+def _read_record(path: Path) -> Record | None:
+    """None if there is none, or if it is a copy: that process belongs to another cluster."""
+    try:
+        data = path.read_bytes()
+        record = msgspec.json.decode(data, type=Record)
+        first = Path(record.path or path)
+        is_copy = (
+            first.exists() and not first.parent.samefile(path.parent) and first.read_bytes() == data
+        )
+        return None if is_copy else record
+    except (OSError, *UNDECODABLE):
+        return None
+
+
+def _end_of(log: Path, start: int) -> str:
+    """The last lines of a log after byte `start`."""
+    lines = log.read_bytes()[start:].decode(errors="replace").rstrip().splitlines()
+    return "\n".join(f"    {line}" for line in lines[-LOG_LINES:]) or "    (nothing)"
+
+
+def write_atomically(path: Path, data: bytes, mode: int = 0o666) -> None:
+    """Replace a file atomically, so that no process reads a part of it."""
+    partial = path.with_name(f"{path.name}.new")
+    partial.unlink(missing_ok=True)
+    partial.touch(mode, exist_ok=False)
+    partial.write_bytes(data)
+    partial.replace(path)

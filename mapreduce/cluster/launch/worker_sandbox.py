@@ -1,0 +1,49 @@
+"""The limits that cluster.ini sets for a worker's tasks, and how tasks in a sandbox reach the
+store."""
+
+import dataclasses
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from dynamo.config import WorkerConfig
+from dynamo.store import Store
+from mapreduce.errors import SandboxFailed
+from mapreduce.jobs.worker_limits import WorkerLimits
+from mapreduce.processes import sandbox
+from mapreduce.processes.process import OpenEndpoint
+
+
+@contextmanager
+def tasks_of(
+    worker: WorkerConfig, open_store: "partial[Any]"
+) -> Iterator[tuple[WorkerLimits, Callable[[], Store], OpenEndpoint | None]]:
+    """The limits of a worker's tasks, how they open the store, and what opens a gate to it, for one
+    task process. Raises `SandboxFailed` if this machine can't enforce the limits."""
+    limits = dataclasses.asdict(worker.limits)
+    given = {"worker": worker.name, "slots": worker.slots, **limits}
+    allowance = msgspec.convert(given, WorkerLimits)
+    sandbox.check(allowance)
+    if not allowance.is_sandboxed:
+        yield allowance, open_store, None
+        return
+    from dynamo.net.server.proxy import Proxy, ProxyEndpoint  # slow to import
+
+    (addresses,) = open_store.args
+    with sandbox.home() as home, Proxy(addresses, open_store.keywords.get("cluster", "")) as relay:
+        allowance = msgspec.structs.replace(allowance, scratch_root=home)
+
+        def open_gate() -> ProxyEndpoint:
+            return relay.endpoint(Path(home, f"store-{secrets.token_hex(4)}"))
+
+        try:
+            open_gate().close()
+        except OSError as error:
+            reason = f"{error.strerror}; set TMPDIR to a folder with a short name"
+            raise SandboxFailed(sandbox.refused(allowance, reason)) from error
+        yield allowance, partial(open_store, relay=sandbox.STORE), open_gate

@@ -1,0 +1,405 @@
+"""The calls of users to the leading master. A call that raises has changed nothing. Called in the
+hub; see `mapreduce.cluster.master.dispatcher`."""
+
+import contextlib
+import secrets
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+import gevent
+import msgspec
+
+from dynamo.errors import DynamoError
+from dynamo.keyfiles import Role
+from dynamo.net.transport.access import caller
+from mapreduce.cluster import history, records
+from mapreduce.cluster.history import PastTask
+from mapreduce.cluster.master import replacement, runs
+from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.cluster.messages import HOLD_S
+from mapreduce.cluster.records import JobRecord
+from mapreduce.data.locations import is_url
+from mapreduce.errors import JobError, TermOver
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.scheduling import events
+from mapreduce.scheduling.events import JobState, TaskId
+from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.scheduling.status import JobStatus, Scoreboard, WorkerStatus
+from mapreduce.scheduling.tasknames import parse_task
+
+POLL_S = 0.05
+WORKERS_WAIT_S = 2.0
+"""How long after the start of a term calls wait for workers: these have to find the new leader."""
+SUMS_SHARE = 0.003
+"""The part of this process's time in which the sums of one running job are computed for readers."""
+
+
+class Sums(NamedTuple):
+    """The sums over the results of a subjob, which readers get until `valid_until`."""
+
+    subjob: str
+    fields: dict[str, Any]
+    valid_until: float
+
+
+class NoWorker(DynamoError):
+    """No worker is up; nothing has been changed."""
+
+
+class ClientService:
+    """The calls of users, for the dispatcher of one term. Their roles are in `master`.
+    `sandboxed` says that all workers run tasks in a sandbox."""
+
+    def __init__(self, dispatcher: Dispatcher, sandboxed: bool = False) -> None:
+        self._sandboxed = sandboxed
+        self._dispatcher = dispatcher
+        self._store = dispatcher.store
+        self._term = dispatcher.term
+        self._records = dispatcher.records
+        self._blocking = dispatcher.threads.call
+        self._began_at = time.monotonic()
+        self._reserved = dispatcher.reserved
+        self._submitted: dict[str, str] = {}
+        """The outputs of jobs that are being stored and started, by name."""
+        self._sums: dict[str, Sums] = {}
+
+    # Calls that change something -----------------------------------------------------------------
+
+    def new_job(self, spec: JobSpec, code: bytes) -> JobRecord:
+        """Store a job. Of the specification, name, inputs (a list of paths in the store) and output
+        are needed. A job of one step may have the fields of its `StepSpec` there too. `code` is the
+        text of the source file."""
+        self._check_paths(records.new(spec))
+        with self._new(spec.name):
+            spec = self._blocking(records.check, self._store, spec, code)
+            self._dispatcher.decisions.confirm()
+            record = self._blocking(records.create, self._store, spec, code, self._term)
+            self._records[spec.name] = record
+        return record
+
+    def replace_job(self, spec: JobSpec, code: bytes) -> JobRecord:
+        """Store a job, as `new_job` does, in the place of the one of the same name, if there is
+        one. If the new job is not valid, or the old one is running, the old one stays as it is. The
+        output of the old job stays until the new one commits to the same folder."""
+        self._check_paths(records.new(spec))
+        name = spec.name
+        self._dispatcher.find(name)
+        self._await_idle(name)
+        if name not in self._records:
+            return self.new_job(spec, code)
+        old = self._own(name)
+        replacement.check_replaceable(old)
+        with self._dispatcher.reserving(name):
+            self._blocking(records.recover_output, self._store, old)
+            spec = self._blocking(records.check, self._store, spec, code, old)
+            self._dispatcher.decisions.confirm()
+            record = self._blocking(replacement.replace, self._store, old, spec, code, self._term)
+            self._records[name] = record
+        return record
+
+    def submit_job(self, spec: JobSpec, code: bytes) -> JobRecord:
+        """Store a job, as `new_job` does, and start it. If it can't start, nothing is stored.
+        Checks and planning run in parallel."""
+        self._check_paths(records.new(spec))
+        self.await_workers([])
+        self._check_workers()
+        run_id = _run_id(spec.name)
+        with self._new(spec.name), self._writing_to(spec):
+            is_new = self._dispatcher.knows_all_jobs
+            planning = gevent.spawn(
+                self._blocking, runs.plan_new, self._store, spec, code, run_id, is_new
+            )
+            self._dispatcher.decisions.confirm()
+            run, started = planning.get()
+            record = records.started(records.new(run.spec), run_id, self._term)
+            self._blocking(runs.save_new, self._store, run, code, record)
+            self._records[spec.name] = record
+        self._dispatcher.begin(run, started)
+        return self.record(spec.name)
+
+    def _new(self, name: str) -> contextlib.AbstractContextManager[None]:
+        """Reserve the name of a new job during the block."""
+        if name in self._records or name in self._reserved:
+            raise records.name_taken(name)
+        for other in self._records.values():
+            if other.run and store_keys.is_within(name, other.run):  # it could replace its code
+                raise JobError(f"{other.run!r} is a run of job {other.name!r}: choose another name")
+        return self._dispatcher.reserving(name)
+
+    def _check_paths(self, record: JobRecord) -> None:
+        """Refuse URLs if tasks are sandboxed. The master has no sandbox: it would look at its own
+        files and its network for the caller, and its errors would tell what is there."""
+        if self._sandboxed and (urls := list(filter(is_url, (*record.inputs, record.output)))):
+            raise JobError(
+                f"tasks of this cluster run in a sandbox and can't reach the URL {urls[0]!r}: use "
+                "paths in the store, and copy files with `dynamo put` and `dynamo get`"
+            )
+
+    @contextlib.contextmanager
+    def _writing_to(self, spec: JobSpec) -> Iterator[None]:
+        """Reserve the output of a job during the block, until its record has it."""
+        self._check_output(spec.output)
+        self._submitted[spec.name] = spec.output
+        try:
+            yield
+        finally:
+            del self._submitted[spec.name]
+
+    def _check_output(self, output: str) -> None:
+        """Raise `JobError` if a running job writes to the same folder, or to one in it or around
+        it. The files of both would be mixed, as each only finds that the folder is empty before."""
+        outputs = dict(self._submitted)
+        for record in self._records.values():
+            if record.state is JobState.RUNNING:
+                outputs[record.name] = record.output
+        path = output.rstrip("/") + "/"
+        for name, other in outputs.items():
+            other_path = other.rstrip("/") + "/"
+            if path.startswith(other_path) or other_path.startswith(path):
+                raise JobError(
+                    f"job {name!r} is running and writes to {other!r}: name another output than "
+                    f"{output!r}, or wait for the end of that job"
+                )
+
+    def run_job(self, name: str) -> JobRecord:
+        """Start a job that is new, failed or killed."""
+        self.await_workers([])
+        self._await_idle(name)
+        before = self._own(name)
+        self._check_startable(before)
+        self._check_paths(before)
+        self._check_output(before.output)
+        run_id = _run_id(name)
+        self._records[name] = records.started(before, run_id, self._term)
+        try:
+            run, started = self._blocking(runs.plan, self._store, before, run_id, self._term)
+            if not self._dispatcher.save(name):
+                raise JobError(f"job {name!r} was removed meanwhile")
+        except BaseException:
+            self._records[name] = before
+            raise
+        self._dispatcher.begin(run, started)
+        return self.record(name)
+
+    def kill_job(self, name: str) -> JobRecord:
+        """Stop a running job: its processes end within two seconds."""
+        record = msgspec.structs.replace(self._checked_running(name), kill_wanted=True)
+        self._records[name] = record
+        run = self._dispatcher.runs.get(record.run)
+        if run and self._dispatcher.is_running(run):
+            self._dispatcher.handle(events.JobKilled(run.job))
+        if run and self._records[name].state.ended:
+            self._dispatcher.decisions.end(run.job, JobState.KILLED, "")
+        elif run:  # else the store does not have the run yet
+            self._dispatcher.save(name)
+        return self.record(name)
+
+    def kill_task(self, name: str, task: str) -> JobRecord:
+        """Stop the running attempts of a task, such as "map-00003", or "2/map-00003" of the second
+        step. The task starts again, and this does not count as a failure."""
+        wanted = parse_task(task)
+        run = self._running(name)
+        scheduler, current = self._dispatcher.scheduler, run.phase.step
+        if "/" in task and wanted.step != current:
+            raise JobError(
+                f"{task!r} belongs to step {wanted.step + 1}; "
+                f"job {name!r} is running step {current + 1}"
+            )
+        id = TaskId(run.job, wanted.kind, wanted.number)
+        if not any(running.attempt.task == id for running in scheduler.running(run.job)):
+            raise JobError(f"{id} of job {name!r} is not running; `mapreduce status` shows what is")
+        self._dispatcher.handle(events.TaskKilled(id))
+        return self.record(name)
+
+    def pause_job(self, name: str) -> JobRecord:
+        """Start no further tasks of a running job. Running tasks continue."""
+        return self._set_paused(name, True)
+
+    def resume_job(self, name: str) -> JobRecord:
+        """Resume a paused job."""
+        if not self._checked_running(name).paused:
+            raise JobError(f"job {name!r} is not paused")
+        return self._set_paused(name, False)
+
+    def _set_paused(self, name: str, paused: bool) -> JobRecord:
+        record = self._checked_running(name)
+        run = self._dispatcher.runs.get(record.run)
+        self._records[name] = msgspec.structs.replace(record, paused=paused)
+        if run:  # else it is being planned, and starts as its record says
+            event = events.JobPaused if paused else events.JobResumed
+            self._dispatcher.handle(event(run.job))
+        self._dispatcher.save(name)
+        return self.record(name)
+
+    def remove_job(self, name: str, with_output: bool) -> None:
+        """Delete everything stored about a job that is not running: its record, specification,
+        code, side files, plans, logs and history, and optionally its output."""
+        self._await_idle(name)
+        record = self._own(name)
+        if record.state is JobState.RUNNING:
+            raise JobError(f"job {name!r} is running; `mapreduce kill_job {name}` ends it")
+        with self._dispatcher.reserving(name):
+            del self._records[name]
+            try:
+                self._dispatcher.decisions.confirm()
+                self._blocking(records.remove, self._store, record, with_output)
+            except BaseException:
+                self._records[name] = record
+                raise
+
+    def drain_worker(self, name: str, draining: bool) -> None:
+        """Stop or resume assigning tasks to a worker."""
+        if name not in {worker.name for worker in self.await_workers([name])}:
+            raise JobError(f"no worker {name!r} is alive; `mapreduce status` lists those that are")
+        self._dispatcher.mailbox(name).drain(draining)
+
+    def await_workers(self, names: list[str]) -> list[WorkerStatus]:
+        """The workers that are up. At the start of a term, waits up to `WORKERS_WAIT_S` until all
+        of `names` have reported, or any worker if there are no names."""
+        until = self._began_at + WORKERS_WAIT_S
+        while time.monotonic() < until:
+            alive = {worker.name for worker in self.workers()}
+            if alive and alive.issuperset(names):
+                break
+            gevent.sleep(POLL_S)
+            if self._dispatcher.election.leader_info.term != self._term:
+                raise TermOver(self._term)  # the workers report to the next term
+        return self.workers()
+
+    def _await_idle(self, name: str) -> None:
+        """Wait until the end of the job's latest run is stored, and no other call creates, replaces
+        or removes the job."""
+        while name in self._reserved or (
+            name in self._records and self._records[name].run in self._dispatcher.closing
+        ):
+            gevent.sleep(POLL_S)
+
+    # Read-only calls -----------------------------------------------------------------------------
+
+    def record(self, name: str, sums: Callable[..., dict[str, Any]] = records.summed) -> JobRecord:
+        record = self._known(name)
+        run = self._dispatcher.runs.get(record.run)
+        scheduler = self._dispatcher.scheduler
+        if record.state is JobState.RUNNING and run and scheduler.knows(run.job):
+            progress = (one for reported in self._dispatcher.notes.values() for one in reported)
+            return records.refreshed(record, run, scheduler, progress, sums)
+        return record
+
+    def job_status(self, name: str) -> JobRecord:
+        """The record of one job, for readers, any number of which may watch it. If it has 100,000
+        tasks, its counters may be a few seconds old."""
+        record = self.record(name, self._recent_sums)
+        if record.state is not JobState.RUNNING:
+            self._sums.pop(name, None)
+        return record
+
+    def _recent_sums(self, run: Run, scheduler: Scheduler, status: JobStatus) -> dict[str, Any]:
+        """What `records.summed` returns, or has returned a moment ago."""
+        known = self._sums.get(run.spec.name)
+        if known and known.subjob == run.job and time.monotonic() < known.valid_until:
+            return known.fields
+        began_s = time.thread_time()
+        fields = records.summed(run, scheduler, status)
+        valid_s = (time.thread_time() - began_s) / SUMS_SHARE
+        self._sums[run.spec.name] = Sums(run.job, fields, time.monotonic() + valid_s)
+        return fields
+
+    def await_job(self, name: str, at_most_s: float) -> JobRecord:
+        """The record of one job as soon as it has ended, or after `at_most_s` or half a second,
+        whichever is shorter."""
+        deadline = time.monotonic() + min(HOLD_S, at_most_s)
+        while self._known(name).state is JobState.RUNNING:
+            left_s = deadline - time.monotonic()
+            if left_s <= 0:
+                break
+            self._dispatcher.run_ended.wait(left_s)
+        return self.job_status(name)
+
+    def jobs(self) -> list[JobRecord]:
+        """The records of all jobs, the oldest first."""
+        oldest_first = sorted(self._records.values(), key=lambda r: (r.created_at, r.name))
+        return [self.job_status(record.name) for record in oldest_first]
+
+    def history(self, name: str) -> list[JobRecord]:
+        """The records of a job's runs that have ended, the newest first. The times of their tasks
+        are in the store: see `mapreduce.jobs.store_keys`."""
+        self._known(name)
+        return self._blocking(history.runs, self._store, name)
+
+    def latest_tasks(self, name: str) -> list[PastTask]:
+        """The tasks of a job's current step that run, and the last ones that have run. The store
+        has those of earlier steps."""
+        run = self._dispatcher.runs.get(self._known(name).run)
+        scheduler = self._dispatcher.scheduler
+        if run is None or not scheduler.knows(run.job):
+            return []
+        return history.of_subjob(run.job, run.id, scheduler.latest_tasks(run.job))
+
+    def output(self, name: str) -> dict[str, Any]:
+        """The path and files of a job's output."""
+        record = self._known(name)
+        if record.state is not JobState.SUCCEEDED:
+            kept = f"; that of the job that it has replaced stays in {record.output!r}"
+            raise JobError(
+                f"job {name!r} has no output, it is {record.state.value}"
+                + (kept if record.replaces_output else "")
+            )
+        return self._blocking(records.describe_output, self._store, record.output)
+
+    def workers(self) -> list[WorkerStatus]:
+        """The workers that are up."""
+        return self._dispatcher.scheduler.workers()
+
+    def scoreboard(self) -> Scoreboard:
+        """All workers that have reported to this leader: what they run, the time of their last
+        report, their strikes."""
+        return self._dispatcher.scheduler.scoreboard()
+
+    def _known(self, name: str) -> JobRecord:
+        self._dispatcher.find(name)
+        if name not in self._records:
+            raise JobError(f"no job {name!r}; `mapreduce jobs` lists all jobs")
+        return self._records[name]
+
+    def _own(self, name: str) -> JobRecord:
+        """The record of a job that the caller wants to change. Raises `NotPermitted` if it is not
+        the caller's."""
+        record, who = self._known(name), caller.get()
+        if record.owner not in ("", who.name):
+            who.require(Role.ADMIN, f"change the job {name} of {record.owner}")
+        return record
+
+    def _checked_running(self, name: str) -> JobRecord:
+        record = self._own(name)
+        if record.state is not JobState.RUNNING:
+            raise JobError(f"job {name!r} is not running, it is {record.state.value}")
+        return record
+
+    def _running(self, name: str) -> Run:
+        """The run of a job that the scheduler has started."""
+        run = self._dispatcher.runs.get(self._checked_running(name).run)
+        if run is None or not self._dispatcher.is_running(run):
+            raise JobError(f"no task of job {name!r} is running yet")
+        return run
+
+    def _check_startable(self, record: JobRecord) -> None:
+        if record.state is JobState.RUNNING:
+            raise JobError(f"job {record.name!r} is running already; see `mapreduce status`")
+        if record.state is JobState.SUCCEEDED:
+            raise JobError(
+                f"job {record.name!r} has succeeded, its output is {record.output!r}; to run it "
+                f"again, replace it with `mapreduce run_job {record.name} --update`, or create a "
+                "job with another name and output"
+            )
+        self._check_workers()
+
+    def _check_workers(self) -> None:
+        if not self.workers():
+            raise NoWorker("no worker is alive; start one with `mapreduce up`")
+
+
+def _run_id(job: str) -> str:
+    return f"{job}-{secrets.token_hex(4)}"

@@ -1,0 +1,149 @@
+"""Follows the election: creates a `Term` when this master becomes leader, and discards it when the
+term ends."""
+
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+import gevent
+from gevent.event import Event
+
+from dynamo.config import MasterConfig
+from dynamo.errors import DynamoError
+from dynamo.store import Store
+from mapreduce.cluster.consensus.election import RESIGN_S, Election, LeaderInfo
+from mapreduce.cluster.consensus.raft_transport import ReadKey
+from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.cluster.master.worker_service import WorkerService
+from mapreduce.errors import NotLeader
+from mapreduce.scheduling.scheduler import Policy
+
+RETRY_S = 0.5
+
+
+class Term(NamedTuple):
+    """One term of this master: its dispatcher, and the calls that reach it."""
+
+    dispatcher: Dispatcher
+    requests: ClientService
+    reports: WorkerService
+
+
+class Leadership:
+    """Has the current term while the master `name` leads.
+
+    `masters` are all masters of `cluster`. Call `start` before use. Used in the hub only.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        masters: Sequence[MasterConfig],
+        store: Store,
+        policy: Policy | None = None,
+        read_key: ReadKey = lambda: None,
+        cluster: str = "",
+        sandboxed: bool = False,
+    ) -> None:
+        self._name = name
+        self._masters = {master.name: master for master in masters}
+        self._store = store
+        self._policy = policy
+        self._read_key = read_key
+        self._cluster = cluster
+        self._sandboxed = sandboxed
+        self._term: Term | None = None
+        self._failing_since = 0.0
+        """Since when it can't begin its term because the store does not answer; 0.0 if it can."""
+        self._changed = Event()
+        self._wake = gevent.get_hub().loop.async_()
+        self._election: Election | None = None
+        self._follower: gevent.Greenlet | None = None
+
+    def start(self) -> None:
+        """Join the election. Raises `NodeFailed` if that is not possible."""
+        self._wake.start(self._changed.set)
+        members = {master.name: master.election for master in self._masters.values()}
+        folder = self._masters[self._name].data
+        self._election = Election(
+            self._name, members, folder, self._wake.send, self._read_key, self._cluster
+        )
+        self._follower = gevent.spawn(self._follow, self._election)
+
+    def stop(self) -> None:
+        """End the term, and leave the election."""
+        if self._follower:
+            self._follower.kill()
+        self._end()
+        if self._election:
+            self._election.close()
+        self._wake.stop()
+        self._wake.close()
+
+    @property
+    def term(self) -> Term:
+        """The current term. Raises `NotLeader` if another master leads, or none."""
+        info = self.leader_info
+        if self._term is None or info.term != self._term.dispatcher.term:
+            leader = info.leader
+            known = leader in self._masters and leader != self._name
+            raise NotLeader(self._name, *((leader, self._masters[leader].address) if known else ()))
+        return self._term
+
+    @property
+    def leader_info(self) -> LeaderInfo:
+        """Which master leads, as far as this one knows. `term` is 0 unless it leads itself and is
+        ready for calls."""
+        if self._election is None or self._election.was_paused:
+            return LeaderInfo()
+        info = self._election.leader_info
+        return info if self._term else info._replace(term=0)
+
+    @property
+    def trouble(self) -> str:
+        """Why this master can't lead or vote; "" if it can."""
+        return self._election.trouble if self._election else ""
+
+    def _follow(self, election: Election) -> None:
+        """Begin and end terms as the election decides."""
+        while True:
+            self._changed.clear()
+            term = election.leader_info.term
+            if self._term and self._term.dispatcher.term != term:
+                self._end()
+            if term and not self._term:
+                self._begin(election, term)
+            else:
+                self._changed.wait()
+
+    def _begin(self, election: Election, term: int) -> None:
+        dispatcher = Dispatcher(
+            self._store, election, term, self._policy, self._name, sandboxed=self._sandboxed
+        )
+        try:
+            dispatcher.start()
+        except DynamoError as error:
+            self._log(f"can't start as leader of term {term}: {error}")
+            dispatcher.stop()
+            self._failing_since = self._failing_since or time.monotonic()
+            if time.monotonic() - self._failing_since > RESIGN_S:
+                election.resign()
+            self._changed.wait(RETRY_S)
+        else:
+            self._failing_since = 0.0
+            requests = ClientService(dispatcher, self._sandboxed)
+            self._term = Term(dispatcher, requests, WorkerService(dispatcher))
+            self._log(f"became leader in term {term}")
+
+    def _end(self) -> None:
+        if self._term:
+            ended, self._term = self._term, None
+            ended.dispatcher.stop()
+            self._log(f"lost leadership of term {ended.dispatcher.term}")
+
+    def _log(self, text: str) -> None:
+        with suppress(OSError):  # the log's disk may be full
+            print(f"master {self._name} {text}", file=sys.stderr, flush=True)

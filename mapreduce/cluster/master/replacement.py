@@ -1,0 +1,89 @@
+"""Puts a new job in the place of an old one of the same name.
+
+The old output stays. If the new job has the same folder, its commit replaces the output.
+
+Everything here blocks on the store, so the master calls it in threads.
+"""
+
+import contextlib
+import logging
+import secrets
+
+import msgspec
+
+from dynamo.errors import CorruptData, DynamoError
+from dynamo.store import Store
+from mapreduce.cluster import history, records
+from mapreduce.cluster.records import JobRecord
+from mapreduce.errors import JobError
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.scheduling.events import JobState
+from mapreduce.usercode.shipping import sidefiles
+
+log = logging.getLogger("mapreduce.master")
+
+
+class Replaced(msgspec.Struct, frozen=True, array_like=True):
+    """The job that is being replaced."""
+
+    record: JobRecord
+
+
+def check_replaceable(old: JobRecord, replace: bool = True) -> None:
+    """Raise if a new job can't replace the job `old`, which has the same name."""
+    if not replace:
+        raise records.name_taken(old.name)
+    if old.state is JobState.RUNNING:
+        raise JobError(
+            f"job {old.name!r} is running and can't be replaced: `mapreduce kill_job {old.name}` "
+            f"ends it, `mapreduce status {old.name} --wait` waits for it; or choose another name"
+        )
+
+
+def replace(store: Store, old: JobRecord, spec: JobSpec, code: bytes, term: int = 0) -> JobRecord:
+    """Store a job in the place of `old`, which does not run, and delete what is left of `old`.
+
+    The put of the new record replaces all of the old job at once. If it fails, or the master dies
+    before, `old` stays as it was. If the master dies after it, the next leader calls `finish`.
+    """
+    record = records.new(spec, secrets.token_hex(4))
+    replaces_output = records.replaces_output(store, spec, old)
+    record = msgspec.structs.replace(record, term=term, replaces_output=replaces_output)
+    replaced = Replaced(old)
+    items = records.description(spec, code, record.revision)
+    store.multi_put({**items, store_keys.replaced(spec.name): msgspec.json.encode(replaced)})
+    if not records.save(store, record):
+        records.save_first(store, record)
+    finish(store, record)
+    return record
+
+
+def finish(store: Store, record: JobRecord) -> None:
+    """Delete what is left of the job that `record` has replaced. The new job has not run yet."""
+    try:
+        if stored := store.get(store_keys.replaced(record.name)).value:
+            old = msgspec.json.decode(stored, type=Replaced).record
+            if old.revision != record.revision:  # else the record that replaces it was not stored
+                _forget(store, old, record)
+    except (DynamoError, OSError) as error:
+        log.warning("can't delete all of the replaced job %s: %s", record.name, error)
+
+
+def _forget(store: Store, old: JobRecord, record: JobRecord) -> None:
+    """Delete what is stored of `old`, except its last runs in the history, and side files that the
+    new job has too."""
+    spec, _ = records.read_description(store, record.name, record.revision)
+    with contextlib.suppress(CorruptData):  # such a job can only be replaced or removed
+        old_spec, _ = records.read_description(store, old.name, old.revision)
+        used = {side.path for side in spec.files + spec.modules}
+        unused = [one for one in old_spec.files + old_spec.modules if one.path not in used]
+        sidefiles.remove(store, msgspec.structs.replace(old_spec, files=tuple(unused), modules=()))
+    records.forget_latest_run(store, old.run)
+    replaced = store_keys.replaced(record.name)  # deleted last, so that all this can be repeated
+    current = records.description(spec, b"", record.revision)
+    history.forget_old_runs(store, spec.name)
+    past = store.list(store_keys.past_run(spec.name))
+    kept = {store_keys.status(spec.name), replaced, *current, *past}
+    store.multi_delete(set(store.list(store_keys.of_job(spec.name))) - kept)
+    store.delete(replaced)

@@ -1,0 +1,244 @@
+"""The master process and the calls that it serves over zerorpc.
+
+The master stores no data and runs no user code: it never unpickles, and parses source files without
+executing them.
+"""
+
+import functools
+import inspect
+import ipaddress
+import logging
+import signal
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any, get_origin
+
+import gevent
+import msgspec
+from gevent.event import Event
+from zmq.error import ZMQError
+
+from dynamo import people
+from dynamo.config import MasterConfig
+from dynamo.errors import NodeFailed, RequestError
+from dynamo.keyfiles import Role
+from dynamo.net.identity import Identity
+from dynamo.net.server import exporter
+from dynamo.net.transport.access import access_control, caller
+from dynamo.net.transport.rpc import Server, allow_connections
+from dynamo.net.transport.sockets import shared
+from dynamo.store import Store
+from mapreduce.cluster import messages
+from mapreduce.cluster.master import metrics as master_metrics
+from mapreduce.cluster.master import plain_spec
+from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.cluster.master.departures import Departures
+from mapreduce.cluster.master.leadership import Leadership
+from mapreduce.cluster.master.report_forwarder import ReportForwarder
+from mapreduce.cluster.master.threads import Threads
+from mapreduce.errors import NotLeader
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.scheduling.scheduler import Policy
+
+log = logging.getLogger("mapreduce.master")
+
+CALL_LIMIT_BYTES = 32 << 20
+"""The largest calls are reports of workers that could not reach a master for long. Code has at most
+8 MiB."""
+
+Call = Callable[..., Any]
+
+CALLS_OF_USERS = {
+    Role.READER: "job_status await_job jobs history latest_tasks output workers await_workers "
+    "scoreboard",
+    Role.USER: "submit_job new_job replace_job run_job kill_job kill_task pause_job resume_job "
+    "remove_job",
+    Role.ADMIN: "drain_worker",
+}
+"""The methods of `ClientService` that are served, by the role that they need."""
+
+
+def _call(role: Role) -> Callable[[Call], Call]:
+    """A call for those who have `role`. One with wrong arguments is rejected, with an error that
+    shows the right ones. A job's specification is a dict in a call."""
+
+    def checked(method: Call) -> Call:
+        _, *takes = inspect.signature(method).parameters.values()
+        kinds = [
+            dict if p.annotation is JobSpec else get_origin(p.annotation) or p.annotation
+            for p in takes
+        ]
+        types = ", ".join(f"{p.name}: {kind.__name__}" for p, kind in zip(takes, kinds))
+
+        @functools.wraps(method)
+        def call(self: Any, *args: Any) -> Any:
+            caller.get().require(role, f"call {method.__name__}")
+            if len(args) != len(kinds) or not all(map(isinstance, args, kinds)):
+                given = ", ".join(type(arg).__name__ for arg in args) or "nothing"
+                raise RequestError(f"the call is {method.__name__}({types}), it was given {given}")
+            return _with_spec(method, self, *args) if dict in kinds else method(self, *args)
+
+        return call
+
+    return checked
+
+
+class MasterService:
+    """The master's calls. zerorpc publishes every public attribute of this object.
+
+    All except `report` and `relay` are plain calls for any zerorpc client in any language. Those of
+    users are answered by the `ClientService` of the current term; the dicts that they return have
+    the fields of its results. A call that fails returns an error with the reason, and has changed
+    nothing.
+    """
+
+    def __init__(self, name: str, leadership: Leadership) -> None:
+        self._name = name
+        self._leadership = leadership
+        self._forwarder = ReportForwarder()
+        for role, names in CALLS_OF_USERS.items():
+            for method in names.split():
+                setattr(self, method, self._of_term(_call(role)(getattr(ClientService, method))))
+
+    def _of_term(self, method: Call) -> Call:
+        """A call of a method of the current term's `ClientService`."""
+
+        @functools.wraps(method)
+        def call(*args: Any) -> Any:
+            return msgspec.to_builtins(method(self._leadership.term.requests, *args))
+
+        return call
+
+    @_call(Role.READER)
+    def leader(self) -> dict[str, Any]:
+        """Which master leads. "master" is this master's name, "leads" whether it leads itself,
+        "term" its term, "leader" the name of the leading master or "", and "trouble" why this one
+        can't lead or vote, or "". Standbys answer this call too."""
+        term, leader = self._leadership.leader_info
+        return {
+            "master": self._name,
+            "leads": term > 0,
+            "term": term,
+            "leader": leader,
+            "trouble": self._leadership.trouble,
+        }
+
+    @_call(Role.SERVER)
+    def report(self, report: bytes) -> bytes:
+        """For workers only: takes a report and returns its reply; see
+        `mapreduce.cluster.messages`."""
+        return self._reply(report)
+
+    @_call(Role.SERVER)
+    def relay(self, report: bytes) -> bytes:
+        """For workers that can't reach the leading master: a standby forwards their report."""
+        try:
+            return self._reply(report)
+        except NotLeader as error:
+            if not error.address:
+                raise
+            return self._forwarder.report(error.address, report)
+
+    def _reply(self, report: bytes) -> bytes:
+        reply = self._leadership.term.reports.report(messages.decode_report(report))
+        _ = self._leadership.term  # raises if the term has ended while the report was held
+        return messages.encode(reply)
+
+
+def _with_spec(method: Call, service: ClientService, fields: dict[str, Any], code: bytes) -> Any:
+    """Call a method that creates a job. The reply and the log get the warnings about `fields`."""
+    spec, warnings = plain_spec.read(fields, caller.get().name)
+    record = msgspec.to_builtins(method(service, spec, code))
+    for warning in warnings:
+        log.warning("job %r: %s", spec.name, warning)
+    return {**record, "warnings": warnings} if warnings else record
+
+
+# The process -------------------------------------------------------------------------------------
+
+
+def serve(
+    me: MasterConfig,
+    masters: Sequence[MasterConfig],
+    store: Store,
+    ready: Callable[[], None],
+    policy: Policy | None = None,
+    trusted_network: bool = False,
+    cluster: str = "",
+    sandboxed: bool = False,
+) -> None:
+    """Run the master `me`, one of `masters`, in this process until SIGTERM or SIGINT.
+
+    `ready` is called once it accepts calls; a leader may be elected only later. With
+    `trusted_network`, or with keys, it may listen on addresses that other machines can reach.
+    `cluster` is the cluster's name. `sandboxed` says that all workers run tasks in a sandbox.
+    Raises `NodeFailed` if it can't listen or use its folder.
+    """
+    logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs each error that it returns
+    allow_connections()
+    context = shared()
+    context.cluster = Identity(cluster)
+    host, _, port = me.address.rpartition(":")
+    for address in (
+        () if trusted_network or context.key else (me.address, *filter(None, [me.election]))
+    ):
+        check_loopback(me.name, address.rpartition(":")[0])
+    reading = Threads(1)
+    leadership = Leadership(
+        me.name, masters, store, policy, lambda: context.key, cluster, sandboxed
+    )
+    exporter.serve(
+        f"master {me.name}",
+        me.metrics,
+        master_metrics.METRICS,
+        lambda: master_metrics.figures(me.name, leadership),
+    )
+    access = access_control(context, lambda: reading.call(store.get, people.KEY).values)
+    rpc = Server(MasterService(me.name, leadership), CALL_LIMIT_BYTES, access=access)
+    stopped = Event()
+
+    def on_closed(connection: int) -> None:
+        with suppress(NotLeader):
+            leadership.term.reports.connection_closed(connection)
+
+    departures = Departures(rpc._socket, context, on_closed)
+    try:
+        _listen(rpc, me.name, host, int(port))
+        leadership.start()
+        calls = gevent.spawn(rpc.run)
+        calls.link(lambda _: stopped.set())
+        for number in (signal.SIGTERM, signal.SIGINT):
+            gevent.signal_handler(number, stopped.set)
+        ready()
+        stopped.wait()
+        if calls.exception is not None:
+            raise NodeFailed(f"master {me.name} stops, its port failed: {calls.exception}")
+        calls.kill()
+    finally:
+        leadership.stop()
+        departures.close()
+        rpc.close()
+        reading.close()
+
+
+def check_loopback(name: str, host: str) -> None:
+    """Raise unless only this machine can reach `host`."""
+    try:
+        loopback = ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        loopback = host == "localhost"
+    if not loopback:
+        raise NodeFailed(
+            f"master {name} does not listen on {host}: servers don't authenticate clients, so "
+            "anyone who reaches the port could run code; use a loopback address such as 127.0.0.1"
+        )
+
+
+def _listen(rpc: Server, name: str, host: str, port: int) -> None:
+    try:
+        rpc.listen(f"{'127.0.0.1' if host == 'localhost' else host}:{port}")
+    except ZMQError as error:
+        raise NodeFailed(
+            f"master {name} can't listen on {host}:{port}: {error}; stop what uses the port, "
+            "or give the master another address in cluster.ini"
+        ) from error

@@ -1,0 +1,1 @@
+"""The worker: gets tasks from the leading master, runs them, and reports their results."""

@@ -1,0 +1,375 @@
+"""The worker: gets tasks from the master, runs them in child processes, and reports their results.
+
+One greenlet decides when to report. One report is always in flight: the master holds it until it
+has assignments. When attempts end, the worker sends a second report immediately, with all results
+since the last one. It keeps results until a master has accepted them.
+"""
+
+import contextlib
+import logging
+import queue
+import secrets
+import signal
+import sys
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import gevent
+import msgspec
+import zerorpc
+from gevent.event import Event
+
+from dynamo.errors import DynamoError
+from dynamo.net.identity import Identity
+from dynamo.net.server import exporter
+from dynamo.net.transport.connection import Connection, ConnectionLost
+from dynamo.net.transport.rpc import allow_connections
+from dynamo.net.transport.sockets import shared
+from dynamo.store import Store
+from mapreduce.cluster import serverlog
+from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode
+from mapreduce.cluster.serverlog import ServerLog
+from mapreduce.cluster.worker import metrics as worker_metrics
+from mapreduce.cluster.worker.log_aggregation import LogAggregator
+from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
+from mapreduce.processes.executor import Executor, Outcome
+from mapreduce.processes.process import OpenEndpoint
+from mapreduce.scheduling.events import AttemptId
+
+ANSWER_TIMEOUT_S = 1.5
+"""A master that is up answers within `messages.HOLD_S`, half a second."""
+SILENT_TIMEOUT_S = 0.8
+"""For a master that did not answer the last time: another may lead by now."""
+RETRY_S = 0.3
+POLL_S = 0.25
+"""How often it checks whether prefetched tasks would wait too long for a slot."""
+GOODBYE_TIMEOUT_S = 1.0
+CONCURRENT_REPORTS = 2
+"""One that the master holds, and one with new results."""
+
+
+def serve(
+    name: str,
+    node: str,
+    slots: int,
+    masters: Sequence[str],
+    open_store: Callable[[], Store],
+    ready: Callable[[], None] = lambda: None,
+    host: str = "",
+    allowance: WorkerLimits = UNLIMITED,
+    open_store_inside: Callable[[], Store] | None = None,
+    open_gate: OpenEndpoint | None = None,
+    metrics: str = "",
+    cluster: str = "",
+) -> None:
+    """Run the worker `name` in this process until SIGTERM or SIGINT.
+
+    `node` is the store node on its host, `host` the address of its machine, `masters` the addresses
+    of all masters. `ready` is called once the leading master has accepted a report; the worker
+    tries all masters until one leads. `open_store` is pickled for the child processes. Sandboxed
+    ones get `open_store_inside` instead, which uses the endpoint that `open_gate` opens for each.
+    `allowance` limits what tasks may use of this machine. `metrics` is the address of the worker's
+    metrics, "" for none. `cluster` is the cluster's name.
+    """
+    logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs errors of calls we repeat
+    allow_connections()
+    shared().cluster = Identity(cluster)
+    worker = TaskServer(
+        name, node, slots, masters, open_store, ready, host, allowance, open_store_inside, open_gate
+    )
+    exporter.serve(f"worker {name}", metrics, worker_metrics.METRICS, worker.status)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        gevent.signal_handler(number, worker.stop)
+    worker.run()
+
+
+class TaskServer:
+    """One worker. Used in the hub of the thread that creates it."""
+
+    def __init__(
+        self,
+        name: str,
+        node: str,
+        slots: int,
+        masters: Sequence[str],
+        open_store: Callable[[], Store],
+        ready: Callable[[], None],
+        host: str = "",
+        allowance: WorkerLimits = UNLIMITED,
+        open_store_inside: Callable[[], Store] | None = None,
+        open_gate: OpenEndpoint | None = None,
+    ) -> None:
+        self._name, self._node, self._slots, self._host = name, node, slots, host
+        self._masters = deque(masters)
+        """Their addresses; the first is called next."""
+        self._failed_calls = 0
+        """How many calls in a row no leader has accepted."""
+        self._is_relayed = False
+        """True while a standby forwards the reports to the leader."""
+        self._silent: set[str] = set()
+        """Masters that did not answer the last call."""
+        self._term = 0
+        """The newest term in which a master has replied."""
+        self._ready: Callable[[], None] | None = ready
+        self._allowance = allowance
+        self._open_store_inside = open_store_inside or open_store
+        self._open_gate = open_gate
+        self._store = open_store()
+        self._session = secrets.token_hex(8)
+        self._server_log = ServerLog(f"worker-{name}", self._session)
+        self._number = 0
+        self._client: Connection | None = None
+        self._last_clients: dict[str, Connection] = {}
+        """The last connection to each master that did not accept a report. It stays open until
+        there is another: a master considers a worker without a connection lost."""
+        self._last_problem = ""
+        self._active: set[AttemptId] = set()
+        """Attempts that were accepted and have not ended."""
+        self._unsent: list[Outcome] = []
+        self._unconfirmed: dict[int, list[Outcome]] = {}
+        """Results that are not known to be in the journal, by the number of their report: the next
+        leader may need them again."""
+        self._returned: list[AttemptId] = []
+        self._missed_updates: set[AttemptId] = set()
+        """Reduces that started early and may have missed an update."""
+        self._in_flight = 0
+        """How many reports have no reply yet."""
+        self._stopping = False
+        self._draining = False
+        self._changed = Event()
+        self._done: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
+        self._wake = gevent.get_hub().loop.async_()
+        self._wake.start(self._changed.set)
+
+    def stop(self) -> None:
+        """Make `run` return."""
+        self._stopping = True
+        self._changed.set()
+
+    def status(self) -> dict[str, Any]:
+        """The figures for `worker_metrics`."""
+        return {
+            "name": self._name,
+            "node": self._node,
+            "slots": self._slots,
+            "tasks": len(self._active),
+            "unconfirmed": len(self._unsent) + sum(map(len, self._unconfirmed.values())),
+            "has_master": self._term > 0 and not self._failed_calls,
+        }
+
+    def run(self) -> None:
+        """Work until `stop`; then end all child processes and send the last report."""
+        try:
+            with Executor(
+                self._slots,
+                self._open_store_inside,
+                self._on_done,
+                place=f"worker {self._name}",
+                allowance=self._allowance,
+                open_gate=self._open_gate,
+            ) as executor:
+                self._executor = executor
+                self._logs = LogAggregator(self._store, executor.printed, self._server_log)
+                self._logs.start()
+                while not self._stopping:
+                    self._changed.clear()
+                    self._collect()
+                    has_news = self._unsent or self._returned or self._missed_updates
+                    if not self._in_flight or (has_news and self._in_flight < CONCURRENT_REPORTS):
+                        self._in_flight += 1
+                        gevent.spawn(self._report)
+                    self._changed.wait(POLL_S)
+            self._say_goodbye()
+            self._logs.stop()
+        finally:
+            if close := getattr(self._store, "close", None):
+                close()
+            self._wake.stop()
+            self._wake.close()
+            for client in (self._client, *self._last_clients.values()):
+                if client is not None:
+                    client.close()
+
+    def _on_done(self, outcome: Outcome) -> None:
+        """Called in a thread of the executor."""
+        self._done.put(outcome)
+        self._wake.send()
+
+    def _collect(self) -> None:
+        """Collect the attempts that have ended or were returned; store the logs of those that have
+        ended."""
+        while not self._done.empty():
+            outcome = self._done.get()
+            self._active.discard(outcome.attempt)
+            self._log(outcome.attempt, _how_it_ended(outcome))
+            self._unsent.append(msgspec.structs.replace(outcome, output=""))
+            self._logs.ended(outcome)
+        returned = self._executor.return_prefetched()
+        self._active.difference_update(returned)
+        self._returned += returned
+        for attempt in returned:
+            self._log(attempt, "returned: no free slot soon")
+
+    # Reports to the master -----------------------------------------------------------------------
+
+    def _report(self) -> None:
+        """Send a report and carry out the reply. What no master accepted is sent again."""
+        finished, self._unsent = self._unsent, []
+        report, address = self._next_report(finished), self._masters[0]
+        answered_before = list(self._unconfirmed)
+        relayed = self._is_relayed or self._tries_standby
+        try:
+            timeout_s = SILENT_TIMEOUT_S if address in self._silent else ANSWER_TIMEOUT_S
+            reply = self._call("relay" if relayed else "report", report, timeout_s)
+        except (ConnectionLost, zerorpc.TimeoutExpired):
+            self._silent.add(address)
+            self._not_accepted(
+                report, address, f"no master answers at {address}; trying the next one"
+            )
+        except (zerorpc.RemoteError, DynamoError) as error:
+            self._silent.discard(address)
+            reason = getattr(error, "msg", error)
+            self._not_accepted(report, address, f"the master rejected a report: {reason}")
+        else:
+            if reply.term < self._term:
+                self._not_accepted(report, address, f"the master at {address} no longer leads")
+            else:
+                self._last_problem, self._failed_calls, self._is_relayed = "", 0, relayed
+                self._silent.discard(address)
+                self._accepted(report, reply, answered_before)
+                self._carry_out(reply)
+        finally:
+            self._in_flight -= 1
+            self._changed.set()
+
+    @property
+    def _tries_standby(self) -> bool:
+        """True in every second round of failed calls to all masters: the leader may be reachable
+        through a standby only."""
+        return len(self._masters) > 1 and self._failed_calls // len(self._masters) % 2 == 1
+
+    def _accepted(self, report: Report, reply: ReportReply, answered_before: list[int]) -> None:
+        """Keep the results of a report until they are `journaled`. `answered_before` are the
+        numbers of the reports that had a reply when this one was sent: `journaled` covers only
+        these."""
+        if reply.term > self._term:
+            self._term = reply.term
+            self._log_to_all(f"following the master of term {reply.term}")
+            self._missed_updates.update(self._executor.early)
+            self._unsent[:0] = [
+                outcome for outcomes in self._unconfirmed.values() for outcome in outcomes
+            ]
+            self._unconfirmed.clear()
+        for number in answered_before:
+            if number <= reply.journaled:
+                self._unconfirmed.pop(number, None)
+        if report.finished:
+            self._unconfirmed[report.number] = list(report.finished)
+        if self._ready:
+            ready, self._ready = self._ready, None
+            ready()
+
+    def _not_accepted(self, report: Report, address: str, reason: str) -> None:
+        """Keep the contents of a report for the next one, and try the next master."""
+        self._unsent[:0], self._returned[:0] = report.finished, report.returned
+        self._missed_updates.update(self._executor.early)
+        self._log_once(reason)
+        self._failed_calls, self._is_relayed = self._failed_calls + 1, False
+        if self._masters[0] == address:
+            self._masters.rotate(-1)
+            self._replace_client(address, self._client)
+        gevent.sleep(RETRY_S / len(self._masters))
+
+    def _next_report(self, finished: list[Outcome], goodbye: bool = False) -> Report:
+        self._number += 1
+        returned, self._returned = self._returned, []
+        missed_updates = self._missed_updates.intersection(self._executor.early)
+        self._missed_updates = set()
+        return Report(
+            worker=self._name,
+            node=self._node,
+            host=self._host,
+            slots=self._slots,
+            session=self._session,
+            number=self._number,
+            term=self._term,
+            running=tuple(sorted(self._active)),
+            finished=tuple(finished),
+            returned=tuple(returned),
+            missed_updates=tuple(missed_updates),
+            prefetch=0 if goodbye else self._executor.prefetch,
+            progress=() if goodbye else self._executor.progress,
+            draining=self._draining,
+            goodbye=goodbye,
+        )
+
+    def _carry_out(self, reply: ReportReply) -> None:
+        if self._stopping:
+            return
+        if reply.drain is not None:
+            self._draining = reply.drain
+        for attempt in reply.kill:
+            self._executor.kill(attempt)
+            self._active.discard(attempt)
+            self._log(attempt, "killed on the master's request")
+        subjobs = {subjob.name: subjob for subjob in reply.phases}
+        for task in reply.run:
+            if task.attempt not in self._active:
+                self._active.add(task.attempt)
+                self._log(task.attempt, "accepted")
+                self._executor.start(subjobs[task.attempt.task.job], task)
+        missed = (
+            update.attempt
+            for update in reply.map_output_updates
+            if not self._executor.update_reduce(update)
+        )
+        self._missed_updates.update(missed)
+
+    def _log(self, attempt: AttemptId, event: str) -> None:
+        self._server_log.log(attempt.task.job, f"{serverlog.name(attempt)} {event}")
+        if not self._active:
+            self._logs.flush_soon()
+
+    def _log_to_all(self, text: str) -> None:
+        """Log a line for each run that has attempts here."""
+        for subjob in {attempt.task.job for attempt in self._active}:
+            self._server_log.log(subjob, text)
+
+    def _say_goodbye(self) -> None:
+        """Send the last report, so that the master need not wait for a timeout."""
+        self._collect()
+        with contextlib.suppress(zerorpc.TimeoutExpired, zerorpc.RemoteError, DynamoError):
+            method = "relay" if self._is_relayed else "report"
+            self._call(method, self._next_report(self._unsent, goodbye=True), GOODBYE_TIMEOUT_S)
+
+    def _call(self, method: str, report: Report, timeout_s: float) -> ReportReply:
+        address = self._masters[0]
+        client = self._client = self._client or Connection(address, timeout_s, shared())
+        try:
+            return decode_reply(client(method, encode(report), timeout_s=timeout_s))
+        except (ConnectionLost, zerorpc.TimeoutExpired):
+            self._replace_client(address, client)  # after a timeout it may hang
+            raise
+
+    def _replace_client(self, address: str, client: Connection | None) -> None:
+        """Use another connection for the next report."""
+        if client is not None and client is self._client:
+            self._client = None
+            if last := self._last_clients.pop(address, None):
+                last.close()
+            self._last_clients[address] = client
+
+    def _log_once(self, problem: str) -> None:
+        """Log a problem unless it was the last one: calls are repeated several times a second."""
+        if problem != self._last_problem:
+            self._last_problem = problem
+            self._log_to_all(problem)
+            with contextlib.suppress(OSError):  # the log's disk may be full
+                print(f"worker {self._name}: {problem}", file=sys.stderr, flush=True)
+
+
+def _how_it_ended(outcome: Outcome) -> str:
+    if outcome.result is not None:
+        return "done"
+    return f"failed: {serverlog.error_summary(outcome.error)}"

@@ -1,0 +1,179 @@
+"""`Cluster`: access to a running cluster and its jobs from a Python program.
+
+`Job.run(..., runner="cluster")` calls `Cluster.run`.
+"""
+
+import contextlib
+import fnmatch
+import os
+import secrets
+import tempfile
+import weakref
+from pathlib import Path
+from typing import Any, Protocol
+
+import msgspec
+
+from dynamo import files
+from dynamo.errors import DynamoError
+from dynamo.finalizers import in_a_thread
+from dynamo.interrupts import OneLineInterrupt
+from mapreduce.cluster.connection import Record
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.runners.cluster import notebook
+from mapreduce.runners.cluster.connections import Connections
+from mapreduce.runners.cluster.handle import JobHandle
+from mapreduce.runners.result import Progress, RunResult
+from mapreduce.usercode.shipping import modules, sidefiles
+
+TEMPORARY = "/tmp/mapreduce"
+"""The folder in the store for outputs without a name."""
+
+
+class Submittable(Protocol):
+    """A job that can be submitted: see `mapreduce.Job`."""
+
+    name: str
+
+    def pickled(self, *inputs: Any, output: str, as_objects: bool) -> tuple[JobSpec, bytes]:
+        """The job's specification and its code, for other machines."""
+
+
+class Cluster:
+    """The cluster in the configuration file `path`, with its jobs and its store.
+
+    `key` is the path of a key file, by default the one that the environment variable DYNAMO_KEY
+    names, or that of the cluster's servers if it is on this machine. `cluster.store` is a client of
+    the store (`dynamo.net.client.Client`), for inputs and outputs. `close` closes the connections.
+    Otherwise they are closed when the cluster and all its handles and results are
+    garbage-collected. Raises `ConfigError` if the file is not valid or has no master.
+    """
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str] = "cluster.ini",
+        *,
+        key: str | os.PathLike[str] | None = None,
+    ) -> None:
+        self._to = Connections(path, key)
+        self.config = self._to.config
+        self.store = self._to.store
+        self._master = self._to.master
+
+    def close(self) -> None:
+        """Close the connections. Jobs continue."""
+        self._to.close()
+
+    def __enter__(self) -> "Cluster":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    # Jobs ----------------------------------------------------------------------------------------
+
+    def submit(
+        self,
+        job: Submittable,
+        *inputs: Any,
+        output: str | Path | None = None,
+        name: str | None = None,
+    ) -> JobHandle:
+        """Start a job and return immediately. `inputs` are paths in the store.
+
+        The default for `name` is a new name that begins with `job.name`. Without an `output`, the
+        pairs are stored as objects in the folder /tmp/mapreduce/NAME. Raises `JobError` if the job
+        is not valid; then nothing has changed.
+        """
+        name = name or f"{job.name[:90]}-{secrets.token_hex(4)}"
+        folder = f"{TEMPORARY}/{name}" if output is None else str(output)
+        spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
+        self._create(msgspec.structs.replace(spec, name=name), code)
+        return self._handle(name)
+
+    def _create(self, spec: JobSpec, code: bytes) -> None:
+        if spec.files or spec.modules:
+            sidefiles.check_files(spec)
+            with tempfile.TemporaryDirectory() as folder:
+                spec = sidefiles.uploaded(modules.zipped(spec, Path(folder)), self.store)
+        try:
+            self._master.submit_job(spec, code)
+        except DynamoError:
+            sidefiles.remove(self.store, spec)
+            raise
+
+    @OneLineInterrupt()
+    def run(
+        self,
+        job: Submittable,
+        *inputs: Any,
+        output: str | Path | None = None,
+        progress: Progress | bool | None = None,
+    ) -> RunResult:
+        """Run a job and wait for its end. Without an `output`, the pairs are deleted when the
+        result is garbage-collected. If the wait is interrupted, the job is killed. Raises
+        `JobFailed`."""
+        running = self.submit(job, *inputs, output=output)
+        try:
+            running.wait(progress=progress, printed=True)
+            result = running.results()
+        except BaseException as error:
+            with contextlib.suppress(DynamoError):
+                running.kill()
+            if isinstance(error, KeyboardInterrupt):
+                # A new one: the old one says that the job is still running.
+                raise KeyboardInterrupt(f"job {running.name} was killed") from None
+            raise
+        finally:
+            with contextlib.suppress(DynamoError):
+                running.forget_files()
+        if output is None:
+            weakref.finalize(result, in_a_thread, _remove_files, self._to, result.output)
+        return result
+
+    def job(self, name: str) -> JobHandle:
+        """The job `name`. Raises `JobError` if it does not exist."""
+        self._master.job_status(name)
+        return self._handle(name)
+
+    def jobs(self, name: str = "*", state: str | None = None) -> list[JobHandle]:
+        """The jobs whose names match the pattern `name`, the oldest first. `state` selects those in
+        one state."""
+        return [self._handle(record["name"]) for record in self._records(name, state)]
+
+    def workers(self) -> list[dict[str, Any]]:
+        """The live workers, each with the fields of `mapreduce.scheduling.status.WorkerStatus`."""
+        return self._master.workers()
+
+    def scoreboard(self) -> dict[str, Any]:
+        """All workers that the leader knows, with their tasks, last reports and strikes, as in
+        `mapreduce.scheduling.status.Scoreboard`."""
+        return self._master.scoreboard()
+
+    def drain(self, worker: str, undo: bool = False) -> None:
+        """Assign no further tasks to a worker, for example before its machine is stopped. `undo`
+        reverses this."""
+        self._master.drain_worker(worker, not undo)
+
+    def _records(self, name: str = "*", state: str | None = None) -> list[Record]:
+        return [
+            record
+            for record in self._master.jobs()
+            if fnmatch.fnmatchcase(record["name"], name) and state in (None, record["state"])
+        ]
+
+    def _handle(self, name: str) -> JobHandle:
+        return JobHandle(name, self._to)
+
+    def __repr__(self) -> str:
+        return f"<Cluster {self.config.path}>"
+
+    def _repr_html_(self) -> str:
+        return notebook.jobs(reversed(self._records()))
+
+
+def _remove_files(to: Connections, folder: str) -> None:
+    """Delete a temporary output in the background. If the connections are closed, it is kept."""
+    with contextlib.suppress(DynamoError):
+        for path in files.paths_under(to.store, folder) if to.is_open else ():
+            files.remove(to.store, path)

@@ -1,0 +1,201 @@
+"""A handle for a job on a cluster, to control it and to read its results at any time."""
+
+import contextlib
+import functools
+import math
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import msgspec
+
+from dynamo.interrupts import OneLineInterrupt
+from mapreduce.cluster import history, records
+from mapreduce.cluster.connection import Record
+from mapreduce.cluster.history import PastTask
+from mapreduce.cluster.records import JobRecord
+from mapreduce.data import outputs
+from mapreduce.errors import JobFailed
+from mapreduce.jobs.summary import summarise
+from mapreduce.runners import bars
+from mapreduce.runners.cluster import logs, notebook, polling
+from mapreduce.runners.cluster.connections import Connections
+from mapreduce.runners.cluster.logs import Log
+from mapreduce.runners.output_decoder import decoder_for
+from mapreduce.runners.result import Progress, RunResult
+from mapreduce.scheduling.events import JobState
+from mapreduce.scheduling.status import JobStatus
+from mapreduce.usercode.shipping import sidefiles
+
+
+class JobHandle:
+    """The job `name` of a cluster.
+
+    Every call asks the master, so a handle never gets out of date, and several programs can have
+    handles for the same job. Calls raise `JobError` if the state of the job does not allow them,
+    and `Unreachable` if no master answers.
+    """
+
+    def __init__(self, name: str, to: Connections) -> None:
+        self.name = name
+        self._to = to
+        self._master = to.master
+        self._store = to.store
+
+    def record(self) -> Record:
+        """The master's complete record of the job, as in `mapreduce status --json`."""
+        return self._master.job_status(self.name)
+
+    def status(self) -> JobStatus:
+        """The status of the job. Times are in seconds since 1970."""
+        return _as_status(self.record())
+
+    @property
+    def counters(self) -> dict[str, int]:
+        """The total counters of all finished tasks, including those of the user. Each task counts
+        once."""
+        counters: dict[str, int] = self.record()["counters"]
+        return counters
+
+    def wait(
+        self,
+        timeout_s: float | None = None,
+        progress: Progress | bool | None = None,
+        *,
+        printed: bool = False,
+    ) -> JobStatus:
+        """Wait until the job has ended, or for `timeout_s`.
+
+        `progress` is a function to call with the status, or True for progress bars. Notebooks show
+        bars by default. `printed` shows on stderr what the tasks print. Ctrl-C stops the wait, but
+        not the job. If no master answers, the wait continues for up to ten seconds.
+        """
+        show_logs = logs.ShownLogs(self._store) if printed else lambda record: None
+        with self._shown(progress) as show_progress:
+
+            def show(record: Record) -> None:
+                show_progress(record)
+                show_logs(record)
+
+            return _as_status(self._awaited(math.inf if timeout_s is None else timeout_s, show))
+
+    @OneLineInterrupt()
+    def _awaited(self, timeout_s: float, show: Callable[[Record], object]) -> Record:
+        """Wait for the end of the job and call `show` with each record. Returns the last one."""
+        deadline = time.monotonic() + timeout_s
+
+        def ask() -> Record:
+            return self._master.await_job(self.name, max(0.0, deadline - time.monotonic()))
+
+        try:
+            for record in polling.records(ask):
+                show(record)
+                if time.monotonic() > deadline:
+                    break
+            return record
+        except KeyboardInterrupt as interrupt:
+            interrupt.add_note(
+                f"job {self.name} is still running; Cluster(...).job({self.name!r}) returns its "
+                "handle, whose kill() ends it"
+            )
+            raise
+
+    @contextlib.contextmanager
+    def _shown(self, progress: Progress | bool | None) -> Iterator[Callable[[Record], object]]:
+        """Yields the function that shows the progress of the job."""
+        if notebook.is_here() and not callable(progress) and progress is not False:
+            with notebook.live(self.record()) as show:
+                yield show
+        else:
+            with bars.progress_callback(progress) as show_status:
+                yield lambda record: show_status(_as_status(record))
+
+    def run(self) -> JobStatus:
+        """Start the job again after it has failed or was killed."""
+        return _as_status(self._master.run_job(self.name))
+
+    def kill(self, task: str | None = None) -> JobStatus:
+        """Kill the job: end its processes and delete its intermediate data. With `task`, such as
+        "map-00003", kill only the running attempts of that task, which then starts again."""
+        if task is None:
+            return _as_status(self._master.kill_job(self.name))
+        return _as_status(self._master.kill_task(self.name, task))
+
+    def pause(self) -> JobStatus:
+        """Start no further tasks of the job. Running tasks continue."""
+        return _as_status(self._master.pause_job(self.name))
+
+    def resume(self) -> JobStatus:
+        """Continue a paused job."""
+        return _as_status(self._master.resume_job(self.name))
+
+    def remove(self, output: bool = False) -> None:
+        """Delete everything about the job, including its logs and history, and with `output` also
+        its output. A running job can't be removed."""
+        self._master.remove_job(self.name, output)
+
+    def results(self, *, trust: bool = False) -> RunResult:
+        """Wait for the end of the job and return its output. Raises `JobFailed` with the remote
+        traceback if it has not succeeded.
+
+        Pickled pairs of another person's job load only if they are plain data. `trust` loads any
+        objects, and so lets that person run code in this process. Pickled files that the job did
+        not write never load: reading them raises `OutputChanged`.
+        """
+        record = self._awaited(math.inf, lambda record: None)
+        if record["state"] != JobState.SUCCEEDED:
+            raise JobFailed(self.name, record["state"], record["error"])
+        output = outputs.open_output("store", record["output"], self._store)
+        parts = record.get("output_parts") or list(filter(outputs.holds_output, output.names()))
+        decoder = decoder_for(self._store, record, self._to.person, trust)
+        decoder.check_names(parts)
+        return RunResult(
+            record["output"],
+            record["output_format"],
+            _summary(record),
+            parts,
+            functools.partial(_read, self._to, record["output"]),
+            # The record counts the pairs of named outputs too.
+            None if record["counters"].get("named_output_records") else record["output_records"],
+            decoder,
+        )
+
+    def logs(self, task: str | None = None) -> list[Log]:
+        """The task logs of the latest run: what its attempts printed. `task` selects a kind, a task
+        or an attempt, such as "map", "map-00003" or "map-00003.1"."""
+        run = self.record()["run"]
+        return list(logs.read(self._store, run, task)) if run else []
+
+    def history(self) -> list[JobRecord]:
+        """The records of the job's finished runs, the newest first."""
+        return history.runs(self._store, self.name)
+
+    def past_tasks(self, run: str | None = None) -> list[PastTask]:
+        """The tasks of a finished run with their attempts: when and where each ran, and how it
+        ended. `run` is one from `history`; the default is the latest."""
+        chosen = run or next((record.run for record in self.history()), None)
+        return list(history.tasks(self._store, self.name, chosen)) if chosen else []
+
+    def forget_files(self) -> None:
+        """Delete the side files and modules of the job. It can't run again without them."""
+        sidefiles.remove(self._store, records.read_spec(self._store, self.name)[0])
+
+    def __repr__(self) -> str:
+        return f"<JobHandle {self.name}>"
+
+    def _repr_html_(self) -> str:
+        return notebook.job(self.record())
+
+
+def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:
+    """The blocks of a part of the output. The reference to `to` keeps the connections open."""
+    yield from outputs.open_output("store", folder, to.store).read(part)
+
+
+def _as_status(record: Record) -> JobStatus:
+    return msgspec.convert({**record, "job": record["name"]}, JobStatus)
+
+
+def _summary(record: Record) -> dict[str, Any]:
+    seconds = (record["ended_at"] or time.time()) - record["started_at"]
+    return summarise(record["name"], seconds, record["told"], record["counters"], record["skipped"])

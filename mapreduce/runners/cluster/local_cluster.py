@@ -1,0 +1,67 @@
+"""`LocalCluster`: a cluster on this machine that a Python program starts and stops."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+from dynamo.errors import ConfigError, DynamoError
+from dynamo.interrupts import OneLineInterrupt
+from mapreduce.cluster.launch import attached_cluster
+from mapreduce.runners.cluster.client import Cluster
+
+
+class LocalCluster(Cluster):
+    """A `Cluster` whose servers start with this object, and stop when it is closed.
+
+    Without a `folder` its data is temporary. With one, the data is kept, and the same call starts
+    the cluster again, as does `mapreduce up` there. Raises `DynamoError` if a server can't start,
+    with the end of its log.
+
+        with LocalCluster(nodes=3, workers=2) as cluster:
+            cluster.store.put("colour", b"green")
+            pairs = list(cluster.run(job, "/docs"))
+    """
+
+    def __init__(self, nodes: int = 3, workers: int = 2, folder: str | Path | None = None) -> None:
+        if nodes < 1 or workers < 1:
+            raise ConfigError(
+                f"LocalCluster(nodes={nodes}, workers={workers}): it needs at least one of each"
+            )
+        command = [sys.executable, "-P", "-m", attached_cluster.__name__, str(nodes), str(workers)]
+        command += [] if folder is None else [str(folder)]
+        self._servers = subprocess.Popen(
+            command,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            start_new_session=True,  # Ctrl-C must not stop the servers before this program's end
+        )
+        try:
+            with OneLineInterrupt():
+                path, key = self._line(), self._line()
+                super().__init__(path, key=key)
+        except BaseException:
+            self._stop()
+            raise
+
+    def close(self) -> None:
+        """Close the connections and stop the servers. Read the results of jobs before."""
+        super().close()
+        self._stop()
+
+    def __fspath__(self) -> str:
+        """The path of its cluster.ini, so that it can be the `cluster` of `Job.run`."""
+        return str(self.config.path)
+
+    def _line(self) -> str:
+        """The next line of what the program of the servers prints when all of them answer."""
+        assert self._servers.stdout
+        if line := self._servers.stdout.readline():
+            return line.removesuffix("\n")
+        _, errors = self._servers.communicate()
+        raise DynamoError(errors.strip())
+
+    def _stop(self) -> None:
+        self._servers.terminate()
+        self._servers.communicate()

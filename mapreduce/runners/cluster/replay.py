@@ -1,0 +1,137 @@
+"""Runs one task of a finished cluster job again in this process, for a debugger.
+
+It reads the input of the task from the store and runs the user's code. It stores nothing there. The
+pieces for a reduce task are deleted at the end of a run, so all map tasks run again first, and
+their pieces go to a local folder.
+"""
+
+import contextlib
+import functools
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+from dynamo.store import Store
+from mapreduce.api import Pair
+from mapreduce.cluster import records
+from mapreduce.cluster.connection import Record
+from mapreduce.cluster.master import runs
+from mapreduce.data.inputs import Split
+from mapreduce.data.outputs.folder import FolderOutput
+from mapreduce.errors import JobError
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.runners.local.packstore import PackStore
+from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.tasknames import TaskName
+from mapreduce.snapshots import snapshot
+from mapreduce.tasks import attempts, mapping
+from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
+from mapreduce.tasks.attempt_output import AttemptOutput
+from mapreduce.usercode import calling
+from mapreduce.usercode.isolation import pools
+from mapreduce.usercode.isolation.taskcode import TaskCode
+from mapreduce.usercode.shipping import loading, sidefiles
+from mapreduce.usercode.shipping.sidefiles import SideFiles
+
+
+def replay(store: Store, record: Record, task: TaskName) -> Iterator[Pair]:
+    """The output of a task of the job's latest run. Errors of user code are raised while the pairs
+    are read.
+
+    `record` is the job's record from the master. Raises `JobError` if the task does not exist, or
+    if its input was deleted: the store keeps the input of the latest run, and for later steps only
+    if the run failed.
+    """
+    spec, code = records.read_spec(store, record["name"])
+    splits = _plan(store, record, spec, task)
+    with contextlib.ExitStack() as resources:
+        scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
+        side_files = SideFiles(spec, record["run"], "store", store, scratch)
+        resources.enter_context(sidefiles.importable(side_files.modules()))
+        resources.enter_context(pools.code_importable(spec, code, record["run"], scratch))
+        load = functools.partial(loading.load, spec, code, record["run"])
+        task_code = resources.enter_context(contextlib.closing(TaskCode(spec, load)))
+        pieces = PackStore(scratch / "pieces")
+        (scratch / "pieces").mkdir()
+        key = store_keys.split_points(record["run"], task.step)  # tasks read them from `pieces`
+        if (split_points := store.get(key).value) is not None:
+            pieces.put(key, split_points)
+        environment = AttemptEnvironment(store, pieces, "store", scratch, side_files)
+        replayed = _Replay(spec, record["run"], task, splits, task_code, environment)
+        yield from replayed.mapped() if task.kind == "map" else replayed.reduced()
+
+
+class _Replay(NamedTuple):
+    spec: JobSpec
+    run: str
+    task: TaskName
+    splits: list[Split]
+    code: TaskCode
+    environment: AttemptEnvironment
+
+    def mapped(self) -> Iterator[Pair]:
+        pairs = []
+        with self._opened(self._task_spec("map", self.task.number)) as task:
+            for pair in map(calling.checked, mapping.mapped(task)):
+                pairs.append(snapshot(pair))
+                yield pair
+            attempts.stored(task, pairs)  # detects errors that occur only when pairs are stored
+
+    def reduced(self) -> Iterator[Pair]:
+        pieces = []
+        for index in range(len(self.splits)):
+            with self._opened(self._task_spec("map", index)) as task:
+                map_output = attempts.map_task(task)
+            pieces += [piece for piece in map_output if piece.partition == self.task.number]
+        with self._opened(self._task_spec("reduce", self.task.number, tuple(pieces))) as task:
+            yield from map(calling.checked, attempts.reduced(task))
+
+    def _task_spec(self, kind: Literal["map", "reduce"], index: int, pieces: Any = ()) -> TaskSpec:
+        split = self.splits[index] if kind == "map" else None
+        attempt = AttemptId(TaskId(self.subjob.name, kind, index), 1)
+        return TaskSpec(attempt=attempt, split=split, pieces=pieces)
+
+    @property
+    def subjob(self) -> SubjobSpec:
+        step = self.task.step
+        return SubjobSpec(
+            name=store_keys.subjob(self.run, step),
+            spec=self.spec,
+            run=self.run,
+            step=step,
+            output=self.spec.output,
+            output_format=self.spec.output_format,
+        )
+
+    @contextlib.contextmanager
+    def _opened(self, task_spec: TaskSpec) -> Iterator[AttemptContext]:
+        """The context of a task. Its named outputs are written to the scratch folder."""
+        folder = FolderOutput(self.environment.scratch / "named")
+        output = AttemptOutput(self.subjob, task_spec.attempt, folder, folder)
+        with self.code.task(self.subjob, task_spec) as program:
+            task = attempts.opened(self.subjob, task_spec, program, self.environment, output)
+            with attempts.explained(task):
+                yield task
+
+
+def _plan(store: Store, record: Record, spec: JobSpec, task: TaskName) -> list[Split]:
+    """The splits of the task's step. Raises `JobError` if the task does not exist."""
+    if not record["run"]:
+        raise JobError(f"job {record['name']!r} has not run yet; `mapreduce run_job` starts it")
+    if task.step >= len(spec.steps):
+        raise JobError(f"job {record['name']!r} has {len(spec.steps)} steps, not {task.step + 1}")
+    splits = runs.read_plan(store, store_keys.subjob(record["run"], task.step))
+    if not splits:
+        raise JobError(
+            f"step {task.step + 1} of job {record['name']!r} has not been planned in its latest "
+            f"run, {record['run']}: there is nothing to replay"
+        )
+    count = len(splits) if task.kind == "map" else spec.steps[task.step].reducers
+    if task.number >= count:
+        raise JobError(
+            f"step {task.step + 1} of job {record['name']!r} has {count} {task.kind} tasks, "
+            f"numbered from 0; there is no {task.number}"
+        )
+    return splits

@@ -1,0 +1,77 @@
+"""Runs a job in this process, one task after the other, for tests and debuggers.
+
+Errors of user code are neither caught nor retried, and breakpoints work in mappers and reducers.
+"""
+
+import contextlib
+import tempfile
+from collections import deque
+from pathlib import Path
+
+from dynamo.store import MemoryStore
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.runners.local.driver import WORKER, LocalDriver
+from mapreduce.runners.result import Progress, RunResult
+from mapreduce.scheduling import events
+from mapreduce.tasks import attempts
+from mapreduce.tasks.attempt_context import AttemptEnvironment
+from mapreduce.usercode.isolation import pools, randomness
+from mapreduce.usercode.isolation.taskcode import TaskCode
+from mapreduce.usercode.isolation.working_folder import current_folder
+from mapreduce.usercode.shipping import loading, sidefiles
+from mapreduce.usercode.shipping.loading import Program
+from mapreduce.usercode.shipping.sidefiles import SideFiles
+
+
+def run(
+    spec: JobSpec,
+    code: bytes,
+    *,
+    program: Program | None = None,
+    limit: int | None = None,
+    progress: Progress | None = None,
+) -> RunResult:
+    """Run a job over local files. Errors of user code are raised unchanged.
+
+    `limit` is the most input records to map, for a first test. `program` is the program in `code`
+    if this process already has it.
+    """
+    with tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder:
+        work = Path(folder)
+        store = MemoryStore()
+        driver = LocalDriver(spec, code, store, work, limit=limit, progress=progress)
+        side_files = SideFiles(driver.spec, driver.spec.name, "local", store, work)
+        with sidefiles.importable(side_files.modules()):
+            environment = AttemptEnvironment(
+                store, store, "local", work, side_files, folder=current_folder()
+            )
+
+            def load() -> Program:
+                return program or loading.load(driver.spec, code, spec.name)
+
+            is_running = program is not None
+            for_pools = pools.code_importable(driver.spec, code, spec.name, work)
+            with (
+                driver,
+                contextlib.nullcontext() if is_running else for_pools,
+                randomness.kept(),
+                contextlib.closing(TaskCode(spec, load, is_running=is_running)) as task_code,
+            ):
+                _run_tasks(driver, task_code, environment)
+    return driver.result()
+
+
+def _run_tasks(driver: LocalDriver, code: TaskCode, environment: AttemptEnvironment) -> None:
+    pending: deque[events.Event] = deque()
+
+    def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
+        with code.task(subjob, task_spec) as program:
+            result = attempts.run(subjob, task_spec, program, environment)
+        pending.append(events.AttemptSucceeded(task_spec.attempt, WORKER, result))
+
+    driver.start = start
+    driver.kill = lambda attempt: None  # no attempt runs in the background
+    pending.append(events.WorkerReported(WORKER, "", slots=1))
+    pending.append(driver.started())
+    while not driver.ended:
+        driver.handle(pending.popleft())

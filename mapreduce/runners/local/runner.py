@@ -1,0 +1,81 @@
+"""Runs a job on this machine, with tasks in separate processes and pieces in a temporary folder."""
+
+import functools
+import tempfile
+from pathlib import Path
+from queue import Empty, SimpleQueue
+
+from dynamo.cpus import usable_cpus
+from dynamo.interrupts import OneLineInterrupt
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.processes.executor import Executor, Outcome
+from mapreduce.runners.local.driver import WORKER, LocalDriver
+from mapreduce.runners.local.packstore import PackStore
+from mapreduce.runners.printed import Printed
+from mapreduce.runners.result import Progress, RunResult
+from mapreduce.scheduling import events
+from mapreduce.scheduling.events import AttemptId
+
+_TICK_S = 0.2
+
+
+def run(
+    spec: JobSpec,
+    code: bytes,
+    *,
+    processes: int | None = None,
+    progress: Progress | None = None,
+) -> RunResult:
+    """Run a job over local files in `processes` processes, by default one for each usable CPU.
+
+    What tasks print appears on stderr. Failed tasks are retried. Raises `JobFailed` with the
+    traceback of user code.
+    """
+    with (
+        OneLineInterrupt(),
+        tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder,
+    ):
+        pieces = Path(folder, "pieces")
+        pieces.mkdir()
+        done: SimpleQueue[Outcome] = SimpleQueue()
+        open_store = functools.partial(PackStore, pieces)
+        with LocalDriver(spec, code, PackStore(pieces), Path(folder), progress=progress) as driver:
+            slots = driver.slots(processes or usable_cpus())
+            with Executor(slots, open_store, done.put, files="local") as executor:
+                _run_tasks(driver, executor, done, slots)
+    return driver.result()
+
+
+def _run_tasks(
+    driver: LocalDriver, executor: Executor, done: "SimpleQueue[Outcome]", slots: int
+) -> None:
+    printed = Printed(len(driver.spec.steps), "the runner inline shows all")
+
+    def show(attempt: AttemptId, output: str, *, has_ended: bool) -> None:
+        step = attempt.task.job.removeprefix(f"{driver.spec.name}.")
+        printed.show(step, str(attempt), output, has_ended=has_ended)
+
+    driver.start, driver.kill = executor.start, executor.kill
+    driver.handle(events.WorkerReported(WORKER, "", slots))
+    driver.handle(driver.started())
+    while not driver.ended:
+        event: events.Event
+        try:
+            outcome = done.get(timeout=_TICK_S)
+            show(outcome.attempt, outcome.output, has_ended=True)
+            event = _event(outcome)
+        except Empty:
+            for attempt, output in executor.printed().items():
+                show(attempt, output, has_ended=False)
+            known = ((r.attempt, r.progress) for r in executor.progress if r.progress is not None)
+            event = events.WorkerReported(WORKER, "", slots, progress=tuple(known))
+        driver.handle(event)
+
+
+def _event(outcome: Outcome) -> events.Event:
+    if outcome.result is not None:
+        return events.AttemptSucceeded(outcome.attempt, WORKER, outcome.result)
+    error = outcome.error
+    if outcome.output and outcome.output[-200:] not in error:
+        error += f"\nIt printed:\n{outcome.output[-2000:]}"
+    return events.AttemptFailed(outcome.attempt, WORKER, error, outcome.lost)

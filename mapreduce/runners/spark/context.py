@@ -1,0 +1,212 @@
+"""Starts Spark with the settings of a job, or uses the `SparkContext` that the program has."""
+
+import contextlib
+import importlib.util
+import os
+import re
+import shlex
+import shutil
+import signal
+import sys
+import threading
+import warnings
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from mapreduce.errors import JobError
+from mapreduce.jobs.specs import JobSpec
+
+if TYPE_CHECKING:
+    from pyspark import SparkConf, SparkContext
+
+Settings = Mapping[str, str]
+
+_ONLY_OURS = {
+    "skip_bad_records": "catch the errors of bad records in the mapper",
+    "time_limit_s": "Spark has no limit for the time of a task",
+    "memory_limit_bytes": "set spark.executor.pyspark.memory",
+    "max_running": "set spark.cores.max",
+    "priority": "use a pool of Spark's fair scheduler",
+    "slow_start": "Spark starts reduce tasks when all map tasks are done",
+}
+"""Fields of a job that only our own scheduler obeys -> what to do instead."""
+_LOGGING = f"-Dlog4j2.configurationFile={Path(__file__).with_name('log4j2.properties')}"
+_QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
+"""Java's optimizing compiler takes more processor time than it saves: tasks run in Python."""
+_OWN_PROCESSES = "MAPREDUCE_SPARK_TASKS"
+DEFAULTS = JobSpec(name="", inputs=(), output="")
+_LOCAL = re.compile(r"local(\[([^],]+)(, *(\d+))?\])?")
+"""Spark's masters in this process: local, local[4], local[*], and local[4,3] for three attempts."""
+
+
+def check(spec: JobSpec) -> None:
+    """Raise `JobError` if the job asks for something that Spark can't do."""
+    for field, remedy in _ONLY_OURS.items():
+        value = getattr(spec, field)
+        is_met = field == "slow_start" and value == 1
+        if value != getattr(DEFAULTS, field) and not is_met:
+            raise JobError(f"the runner spark does not support {field}: leave it out; {remedy}")
+
+
+@contextlib.contextmanager
+def opened(spec: JobSpec, master: str | None, settings: Settings) -> "Iterator[SparkContext]":
+    """The program's `SparkContext`, or a new one that is stopped at the end of the block.
+
+    `master` is a URL as for spark-submit; by default that of Spark's own configuration, else all
+    cores of this machine. Raises `JobError` if the context contradicts the job.
+    """
+    _check_installed()
+    _check_not_connect(master, settings)
+    from pyspark import SparkContext
+
+    if running := SparkContext._active_spark_context:
+        if master or settings:
+            raise JobError(
+                "this program has a SparkContext already: set the master and other settings there"
+            )
+        check_agrees(spec, running.getConf())
+        yield running
+        return
+    with _java_options(), _interrupts_kept(), warnings.catch_warnings():
+        warnings.simplefilter("ignore", FutureWarning)  # PySpark's, about the version of pandas
+        context = _started(spec, master, settings)
+    try:
+        check_agrees(spec, context.getConf())
+        yield context
+    finally:
+        _stop(context)
+
+
+def _check_installed() -> None:
+    if importlib.util.find_spec("pyspark") is None:
+        raise JobError("the runner spark needs PySpark: pip install 'pyspark>=4.0,<4.4'")
+
+
+def _check_not_connect(master: str | None, settings: Settings) -> None:
+    import pyspark
+
+    url = master or settings.get("spark.master", "")
+    has_context = getattr(getattr(pyspark, "SparkContext", None), "_active_spark_context", None)
+    signs = {
+        f"the master is {url.partition(';')[0]}": url.startswith("sc://"),  # a token may follow
+        "spark.remote is set": "spark.remote" in settings,
+        "SPARK_REMOTE is set": "SPARK_REMOTE" in os.environ,
+        "this program uses it": "SPARK_CONNECT_MODE_ENABLED" in os.environ,
+        "only its client is installed": not hasattr(pyspark, "SparkContext"),
+    }
+    if not has_context and (found := [sign for sign, holds in signs.items() if holds]):
+        raise JobError(
+            f"the runner spark does not support Spark Connect ({found[0]}), which has no RDDs: use "
+            "a master such as spark://host:7077 or yarn, or start the program with spark-submit"
+        )
+
+
+@contextlib.contextmanager
+def own_processes(spark: "SparkContext") -> Iterator[None]:
+    """Run the RDDs of the block in other Python processes than those of the program, which must not
+    see a job's modules. Spark reuses a process only for tasks with the same environment."""
+    spark.environment[_OWN_PROCESSES] = "1"
+    try:
+        yield
+    finally:
+        spark.environment.pop(_OWN_PROCESSES, None)
+
+
+@contextlib.contextmanager
+def _java_options() -> Iterator[None]:
+    """Give options to the Java that starts in the block, unless the user has configured it."""
+    if os.environ.keys() & {"SPARK_HOME", "SPARK_CONF_DIR", "SPARK_SUBMIT_OPTS"}:
+        yield
+        return
+    os.environ["SPARK_SUBMIT_OPTS"] = shlex.join([_LOGGING, _QUICK_COMPILER])
+    try:
+        yield
+    finally:
+        del os.environ["SPARK_SUBMIT_OPTS"]
+
+
+def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkContext":
+    from pyspark import SparkConf, SparkContext
+    from pyspark.errors import PySparkRuntimeError
+
+    given = SparkConf().setAppName(spec.name).setAll(list(settings.items()))
+    if master:
+        given.setMaster(master)
+    # Workers need this package, which is more likely here than in the first python3 of the PATH.
+    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
+    try:
+        SparkContext._ensure_initialized(conf=given)  # starts Java, which reads Spark's own files
+    except PySparkRuntimeError as error:
+        raise JobError(_no_java()) from error
+    conf = SparkConf().setAll(given.getAll())
+    local = _LOCAL.fullmatch(conf.get("spark.master", ""))
+    for name, value in _defaults(spec, is_local=bool(local)).items():
+        conf.setIfMissing(name, value)
+    if "spark.ui.showConsoleProgress" not in settings:
+        conf.set("spark.ui.showConsoleProgress", "false")  # the job has its own bars
+    if local and not local[4]:  # Spark would try each task once
+        conf.setMaster(f"local[{local[2] or 1},{conf.get('spark.task.maxFailures')}]")
+    return SparkContext(conf=conf)
+
+
+def _stop(context: "SparkContext") -> None:
+    """Stop Spark. PySpark's server for accumulators notices that only after up to a second, so it
+    ends in a thread."""
+    server = vars(context).pop("_accumulatorServer", None)
+    context.stop()
+    if server is not None:
+        threading.Thread(target=server.shutdown, daemon=True).start()
+
+
+def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
+    """Settings that apply unless the user or Spark's configuration has others."""
+    defaults = {
+        "spark.task.maxFailures": str(spec.max_attempts),
+        "spark.speculation": str(spec.backups).lower(),
+        "spark.shuffle.compress": "false",  # blocks are compressed already
+        "spark.python.daemon.module": "mapreduce.runners.spark.daemon",
+        "spark.executor.defaultJavaOptions": _QUICK_COMPILER,
+    }
+    if is_local:
+        # Nothing that listens on other interfaces.
+        defaults |= {"spark.ui.enabled": "false", "spark.driver.bindAddress": "127.0.0.1",
+                     "spark.driver.host": "127.0.0.1"}  # fmt: skip
+    return defaults
+
+
+def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
+    """Raise `JobError` if Spark is set to something else than the job asks for."""
+    is_local = _LOCAL.fullmatch(conf.get("spark.master") or "")
+    failures = conf.get("spark.task.maxFailures", "4")
+    attempts = is_local[4] or "1" if is_local else failures
+    if spec.max_attempts not in (DEFAULTS.max_attempts, int(attempts or 4)):
+        remedy = f"local[N,{spec.max_attempts}]" if is_local else "spark.task.maxFailures"
+        raise JobError(
+            f"the job has max_attempts={spec.max_attempts}, but Spark is set to {attempts}: set "
+            f"{remedy}, or leave max_attempts out"
+        )
+    if not spec.backups and conf.get("spark.speculation", "false") == "true":
+        raise JobError("the job has backups=False, but spark.speculation is true: turn it off")
+
+
+def _no_java() -> str:
+    java = os.environ.get("JAVA_HOME") or shutil.which("java")
+    found = f"the Java in {java} did not start it" if java else "there is none on this machine"
+    return (
+        f"Spark needs Java 17 or newer, and {found}: install it, for example with `apt-get install "
+        "default-jre-headless`, or set JAVA_HOME"
+    )
+
+
+@contextlib.contextmanager
+def _interrupts_kept() -> Iterator[None]:
+    """Keep the handler of Ctrl-C, which a new `SparkContext` replaces."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    handler = signal.getsignal(signal.SIGINT)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, handler)

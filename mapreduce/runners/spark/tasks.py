@@ -1,0 +1,237 @@
+"""What runs in Spark's Python workers: map and reduce tasks, as on our own cluster.
+
+The blocks that a map task stores for the reducers are the records that Spark shuffles, with the
+partition as key. The result of the task travels with them, so Spark itself chooses one attempt at
+each task, and the driver publishes only the parts that these results name.
+"""
+
+import contextlib
+import functools
+import os
+import pickle
+import socket
+import tempfile
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from mapreduce.data.pieces import Piece
+from mapreduce.errors import JobError
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import SideFile, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.runners.local.packstore import PackStore
+from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.tasks import attempts
+from mapreduce.tasks.attempt_context import AttemptEnvironment
+from mapreduce.tasks.child import collect_seldom, describe
+from mapreduce.tasks.loaded_code import CodeLoader
+from mapreduce.usercode.isolation.working_folder import current_folder, working_in
+
+if TYPE_CHECKING:
+    from pyspark import Broadcast
+
+MARK = "\x1e"
+"""Surrounds the text of an error, to find it between the traces of Spark."""
+_BATCH_BYTES = 1 << 20
+"""Blocks are shuffled and stored in batches of about this size."""
+
+
+class Common(NamedTuple):
+    """What all tasks of a subjob need. The paths of side files are names for `SparkFiles.get`."""
+
+    subjob: SubjobSpec
+    split_points: dict[str, bytes]
+    """Store key -> the split points of a total order."""
+    folder: str
+    """The driver's working directory, for relative paths."""
+    output: str
+    """A folder that the driver has created in a local output; "" for an output at a URL."""
+
+
+class Blocks(NamedTuple):
+    """Blocks of a piece, by their keys."""
+
+    piece: Piece
+    blocks: dict[str, bytes]
+
+
+class Ended(NamedTuple):
+    """A task has succeeded, at the Unix time `at`."""
+
+    task: TaskId
+    result: TaskResult
+    at: float
+    split_points: dict[str, bytes]
+
+
+Record = Blocks | Ended
+
+
+def run_map(common: "Broadcast[Common]", task_spec: TaskSpec) -> Iterator[tuple[int, Record]]:
+    """Run a map task. Yields its blocks, each with its partition, and its result with any."""
+    with _opened(common.value, task_spec.attempt.task) as attempt:
+        ended = attempt.run(task_spec)
+        for piece in ended.result.pieces:
+            for blocks in attempt.blocks(piece):
+                yield piece.partition, blocks
+    yield task_spec.attempt.task.index, ended
+
+
+def pickled(partitions: int, records: Iterable[tuple[int, Record]]) -> Iterator[bytes]:
+    """Records for Spark's shuffle: alternately a partition and a pickled list."""
+    from pyspark.serializers import pack_long
+
+    for partition, record in records:
+        yield pack_long(partition % partitions)
+        yield pickle.dumps([record], protocol=5)
+
+
+def run_reduce(
+    common: "Broadcast[Common]", partition: int, records: Iterable[Record]
+) -> Iterator[Ended]:
+    """Run a reduce task with the blocks among `records`. Yields its result, and the results of map
+    tasks that came with them."""
+    task = TaskId(common.value.subjob.name, "reduce", partition)
+    pieces: set[Piece] = set()
+    with _opened(common.value, task) as attempt:
+        for record in records:
+            if isinstance(record, Ended):
+                yield record
+            else:
+                pieces.add(record.piece)
+                attempt.store(record.blocks)
+        # Equal keys have their values in the order of the map tasks, whichever ended first.
+        in_order = sorted(pieces, key=lambda piece: (piece.map_index, piece.run))
+        yield attempt.run(TaskSpec(attempt=attempt.id, pieces=tuple(in_order)))
+
+
+@contextlib.contextmanager
+def _opened(common: Common, task: TaskId) -> Iterator["_Attempt"]:
+    """An attempt with a folder of its own."""
+    with tempfile.TemporaryDirectory(dir=_process_folder(), ignore_cleanup_errors=True) as folder:
+        yield _Attempt(common, task, Path(folder))
+
+
+class _Attempt:
+    """Spark's current attempt at a task."""
+
+    def __init__(self, common: Common, task: TaskId, folder: Path) -> None:
+        from pyspark import TaskContext
+
+        context = TaskContext.get()
+        assert context is not None
+        self.id = AttemptId(task, context.attemptNumber() + 1)
+        self._common = common
+        self._scratch = folder
+        (folder / "pieces").mkdir()
+        self._pieces = PackStore(folder / "pieces")
+        self._waiting: dict[str, bytes] = {}
+        self._waiting_bytes = 0
+
+    def store(self, blocks: dict[str, bytes]) -> None:
+        """Store blocks for `run`. Many small ones are written to one file."""
+        self._waiting.update(blocks)
+        self._waiting_bytes += sum(map(len, blocks.values()))
+        if self._waiting_bytes >= _BATCH_BYTES:
+            self._flush()
+
+    def _flush(self) -> None:
+        self._pieces.multi_put(self._waiting)
+        self._waiting, self._waiting_bytes = {}, 0
+
+    def blocks(self, piece: Piece) -> Iterator[Blocks]:
+        """The blocks of a piece that `run` has stored, in batches."""
+        keys = store_keys.block_keys(self.id.task.job, piece)
+        size = max(1, _BATCH_BYTES * len(keys) // max(1, piece.size_bytes))
+        for start in range(0, len(keys), size):
+            found = self._pieces.multi_get(keys[start : start + size])
+            yield Blocks(piece, {key: reading.value or b"" for key, reading in found.items()})
+
+    def run(self, task_spec: TaskSpec) -> Ended:
+        """Run the task. Its error is the text that users see, between two `MARK`s."""
+        self._flush()
+        try:
+            # First, because Spark's paths are relative to the folder where it starts processes.
+            subjob = _with_local_files(self._common.subjob)
+            with working_in(self._common.folder):
+                check_paths(self._common.output, task_spec)
+                result = self._run(subjob, msgspec.structs.replace(task_spec, attempt=self.id))
+        except BaseException as error:  # also SystemExit of user code
+            tries = self.id.number
+            times = "its only attempt" if tries == 1 else f"all {tries} attempts"
+            told = f"{self.id.task} failed in {times}; the last error:\n{describe(error)}"
+            raise RuntimeError(f"{MARK}{told}{MARK}") from None
+        return Ended(self.id.task, result, time.time(), self._new_split_points())
+
+    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
+        for key, data in self._common.split_points.items():
+            self._pieces.put(key, data)
+        loaded = _code_loader().load(subjob, self._pieces)
+        environment = AttemptEnvironment(
+            self._pieces,
+            self._pieces,
+            "local",
+            self._scratch,
+            loaded.side_files,
+            folder=current_folder(),
+        )
+        with loaded.code.task(subjob, task_spec) as program:
+            return attempts.run(subjob, task_spec, program, environment)
+
+    def _new_split_points(self) -> dict[str, bytes]:
+        """The split points that this task has computed, if it is the one that does."""
+        if not self._common.subjob.sampling or self.id.task.kind == "map":
+            return {}
+        key = store_keys.split_points(self._common.subjob.run, self._common.subjob.step)
+        return {key: self._pieces.get(key).value or b""}
+
+
+def check_paths(output: str, task_spec: TaskSpec) -> None:
+    """Raise `JobError` if this machine does not have the job's local files."""
+    slices = task_spec.split.slices if task_spec.split else ()
+    for path in (output, *(part.path for part in slices if part.source == "local")):
+        if path and not Path(path).exists():
+            raise JobError(
+                f"{path} is missing on {socket.gethostname()}: if Spark runs on several machines, "
+                "use URLs (s3://, hdfs://, dynamo://), or a file system that all have mounted"
+            )
+
+
+# Kept in a worker's process, which runs many tasks ------------------------------------------------
+
+
+@functools.cache
+def _process_folder() -> Path:
+    """A folder of this process. Spark deletes it with its own, also if the process was killed."""
+    spark_folder = os.environ["SPARK_LOCAL_DIRS"].partition(",")[0]
+    return Path(tempfile.mkdtemp(prefix="mapreduce-", dir=spark_folder))
+
+
+@functools.cache
+def _code_loader() -> CodeLoader:
+    collect_seldom()
+    return CodeLoader("local", _process_folder())
+
+
+def _with_local_files(subjob: SubjobSpec) -> SubjobSpec:
+    """The subjob with the paths of its side files on this machine."""
+    spec = msgspec.structs.replace(
+        subjob.spec, files=_fetched(subjob.spec.files), modules=_fetched(subjob.spec.modules)
+    )
+    return msgspec.structs.replace(subjob, spec=spec)
+
+
+def _fetched(sides: Sequence[SideFile]) -> tuple[SideFile, ...]:
+    from pyspark import SparkFiles
+
+    fetched = []
+    for side in sides:
+        link = _process_folder() / side.path / side.name  # user code may look at the name
+        if not link.is_symlink():
+            link.parent.mkdir(exist_ok=True)
+            link.symlink_to(SparkFiles.get(side.path))
+        fetched.append(msgspec.structs.replace(side, path=str(link)))
+    return tuple(fetched)

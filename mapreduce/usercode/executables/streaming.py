@@ -1,0 +1,391 @@
+"""Executables as mappers, reducers and combiners: programs in any language that read stdin.
+
+A mapper reads the values of its records, one in a line, and writes lines `key TAB value`. A reducer
+reads such lines, sorted by the bytes of their keys. It has to detect itself where a new key begins.
+It writes the lines of the output. A combiner does the same with the buffered pairs of a map task.
+
+docs/streaming.md has the details. The protocol is that of Hadoop Streaming, from its manual and the
+source of PipeMapRed.
+"""
+
+import contextlib
+import functools
+import itertools
+import os
+import shlex
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal
+
+from mapreduce.api import Context, Pair, Step
+from mapreduce.data.formats import Batch
+from mapreduce.data.shuffle import Group, LineForm, LineGroups, LinePairs, whole_lines
+from mapreduce.data.slices import Slice
+from mapreduce.errors import JobError, ProgramFailed
+from mapreduce.jobs.specs import LineOptions, SideFile, StepSpec
+from mapreduce.usercode.executables import fields
+from mapreduce.usercode.executables.environment import NO_FILE, FilePart, environment, file_parts
+from mapreduce.usercode.executables.fields import FirstFields
+from mapreduce.usercode.executables.piping import Ended, piped, started
+from mapreduce.usercode.executables.stderr import StderrParser
+
+
+@dataclass(frozen=True)
+class Executable:
+    """A program as a mapper, reducer or combiner, instead of a class.
+
+    `command` is a program with its arguments, quoted as for a shell. It is run without a shell: for
+    pipes write `bash -c '...'`. Files that it names by a relative path are sent with the job.
+
+    `input_separator`   separates key and value in the lines that it reads
+    `output_separator`  separates the fields of the lines that it writes
+    `key_fields`        the number of fields that form the key; the rest of the line is the value
+    `reads_keys`        for a mapper: it reads lines of key and value, as in all later steps
+    `whole_files`       for a mapper: it runs once for each file, and reads the unchanged file; the
+                        input format must be whole
+
+    Python code of the job gets its keys and values as bytes.
+
+    >>> import pathlib, tempfile
+    >>> from mapreduce import Executable, Job
+    >>> with tempfile.TemporaryDirectory() as folder:
+    ...     book = pathlib.Path(folder, "book.txt")
+    ...     _ = book.write_text("to be or\\nnot to be\\n")
+    ...     job = Job("wc", mapper=Executable("tr ' ' '\\\\n'"), reducer=Executable("uniq -c"))
+    ...     [line.split() for line, _ in job.run(book, runner="inline")]
+    [[b'2', b'be'], [b'1', b'not'], [b'1', b'or'], [b'2', b'to']]
+    """
+
+    command: str | Sequence[str]
+    input_separator: str = "\t"
+    output_separator: str = "\t"
+    key_fields: int = 1
+    reads_keys: bool = False
+    whole_files: bool = False
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.command, str):
+            object.__setattr__(self, "command", tuple(self.command))  # so that it is hashable
+        if not self.words:
+            raise JobError("the command of an executable is empty")
+        if isinstance(self.command, str) and (sign := _for_a_shell(self.command)):
+            raise JobError(
+                f"there is no shell for {sign!r} in the command {self.__name__!r}: write "
+                "bash -c '...' around it"
+            )
+        for separator in (self.input_separator, self.output_separator):
+            if not separator or "\n" in separator:
+                raise JobError(
+                    f"{separator!r} can't separate fields: use one or more characters, but no "
+                    "newline"
+                )
+        if self.key_fields < 1:
+            raise JobError(f"key_fields must be at least 1, not {self.key_fields}")
+
+    @property
+    def words(self) -> Sequence[str]:
+        """The program and its arguments. Raises `JobError` for an unclosed quote."""
+        if not isinstance(self.command, str):
+            return self.command
+        try:
+            return shlex.split(self.command)
+        except ValueError as error:
+            raise JobError(f"the command {self.command!r} can't be parsed: {error}") from None
+
+    @property
+    def __name__(self) -> str:
+        return self.command if isinstance(self.command, str) else shlex.join(self.command)
+
+    @property
+    def form(self) -> LineForm:
+        """The form of the lines that it writes."""
+        return LineForm(self.output_separator.encode(), self.key_fields)
+
+    def __call__(self) -> "ExecutableTask":
+        return ExecutableTask(self)
+
+    def files(self) -> list[str]:
+        """The local files that the command names. They are sent with the job.
+
+        Raises `JobError` for a program that does not exist or is not executable.
+        """
+        program, *arguments = self.words
+        local = [word for word in arguments if _is_local_file(word)]
+        if "/" in program or not shutil.which(program):
+            local[:0] = _local_program(program)
+        for word in local:
+            if ".." in Path(word).parts:
+                raise JobError(
+                    f"{word!r} in the command {self.__name__!r} is outside of the current folder, "
+                    "but tasks run in other folders: send it as a side file (--file, files=[...]) "
+                    f"and write {Path(word).name!r} in the command"
+                )
+        return local
+
+
+def _for_a_shell(command: str) -> str:
+    """The first operator outside of quotes that needs a shell, or "".
+
+    >>> _for_a_shell("sort | uniq -c"), _for_a_shell("cut -d '|' -f 1")
+    ('|', '')
+    """
+    signs = shlex.shlex(
+        command, posix=False, punctuation_chars="|&;<>"
+    )  # leaves quotes as they are
+    signs.whitespace_split, signs.commenters = True, ""
+    with contextlib.suppress(ValueError):
+        return next((sign for sign in signs if not sign.strip("|&;<>")), "")
+    return ""
+
+
+def _is_local_file(word: str) -> bool:
+    try:
+        return not Path(word).is_absolute() and Path(word).is_file()
+    except (OSError, ValueError):  # it is too long for a path, or has a zero byte
+        return False
+
+
+def _local_program(program: str) -> list[str]:
+    """The program if it has to be sent with the job, else nothing. One without a slash that is not
+    in the current folder may be installed where the job runs."""
+    if not Path(program).is_file():
+        if "/" not in program:
+            return []
+        raise JobError(f"there is no program {program!r}")
+    if not os.access(program, os.X_OK):
+        raise JobError(f"{program!r} is not executable: run `chmod +x {program}`")
+    return [] if Path(program).is_absolute() else [program]
+
+
+def step(lines: LineOptions, step_spec: StepSpec) -> Step:
+    """Create a step from a specification that contains its commands.
+
+    >>> comma = step(LineOptions(field_separator=","), StepSpec(mapper="./map", reducer="wc -l"))
+    >>> comma.mapper.output_separator, comma.reducer.input_separator, comma.reducer.output_separator
+    (',', ',', '\\t')
+    """
+    inner, outer = lines.field_separator, lines.output_separator
+    of_mapper = (inner, lines.key_fields) if step_spec.reducers else (outer, 1)
+    return Step(
+        mapper=Executable(step_spec.mapper, inner, *of_mapper, lines.reads_keys, lines.whole_files),
+        combiner=_executable(step_spec.combiner, inner, inner, lines.key_fields),
+        reducer=_executable(step_spec.reducer, inner, outer),
+        reducers=step_spec.reducers,
+        descending=step_spec.descending,
+        total_order=step_spec.total_order,
+        do_hash=FirstFields(lines.partition_fields, inner) if lines.partition_fields else None,
+    )
+
+
+def _executable(command: str | None, *lines: Any) -> Executable | None:
+    return Executable(command, *lines) if command else None
+
+
+# In a task ---------------------------------------------------------------------------------------
+
+Role = Literal["mapper", "reducer", "combiner"]
+
+
+class ExecutableTask:
+    """The mapper, reducer or combiner of one task that runs an executable."""
+
+    def __init__(self, executable: Executable) -> None:
+        self.context = Context()
+        self._executable = executable
+        self._role: Role = "mapper"
+
+    def mapped(self, batches: Iterator[Batch], slices: Sequence[Slice]) -> LinePairs:
+        """The output for the records of `slices`. The program runs once for each file."""
+        return self._pairs("mapper", self._mapped(batches, slices))
+
+    def reduced(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
+        """The output for the groups of a partition. Counts the groups."""
+        return self._pairs("reducer", self._reduced(self._input(groups, counters)))
+
+    def combined(self, groups: Iterable[Group]) -> LinePairs:
+        """The output for the buffered pairs of a map task."""
+        return self._pairs("combiner", self._run(self._input(groups, Counter())))
+
+    def _input(self, groups: Iterable[Group], counters: Counter[str]) -> Iterator[bytes]:
+        separator = self._executable.input_separator.encode()
+        if isinstance(groups, LineGroups) and groups.form.separator == separator:
+            return groups.texts(counters)  # they have the right form already
+        return fields.lines_of_groups(_counted(groups, counters), separator)
+
+    def _pairs(self, role: Role, texts: Iterator[bytes]) -> LinePairs:
+        self._role = role
+        self.context.where = lambda _: f"in the output of {self._description}"
+        return LinePairs(texts, self._executable.form)
+
+    def _reduced(self, feed: Iterator[bytes]) -> Iterator[bytes]:
+        """The output for a partition. For one without records it is dropped, as in Hadoop: at the
+        end of their input many programs write a result for the last key, even if there was none."""
+        first = next(feed, None)
+        if first is None:
+            for _ in self._run(iter(())):
+                pass
+        else:
+            yield from self._run(itertools.chain([first], feed))
+
+    def _mapped(self, batches: Iterator[Batch], slices: Sequence[Slice]) -> Iterator[bytes]:
+        context, parts = self.context, file_parts(slices)
+        was_run = False
+        for path, of_file in itertools.groupby(batches, lambda _: context.input):
+            was_run = True
+            part = parts.get(path) or FilePart(path, 0, 0)  # in an archive, of unknown length
+            if self._executable.whole_files:
+                for _, content in _records(of_file):
+                    yield from self._run(iter([fields.as_bytes(content)]), part)
+            else:
+                yield from self._run(self._lines(of_file), part)
+        if not was_run:
+            yield from self._run(iter(()), next(iter(parts.values()), NO_FILE))
+
+    def _lines(self, batches: Iterator[Batch]) -> Iterator[bytes]:
+        executable = self._executable
+        if executable.reads_keys or self.context.step > 1:
+            return fields.lines_of_pairs(_records(batches), executable.input_separator.encode())
+        return fields.lines_of_batches(batches)
+
+    def _run(self, feed: Iterator[bytes], part: FilePart = NO_FILE) -> Iterator[bytes]:
+        """The program's output, in blocks of whole lines."""
+        return whole_lines(self._blocks(feed, part))
+
+    def _blocks(self, feed: Iterator[bytes], part: FilePart) -> Iterator[bytes]:
+        """The program's output. Raises `ProgramFailed` if it fails or leaves input unread."""
+        context, stderr = self.context, StderrParser(self.context)
+        first = next(feed, b"")  # an early reduce waits here, before the program starts
+        variables = environment(context, part, os.environ)
+        try:
+            process = started(self._words, self._folder, variables)
+        except ProgramFailed as error:
+            raise ProgramFailed(f"{self._description} {error}") from None
+        pipes = piped(process, itertools.chain([first], feed), stderr.parse)
+        context.ending.callback(pipes.close)
+        ended = yield from pipes
+        stderr.finish()
+        self._check(ended, stderr.tail)
+
+    def _check(self, ended: Ended, tail: str) -> None:
+        errors = f"its stderr ends with\n{tail}" if tail else "it wrote nothing to stderr"
+        if ended.status:
+            raise ProgramFailed(f"{self._description} {ended}; {errors}", ended.status)
+        if ended.unread:
+            raise ProgramFailed(
+                f"{self._description} exited with status 0 without reading all of its input: let "
+                f"it read to the end, as in `head -3; cat > /dev/null`; {errors}",
+                0,
+            )
+
+    @property
+    def _words(self) -> Sequence[str]:
+        """The command. As in Hadoop, a program among the job's files precedes one of the same name
+        in the PATH. But a file that is not executable and named by an argument is taken for
+        data."""
+        program, *arguments = self._executable.words
+        sent = self._folder / program
+        is_argument = any(Path(word).name == program for word in arguments)
+        if "/" not in program and sent.is_file() and (os.access(sent, os.X_OK) or not is_argument):
+            program = f"./{program}"
+        return [program, *arguments]
+
+    @functools.cached_property
+    def _folder(self) -> Path:
+        """The folder of this task in which the program runs. It has the job's side files."""
+        context = self.context
+        folder = Path(
+            context.ending.enter_context(
+                tempfile.TemporaryDirectory(
+                    prefix="program-", dir=context.scratch, ignore_cleanup_errors=True
+                )
+            )
+        )
+        for name in context.file_names:
+            assert context.find_file is not None
+            link_side_file(folder, name, context.find_file(name), self._executable.words)
+        return folder
+
+    @property
+    def _description(self) -> str:
+        return f"the {self._role} {self._executable.__name__!r}"
+
+
+def _records(batches: Iterator[Batch]) -> Iterator[Pair]:
+    return itertools.chain.from_iterable(batch.pairs for batch in batches)
+
+
+def _counted(groups: Iterable[Group], counters: Counter[str]) -> Iterator[Group]:
+    for group in groups:
+        counters["reduce_input_groups"] += 1
+        yield group
+
+
+def link_side_file(folder: Path, name: str, file: Path, words: Sequence[str]) -> None:
+    """Link a side file into a program's folder, by its name and each relative path in `words`."""
+    places = [Path(word) for word in words if "/" in word and word.rpartition("/")[2] == name]
+    for place in {Path(name), *places}:
+        if not place.is_absolute() and ".." not in place.parts:
+            link = folder / place
+            link.parent.mkdir(parents=True, exist_ok=True)
+            if not link.exists():
+                link.symlink_to(file)
+
+
+# Requirements of a job's executables -------------------------------------------------------------
+
+
+def files_of(steps: Iterable[Step], mappers: Iterable[Any] = ()) -> list[str]:
+    """The local files that the commands of a job name: see `Executable.files`."""
+    codes = [code for step in steps for code in (step.mapper, step.combiner, step.reducer)]
+    executables = (code for code in [*codes, *mappers] if isinstance(code, Executable))
+    return [file for executable in executables for file in executable.files()]
+
+
+def check_installed(steps: Iterable[Step], files: Iterable[SideFile]) -> None:
+    """Raise `JobError` for a program that is neither among the job's `files` nor installed here."""
+    sent = {file.name for file in files}
+    for step in steps:
+        for code in (step.mapper, step.combiner, step.reducer):
+            program = code.words[0] if isinstance(code, Executable) else None
+            if program and program not in sent and not _is_installed(program):
+                raise JobError(f"there is no program {program!r} on this machine")
+
+
+def _is_installed(program: str) -> bool:
+    return bool(shutil.which(program)) or _is_local_file(program)
+
+
+def input_format(mapper: Any, name: str) -> str:
+    """The format in which an input is read for a mapper. An executable gets the bytes unchanged.
+
+    >>> input_format(Executable("cat"), "text"), input_format(Executable("cat"), "csv")
+    ('text:bytes=yes', 'csv')
+    """
+    if not isinstance(mapper, Executable):
+        return name
+    if mapper.whole_files and name == "text":
+        name = "whole"
+    if mapper.whole_files and name.partition(":")[0] != "whole":
+        raise JobError(
+            f"{mapper.__name__!r} reads whole files, so the input format must be whole, not "
+            f"{name!r}"
+        )
+    options = {"text": ":bytes=yes", "whole": ":bytes=yes", "pairs": ":errors=surrogateescape"}
+    return name + options.get(name, "")
+
+
+def check_output(step: Step, output_format: str) -> None:
+    """Raise `JobError` for an output format that can't write the lines of an executable."""
+    last = step.reducer if step.reducers else step.mapper
+    if isinstance(last, Executable) and output_format.partition(":")[0] in _OF_VALUES:
+        raise JobError(
+            f"{last.__name__!r} writes lines, which the format {output_format!r} can't convert: "
+            "use the format text, and let the program write the lines of the output file"
+        )
+
+
+_OF_VALUES = ("csv", "tsv", "jsonlines")

@@ -1,0 +1,1 @@
+"""Gives each task the same initial state, although many tasks share a process."""

@@ -1,0 +1,213 @@
+"""Loads the user's code where a job runs, from a source file or a pickle."""
+
+import importlib.util
+import inspect
+import io
+import linecache
+import pickle
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from types import CodeType, ModuleType
+from typing import Any, NamedTuple
+
+from mapreduce.api import Step, mappers_of
+from mapreduce.errors import NO_MODULE, JobError, SourceError
+from mapreduce.jobs.specs import Code, JobSpec, StepSpec
+from mapreduce.usercode.executables import streaming
+
+PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
+"""The version of Python. Only the version that has pickled code can load it."""
+
+
+class Program(NamedTuple):
+    """All the code of a job. `InputSpec.mapper` is an index into `mappers`, for the first step."""
+
+    mappers: tuple[Callable[[], Any] | None, ...]
+    steps: tuple[Step, ...]
+
+
+def module_name(run: str) -> str:
+    """The name of the module that a run's source file becomes. A dot would mean a package."""
+    return f"mapreduce_job_{run.replace('.', '_')}"
+
+
+def load_source(source: bytes, filename: str, name: str) -> ModuleType:
+    """Run a source file as the module `name`. Tracebacks show `filename` and the lines."""
+    spec = importlib.util.spec_from_loader(name, loader=None, origin=filename)
+    assert spec is not None
+    module = importlib.util.module_from_spec(spec)
+    module.__file__ = filename
+    _show_lines(filename, importlib.util.decode_source(source))
+    sys.modules[name] = module
+    exec(compile(source, filename, "exec", dont_inherit=True), module.__dict__)
+    return module
+
+
+def _show_lines(filename: str, text: str) -> None:
+    """Let tracebacks show `text`, even if this machine has another file of that name."""
+    lines = io.StringIO(text).readlines()
+    if lines and linecache.getlines(filename) != lines:
+        linecache.cache[filename] = (len(text), None, lines, filename)
+
+
+def make_code(filename: str, make: Callable[..., CodeType], parts: Sequence[Any]) -> CodeType:
+    """Create a code object from a pickle, with its original file name."""
+    return make(*parts).replace(co_filename=filename)
+
+
+def load(spec: JobSpec, data: bytes, run: str) -> Program:
+    """Load the code of a job from its stored form `data`. A source file is run.
+
+    Errors of the user's code are raised unchanged. Raises `SourceError` for a missing class.
+    """
+    try:
+        return _loaded(spec, data, run)
+    except ImportError as error:
+        error.add_note(NO_MODULE)
+        raise
+
+
+def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
+    _remove_partial_modules()
+    if spec.code.kind == "pickle":
+        return _unpickled(spec, data)
+    if spec.code.kind == "executables":
+        steps = tuple(streaming.step(spec.code.lines, step) for step in spec.steps)
+        return Program((steps[0].mapper,), steps)
+    module = load_source(data, spec.code.filename, module_name(run))
+    if spec.code.job is not None:
+        job = job_in(module, spec.code, _accepted_params(module, spec))
+        return Program(mappers_of(job.steps, job.inputs), job.steps)
+    steps = tuple(_step(module, spec.code, step) for step in spec.steps)
+    others = (_named(module, spec.code, name) for name in spec.code.mappers)
+    return Program((steps[0].mapper, *others), steps)
+
+
+def job_in(module: ModuleType, code: Code, params: Mapping[str, str]) -> Any:
+    """The `Job` that a source file defines, or that a function in it returns for the parameters."""
+    value = _named(module, code, code.job)
+    job = value if hasattr(value, "steps") else _call(value, code, params)
+    if not hasattr(job, "steps"):
+        raise SourceError(
+            f"{code.filename}: {code.job} is {type(job).__name__}; it has to be a mapreduce.Job, "
+            "or a function that returns one"
+        )
+    return job
+
+
+def _accepted_params(module: ModuleType, spec: JobSpec) -> Mapping[str, str]:
+    """The job's parameters that the function which creates the job accepts. The job may have more,
+    which that function has set."""
+    value = _named(module, spec.code, spec.code.job)
+    if hasattr(value, "steps"):
+        return {}
+    parameters = inspect.signature(value).parameters
+    if any(one.kind is one.VAR_KEYWORD for one in parameters.values()):
+        return spec.params
+    return {name: text for name, text in spec.params.items() if name in parameters}
+
+
+def _call(make: Callable[..., Any], code: Code, params: Mapping[str, str]) -> Any:
+    signature = inspect.signature(make, eval_str=True)
+    try:
+        signature.bind(**params)
+    except TypeError as error:
+        raise SourceError(
+            f"{code.filename}: {code.job}{signature} can't be called with the parameters "
+            f"{dict(params)}: {error}; set them with --set"
+        ) from None
+    values = {name: _parameter(signature, code, name, text) for name, text in params.items()}
+    return make(**values)
+
+
+def _parameter(signature: inspect.Signature, code: Code, name: str, text: str) -> Any:
+    """Convert a parameter to its type in the function's signature, if that has one."""
+    parameter = signature.parameters.get(name)
+    convert = _TYPES.get(parameter.annotation if parameter else str, str)
+    try:
+        return convert(text)
+    except (KeyError, ValueError):
+        kind = "yes or no" if parameter and parameter.annotation is bool else convert.__name__
+        raise SourceError(
+            f"{code.filename}: the parameter {name} of {code.job}{signature} must be {kind}, "
+            f"not {text!r}"
+        ) from None
+
+
+_TYPES: Mapping[Any, Callable[[str], Any]] = {
+    int: int,
+    float: float,
+    bool: {"yes": True, "no": False, "True": True, "False": False}.__getitem__,
+}
+"""Parameter type -> a function that converts the text of `--set`. `Job(params=...)` writes "True"
+and "False"."""
+
+
+def _unpickled(spec: JobSpec, data: bytes) -> Program:
+    if spec.python not in ("", PYTHON):
+        raise JobError(
+            f"the code of job {spec.name!r} was pickled by Python {spec.python}, but this worker "
+            f"runs Python {PYTHON}, which can't load it: use the same version for both, or submit "
+            "the job as a source file (`mapreduce new_job`)"
+        )
+    # Older versions sent no sources.
+    program, others, sources = (*_Unpickler(io.BytesIO(data)).load(), {})[:3]
+    for filename, text in sources.items():
+        _show_lines(filename, text)
+    for (module, name), value in others.items():
+        setattr(sys.modules.setdefault(module, _PartialModule(module)), name, value)
+    return Program(*program)
+
+
+_MOVED = {
+    f"mapreduce.{package}.{old}": f"mapreduce.usercode.{new}"
+    for package in ("engine", "usercode")
+    for old, new in (
+        ("shipping", "shipping.loading"),
+        ("streaming", "executables.streaming"),
+        ("fields", "executables.fields"),
+    )
+}
+"""Our modules as the pickles of jobs that earlier versions have stored name them."""
+
+
+class _Unpickler(pickle.Unpickler):
+    def find_class(self, module: str, name: str) -> Any:
+        return super().find_class(_MOVED.get(module, module), name)
+
+
+class _PartialModule(ModuleType):
+    """A module of the program that submitted the job, with only the names that were sent."""
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError(
+            f"{name!r} of the program's module {self.__name__!r} was not sent: send the whole file "
+            "with the job, modules=[...]"
+        )
+
+
+def _remove_partial_modules() -> None:
+    """Remove the partial modules of the last job: the next job may have the whole module."""
+    for name, module in list(sys.modules.items()):
+        if isinstance(module, _PartialModule):
+            del sys.modules[name]
+
+
+def _step(module: ModuleType, code: Code, step: StepSpec) -> Step:
+    def part(field: str) -> Any:
+        name = getattr(step, field)
+        if not isinstance(name, str):
+            return name
+        value = getattr(module, name, None)
+        is_text = isinstance(value, str) and field in ("reducer", "combiner")  # such as "sum"
+        return value if is_text else _named(module, code, name)
+
+    return Step(**{field: part(field) for field in step.__struct_fields__})
+
+
+def _named(module: ModuleType, code: Code, name: str | None) -> Any:
+    """The class, function or job with this name in the user's module."""
+    value = getattr(module, name or "", None)
+    if value is None or not (callable(value) or hasattr(value, "steps")):
+        raise SourceError(f"{code.filename} has no class {name} after it has run")
+    return value

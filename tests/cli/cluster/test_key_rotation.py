@@ -1,0 +1,93 @@
+"""A running cluster changes its key, or gets its first one, without a pause."""
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from dynamo import keyfiles
+from dynamo.config import ClusterConfig
+from dynamo.errors import NotPermitted
+from dynamo.net.client import Client
+from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.cluster.launch.loopback import write_config
+from tests.cli.cluster.test_keys_commands import mapreduce
+from tests.cli.conftest import done, failed
+from tests.running import running
+from tests.waiting import DEADLINE_S
+
+
+@contextmanager
+def writing(config: ClusterConfig, key: str) -> Iterator[None]:
+    """A client that writes all the time, and may not fail."""
+    stop, errors = threading.Event(), []
+
+    def write() -> None:
+        number = 0
+        with Client(config.node_addresses.values(), key=key, timeout_s=DEADLINE_S) as store:
+            while not stop.wait(0.01):
+                try:
+                    store.put(f"key{(number := number + 1) % 20}", b"value")
+                except Exception as error:
+                    errors.append(error)
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+    assert errors == []
+
+
+def is_served(config: ClusterConfig, key: str) -> bool:
+    with Client(config.node_addresses.values(), key=key, timeout_s=DEADLINE_S) as store:
+        try:
+            store.get("key1")
+        except NotPermitted:
+            return False
+    return True
+
+
+@pytest.fixture(autouse=True)
+def no_key_of_the_caller(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("DYNAMO_KEY", raising=False)
+
+
+@pytest.mark.slow
+def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
+    config = write_config(tmp_path, workers=0, settings=SETTING)
+    with running(config):
+        at = ("--config", str(config.path))
+        ann, old = str(tmp_path / "ann.key"), tmp_path / "old.key"
+        done(mapreduce("keys", "add", "ann", "-o", ann, *at))
+        keyfiles.write(old, keyfiles.read(tmp_path / "keys" / "server.key"))
+        with writing(config, ann):
+            assert "is announced" in done(mapreduce("keys", "rotate", *at)).output
+            assert is_served(config, str(old))
+            assert is_served(config, ann)  # and so the file learns the new key
+            assert "refuse the old one" in done(mapreduce("keys", "rotate", *at)).output
+        assert not is_served(config, str(old))
+        assert is_served(config, ann)
+        done(mapreduce("status", *at))
+        failed(mapreduce("keys", "rotate", *at, key=ann), 2, "needs the role server")
+
+
+@pytest.mark.slow
+def test_a_cluster_gets_keys_while_people_write(tmp_path: Path) -> None:
+    config = write_config(tmp_path, workers=0)
+    with running(config):
+        at, ann = ("--config", str(config.path)), str(tmp_path / "ann.key")
+        with writing(config, ""):
+            done(mapreduce("keys", "init", "--rolling", *at))
+            for server in "node-n1", "node-n2", "node-n3", "master-m1":
+                done(mapreduce("down", server, *at))
+                done(mapreduce("up", *at))
+            done(mapreduce("keys", "add", "ann", "-o", ann, *at))
+        with writing(config, ann):
+            done(mapreduce("keys", "require", *at))
+        assert is_served(config, ann) and not is_served(config, "")
+        done(mapreduce("status", *at))

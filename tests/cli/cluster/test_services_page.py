@@ -1,0 +1,124 @@
+"""docs/services.md is true: its units are valid, and its command lines run a cluster."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from dynamo.cli.dynamo import main as dynamo
+from dynamo.cli.mapreduce import main as mapreduce
+from mapreduce.cluster.launch.loopback import write_config
+from tests.waiting import DEADLINE_S, wait_until
+
+PAGE = (Path(__file__).parents[3] / "docs" / "services.md").read_text("utf-8")
+BIN = Path(sys.executable).parent
+DOCKER_STOPS_S = 10
+
+Start = Callable[[list[str]], "subprocess.Popen[bytes]"]
+
+
+def block(first_line: str) -> str:
+    """The block of the page that begins with this line."""
+    (found,) = re.findall(rf"^```\w+\n{re.escape(first_line)}\n(.*?)^```$", PAGE, re.DOTALL | re.M)
+    return found
+
+
+def units() -> dict[str, str]:
+    """The unit files, by name: the node's, and those that the table derives from it."""
+    node = block("# /etc/systemd/system/dynamo-node@.service")
+    found = {"dynamo-node@.service": node}
+    for name, changes in re.findall(r"^\| `(\S+@.service)` \| (.*) \|$", PAGE, re.M):
+        unit = node
+        for line in re.findall(r"`(\w+=.*?)`", changes):
+            key = line.partition("=")[0]
+            unit = re.sub(rf"^{key}=.*\n", "", unit, flags=re.M)
+            unit = unit.replace("[Service]\n", f"[Service]\n{line}\n")
+        for key in re.findall(r"no `(\w+)`", changes):
+            unit = re.sub(rf"^{key}=.*\n", "", unit, flags=re.M)
+        found[name] = unit
+    return found
+
+
+def setting(unit: str, key: str) -> str:
+    (value,) = re.findall(rf"^{key}=(.*)$", unit, re.M)
+    return value
+
+
+def unit_commands(server_names: list[str]) -> list[list[str]]:
+    """What systemd runs for these servers: a node, a master and a worker."""
+    lines = [setting(unit, "ExecStart") for unit in units().values()]
+    return [
+        shlex.split(line.replace("/opt/dynamo/bin", str(BIN)).replace("%i", name))
+        for line, name in zip(lines, server_names, strict=True)
+    ]
+
+
+def container_commands() -> list[list[str]]:
+    """What Docker runs: the words after the name of the image."""
+    lines = [shlex.split(line) for line in re.findall(r"^\$ server (.*)$", PAGE, re.M)]
+    return [words[words.index("dynamo") + 1 :] for words in lines]
+
+
+@pytest.fixture
+def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
+    """Starts a server of a cluster.ini as on the page."""
+    data = block("[cluster]").replace("/var/lib", str(tmp_path))
+    config = write_config(tmp_path, nodes=1, workers=1, slots=1, settings=data)
+    for variable in (setting(units()["dynamo-node@.service"], "Environment"),
+                     *re.findall(r"^ENV (.*)$", PAGE, re.M)):  # fmt: skip
+        name, _, path = variable.partition("=")
+        assert path == "/etc/dynamo/cluster.ini"
+        monkeypatch.setenv(name, str(config.path))
+    monkeypatch.setenv("PATH", f"{BIN}:{os.environ['PATH']}")
+    started: list[subprocess.Popen[bytes]] = []
+
+    def start(command: list[str]) -> "subprocess.Popen[bytes]":
+        started.append(subprocess.Popen(command, cwd="/", stdout=subprocess.DEVNULL))
+        return started[-1]
+
+    yield start
+    for server in started:
+        server.kill()
+        server.wait()
+
+
+def served(start: Start, commands: list[list[str]], *request: str) -> str:
+    """Start the servers, the node last; what `dynamo` prints for a request; stop them."""
+    servers = [start(command) for command in reversed(commands)]
+    wait_until(lambda: CliRunner().invoke(mapreduce, ["status"]).exit_code == 0, "all servers")
+    printed = CliRunner().invoke(dynamo, request).stdout
+    for server in servers:
+        server.terminate()
+    assert [server.wait(DOCKER_STOPS_S) for server in servers] == [0, 0, 0]
+    return printed
+
+
+@pytest.mark.slow
+def test_units_and_containers_run_a_cluster(start: Start, tmp_path: Path) -> None:
+    """Both on the same data folder, so the containers find what the units have stored."""
+    served(start, unit_commands(["n1", "m1", "w1"]), "put", "colour", "green")
+    assert served(start, container_commands(), "get", "colour") == "green"
+    assert {"n1", "m1"} <= {path.name for path in (tmp_path / "dynamo").iterdir()}
+    assert json.loads(re.findall(r"^CMD (.*)$", PAGE, re.M)[0]) == container_commands()[0]
+
+
+def test_an_error_in_the_configuration_is_not_repeated(start: Start) -> None:
+    for unit, command in zip(units().values(), unit_commands(["x", "x", "x"])):
+        assert start(command).wait(DEADLINE_S) == int(setting(unit, "RestartPreventExitStatus"))
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
+def test_the_units_are_valid(tmp_path: Path) -> None:
+    for name, unit in units().items():
+        (tmp_path / name).write_text(unit.replace("/opt/dynamo/bin", str(BIN)))
+    command = ["systemd-analyze", "verify", *(str(tmp_path / name) for name in units())]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")

@@ -1,0 +1,79 @@
+"""Uploads of many files: in batches, and with an error that names what has failed."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+from dynamo import files, smallfiles
+from dynamo.cli.store import file_transfer
+from dynamo.errors import BatchFailed, DynamoError, Unreachable
+from dynamo.files import CHUNK_BYTES
+from dynamo.store import MemoryStore, Written
+
+
+class Refusing(MemoryStore):
+    """Can't put values that begin with `refused`."""
+
+    def multi_put(self, items: Mapping[str, bytes], **options: object) -> dict[str, Written]:
+        error = Unreachable("no node answered")
+        failed: dict[str, DynamoError] = {
+            key: error for key, value in items.items() if value.startswith(b"refused")
+        }
+        if len(failed) == len(items) == 1:
+            raise error
+        done = super().multi_put({key: v for key, v in items.items() if key not in failed})
+        if failed:
+            raise BatchFailed("put", done, failed)
+        return done
+
+
+@pytest.fixture(autouse=True)
+def files_with_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The contents of small files have keys of their own, which a store can refuse."""
+    monkeypatch.setattr(smallfiles, "SMALL_BYTES", -1)
+    monkeypatch.setattr(files, "SMALL_BYTES", -1)
+
+
+def upload(store: MemoryStore, folder: Path, contents: Mapping[str, bytes]) -> None:
+    for name, data in contents.items():
+        (folder / name).write_bytes(data)
+    file_transfer.upload(store, file_transfer.plan_uploads([str(folder)], "/x", recursive=True))
+
+
+def test_small_files_and_large_ones_arrive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(smallfiles, "BATCH_FILES", 3)
+    given = {str(number): bytes(number) for number in range(10)}
+    given |= {"large": bytes(2 * CHUNK_BYTES), "larger": bytes(3 * CHUNK_BYTES)}
+    store = MemoryStore()
+    upload(store, tmp_path, given)
+    found = {path.removeprefix("/x/"): files.read(store, path) for path in store.list("/x/")}
+    assert {name: b"".join(blocks) for name, blocks in found.items()} == given
+
+
+def test_a_file_that_fails_is_named_and_all_others_are_stored(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(smallfiles, "BATCH_FILES", 3)
+    given = {f"{number}": b"text....." for number in range(10)} | {"5": b"refused 5"}
+    store = Refusing()
+    with pytest.raises(BatchFailed, match=r"1 of 10 files failed \('/x/5'\), 9 are done: no node"):
+        upload(store, tmp_path, given)
+    assert len(list(store.list("/x/"))) == 9
+
+
+def test_after_a_batch_that_fails_whole_no_more_is_begun(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(smallfiles, "BATCH_FILES", 2)
+    monkeypatch.setattr(file_transfer, "BATCHES_AT_ONCE", 1)
+    given = {"0": b"", "1": b"", "2": b"refused", "3": b"refused", "4": bytes(9), "5": bytes(9)}
+    store = Refusing()
+    with pytest.raises(BatchFailed, match=r"4 of 6 files failed \('/x/2', '/x/3', '/x/4' and 1"):
+        upload(store, tmp_path, given)
+    assert list(store.list("/x/")) == ["/x/0", "/x/1"]
+
+
+def test_one_file_raises_its_own_error(tmp_path: Path) -> None:
+    with pytest.raises(Unreachable, match=r"^no node answered$"):
+        upload(Refusing(), tmp_path, {"0": b"refused"})

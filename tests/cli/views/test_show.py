@@ -1,0 +1,68 @@
+"""Tables that people copy from, on a terminal of 80 columns."""
+
+import subprocess
+import sys
+from typing import Any
+
+import pytest
+
+from dynamo.cli.views import job_view, node_view, servers_view, show
+
+ADDRESS = "192.168.100.101:17401"
+JOB = {"paused": False, "created_at": 0.0, "started_at": 1.0, "ended_at": 64.0}
+STAGE = {"done": 120, "total": 128}
+
+
+def job(name: str, output: str) -> tuple[str, ...]:
+    record: dict[str, Any] = {**JOB, "name": name, "output": output, "state": "succeeded"}
+    return show.row(job_view.CELLS, {**record, "map": STAGE, "reduce": STAGE})
+
+
+NODE = ("n10", ADDRESS, "no member", "33.3 %", "512.0 MiB", "1,234", "1,234", "12", "0")
+TABLES = {
+    "dynamo status": (node_view.COLUMNS, [NODE]),
+    "mapreduce status": (
+        servers_view.SERVER_COLUMNS,
+        [
+            ("master", "m1", ADDRESS, "1234567", "up", "leader, term 12"),
+            ("node", "n1", ADDRESS, "", "no answer", f"nothing listens at {ADDRESS}, so start it"),
+        ],
+    ),
+    "mapreduce jobs": (
+        tuple(job_view.CELLS),
+        [job("wc", "/out/wc"), job("links-of-all-pages-1a2b3c4d", "/out/links-of-all-pages")],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", TABLES)
+def test_no_cell_is_broken_at_80_columns(name: str) -> None:
+    columns, rows = TABLES[name]
+    lines = show.lines(columns, rows, width=80)
+    assert max(map(len, lines)) <= 80
+    for cell in (cell for row in rows for cell in row):
+        assert any(cell in line for line in lines)
+
+
+def test_the_nodes_have_one_line_each() -> None:
+    assert len(show.lines(node_view.COLUMNS, [NODE], width=80)) == 2
+
+
+def test_in_a_pipe_each_row_is_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+    show.echo([show.Table(("job", "output"), [("wc", "/out/" + 200 * "x"), ("b", None)])])
+    assert capsys.readouterr().out.splitlines() == [
+        "job  output",
+        "wc   /out/" + 200 * "x",
+        "b    -",
+    ]
+
+
+def test_a_table_needs_no_library() -> None:
+    code = (
+        "import sys; from dynamo.cli.views import show; show.echo([show.Table(['a'], [['b']])]); "
+        "print({'rich', 'gevent', 'msgspec'} & set(sys.modules))"
+    )
+    output = subprocess.run(
+        [sys.executable, "-c", code], capture_output=True, text=True, check=True
+    )
+    assert output.stdout == "a\nb\nset()\n"

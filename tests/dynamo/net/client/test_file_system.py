@@ -1,0 +1,346 @@
+"""`dynamo://` with fsspec's own tests, and with the libraries that use it."""
+
+import io
+import os
+import pickle
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import fsspec
+import pytest
+from fsspec.callbacks import Callback
+from fsspec.tests import abstract
+
+from dynamo import files
+from dynamo.config import ClusterConfig
+from dynamo.errors import RequestError, Unreachable
+from dynamo.file_system import DynamoFileSystem
+from dynamo.files import CHUNK_BYTES
+from dynamo.paths import SKIPPED_KEYS
+from dynamo.store import MemoryStore
+from mapreduce import Job, Mapper
+from mapreduce.cluster.launch.loopback import write_config
+from tests.running import running
+from tests.waiting import DEADLINE_S
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
+    """One node is enough for files, and several times faster."""
+    folder = tmp_path_factory.mktemp("files")
+    config = write_config(folder, nodes=1, masters=0, workers=0, settings="fsync = no")
+    with running(config):
+        yield config
+
+
+# fsspec's tests -----------------------------------------------------------------------------------
+
+
+class InMemory(DynamoFileSystem):
+    """The same file system over a store without a cluster."""
+
+    store = MemoryStore()
+
+
+class Fixtures(abstract.AbstractFixtures):  # type: ignore[misc]
+    @pytest.fixture(params=["memory", pytest.param("cluster", marks=pytest.mark.slow)])
+    def fs(self, request: pytest.FixtureRequest, cluster: ClusterConfig) -> DynamoFileSystem:
+        if request.param == "memory":
+            return InMemory()
+        return DynamoFileSystem(config=cluster.path)
+
+    @pytest.fixture
+    def fs_path(self, fs: DynamoFileSystem, request: pytest.FixtureRequest) -> Iterator[str]:
+        path = f"/{request.function.__name__}"
+        yield path
+        if fs.exists(path):
+            fs.rm(path, recursive=True)
+
+
+class TestCopy(Fixtures, abstract.AbstractCopyTests): ...  # type: ignore[misc]
+
+
+class TestGet(Fixtures, abstract.AbstractGetTests): ...  # type: ignore[misc]
+
+
+class TestOpen(Fixtures, abstract.AbstractOpenTests): ...  # type: ignore[misc]
+
+
+class TestPipe(Fixtures, abstract.AbstractPipeTests): ...  # type: ignore[misc]
+
+
+class TestPut(Fixtures, abstract.AbstractPutTests): ...  # type: ignore[misc]
+
+
+# What fsspec's tests leave out --------------------------------------------------------------------
+
+
+@pytest.fixture
+def fs(monkeypatch: pytest.MonkeyPatch) -> InMemory:
+    monkeypatch.setattr(InMemory, "store", MemoryStore())
+    return InMemory()
+
+
+def test_listings(fs: InMemory) -> None:
+    many = {f"/b/{number:05d}": b"" for number in range(SKIPPED_KEYS + 10)}
+    fs.store.multi_put(many | {"/plain": b"value"})  # no files, but they are listed
+    fs.pipe({"/a": b"1", "/b-c": b"22", "/c/d/e": b"333"})
+    assert [(info["name"], info["type"], info["size"]) for info in fs.ls("/")] == [
+        ("/a", "file", 1),
+        ("/b", "directory", 0),
+        ("/b-c", "file", 2),
+        ("/c", "directory", 0),
+        ("/plain", "other", 5),
+    ]
+    assert fs.ls("/a", detail=False) == ["/a"]
+    assert fs.find("/c", withdirs=True) == ["/c", "/c/d", "/c/d/e"]
+    assert fs.glob("/*/d/*") == ["/c/d/e"]
+    assert abs(fs.modified("/a").timestamp() - fs.info("/a")["mtime"]) < 1e-5
+    with pytest.raises(FileNotFoundError, match="no file '/none' in the store"):
+        fs.ls("/none")
+    with pytest.raises(IsADirectoryError):
+        fs.open("/c")
+
+
+def test_a_kept_listing_has_what_this_program_writes() -> None:
+    fs = InMemory(listings_expiry_time=100)
+    fs.pipe("/kept/a", b"")
+    assert fs.ls("/kept", detail=False) == ["/kept/a"]
+    fs.store.delete("/kept/a")  # as another program does
+    assert fs.ls("/kept", detail=False) == ["/kept/a"]
+    fs.pipe("/kept/b", b"")
+    assert fs.ls("/kept", detail=False) == ["/kept/b"]
+    fs.rm("/kept/b")
+
+
+def test_files_just_listed_are_not_asked_for_again(
+    fs: InMemory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fs.pipe({"/a/1": b"one", "/a/2": b"two"})
+    infos = fs.find("/a", detail=True)
+    with monkeypatch.context() as unreachable:
+        unreachable.setattr(fs.store, "get", None)
+        assert {path: fs.info(path) for path in infos} == infos
+    files.write(fs.store, "/a/1", io.BytesIO(b"longer"))  # not through this file system
+    assert fs.size("/a/1") == 6
+    fs.ls("/a")
+    files.remove(fs.store, "/a/1")
+    assert not fs.exists("/a/1")
+    fs.ls("/a")
+    monkeypatch.setattr("dynamo.file_system.tree.LISTED_S", 0.0)
+    fs.store.delete("/a/2")  # as another program does
+    assert not fs.exists("/a/2")
+
+
+def test_get_copies_small_files_together_and_large_ones_alone(
+    fs: InMemory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dynamo.smallfiles.BATCH_FILES", 3)
+    given = {f"/a/{number}/b": bytes(number) for number in range(8)}
+    given["/a/large"] = bytes(CHUNK_BYTES * 2 + 1)
+    fs.pipe(given)
+    done = Callback()
+    fs.get("/a/", f"{tmp_path}/", recursive=True, callback=done)
+    copied = {f"/a/{file.relative_to(tmp_path)}": file for file in tmp_path.rglob("*")}
+    assert {path: file.read_bytes() for path, file in copied.items() if file.is_file()} == given
+    assert done.value == done.size
+    with pytest.raises(FileNotFoundError):
+        fs.get(["/a/0/b", "/a/none"], [f"{tmp_path}/x", f"{tmp_path}/y"])
+
+
+def test_appending_keeps_what_was_there(fs: InMemory) -> None:
+    for line in ("one\n", "two\n"):
+        with fs.open("/log", "a") as file:
+            file.write(line)
+    assert fs.cat("/log") == b"one\ntwo\n"
+
+
+def test_a_transaction_publishes_at_its_end_or_not_at_all(fs: InMemory) -> None:
+    with fs.transaction:
+        fs.pipe("/a", b"1")
+        assert not fs.exists("/a")
+    assert fs.cat("/a") == b"1"
+    with pytest.raises(ZeroDivisionError), fs.transaction:
+        fs.pipe("/b", b"2")
+        raise ZeroDivisionError
+    assert fs.ls("/", detail=False) == ["/a"]
+    assert list(fs.store.list("")) == ["/a"]
+
+
+def test_an_unreachable_cluster_is_not_a_missing_file() -> None:
+    class Lost(MemoryStore):
+        def get(self, key: str, **options: Any) -> Any:
+            raise Unreachable("no node answers")
+
+    class LostFiles(DynamoFileSystem):
+        store = Lost()
+
+    fs = LostFiles()
+    for call in (fs.exists, fs.isfile, fs.isdir, fs.open, fs.info):
+        with pytest.raises(Unreachable):
+            call("/a")
+
+
+def test_urls() -> None:
+    fs, path = fsspec.url_to_fs("dynamo://10.0.0.5:7401/books/a.csv")
+    assert (type(fs), path) == (DynamoFileSystem, "/books/a.csv")
+    assert fs.unstrip_protocol(path) == "dynamo://10.0.0.5:7401/books/a.csv"
+    assert pickle.loads(pickle.dumps(fs)) == fs
+    with pytest.raises(RequestError, match="three slashes, dynamo:///books"):
+        fsspec.url_to_fs("dynamo://books/a.csv")
+
+
+# With a cluster -----------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def default(cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DYNAMO_CONFIG", str(cluster.path))
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")  # from Python 3.12 on
+def test_a_forked_child_reads_too(default: None) -> None:
+    fs = fsspec.filesystem("dynamo")
+    fs.pipe("/forked", b"parent")
+    child = os.fork()
+    if not child:
+        fs.pipe("/forked", fs.cat("/forked") + b" and child")
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+    assert fs.cat("/forked") == b"parent and child"
+
+
+def test_a_job_reads_and_writes_urls(default: None, cluster: ClusterConfig) -> None:
+    class Lines(Mapper):
+        def map(self, position: int, line: str) -> Iterator[tuple[str, str]]:
+            yield line, self.context.input
+
+    fsspec.filesystem("dynamo").pipe({"/in/a": b"to be\n", "/in/b": b"or not\n"})
+    url = f"dynamo://{cluster.nodes[0].address}/in"  # tasks need the address of each file
+    job = Job("lines", mapper=Lines, reducers=0, output_format="tsv")
+    result = job.run(f"{url}/*", output="dynamo:///out", runner="inline")
+    assert sorted(result) == [("or not", f"{url}/b"), ("to be", f"{url}/a")]
+
+
+def test_pandas(default: None) -> None:
+    pandas = pytest.importorskip("pandas")
+    frame = pandas.DataFrame({"word": ["to", "be"], "count": [2, 1]})
+    frame.to_csv("dynamo:///pandas/words.csv.gz", index=False)
+    frame.to_parquet("dynamo:///pandas/words.parquet")
+    assert pandas.read_csv("dynamo:///pandas/words.csv.gz").equals(frame)
+    assert pandas.read_parquet("dynamo:///pandas/words.parquet").equals(frame)
+
+
+@pytest.mark.slow
+def test_dask(default: None) -> None:
+    dataframe = pytest.importorskip("dask.dataframe")
+    fsspec.filesystem("dynamo").pipe({"/dask/in/a": b"to\t2\nbe\t1\n", "/dask/in/b": b"to\t3\n"})
+    frame = dataframe.read_csv("dynamo:///dask/in/*", sep="\t", names=["word", "count"])
+    frame.to_parquet("dynamo:///dask/out")
+    assert len(fsspec.filesystem("dynamo").ls("/dask/out")) == 2
+    counts = dataframe.read_parquet("dynamo:///dask/out").groupby("word")["count"].sum()
+    assert counts.compute().to_dict() == {"to": 5, "be": 1}
+
+
+def test_pyarrow_datasets(default: None) -> None:
+    import pyarrow
+    from pyarrow import dataset
+
+    fs = fsspec.filesystem("dynamo")
+    table = pyarrow.table({"year": [2023, 2024, 2024], "count": [1, 2, 3]})
+    partitioning = dataset.partitioning(pyarrow.schema([("year", pyarrow.int64())]), flavor="hive")
+    options = {"filesystem": fs, "format": "parquet", "partitioning": partitioning}
+    dataset.write_dataset(table, "/arrow", **options)
+    found = dataset.dataset("/arrow", **options).to_table(filter=dataset.field("year") == 2024)
+    assert sorted(found["count"].to_pylist()) == [2, 3]
+
+
+def test_duckdb(default: None) -> None:
+    duckdb = pytest.importorskip("duckdb")
+    with duckdb.connect() as connection:
+        connection.register_filesystem(fsspec.filesystem("dynamo"))
+        connection.sql("copy (select range as n from range(1000)) to 'dynamo:///duck.parquet'")
+        assert connection.sql("select sum(n) from 'dynamo:///duck.parquet'").fetchall() == [
+            (499500,)
+        ]
+
+
+def test_duckdb_writes_partitions_and_replaces_files(default):
+    duckdb = pytest.importorskip("duckdb")
+    rows = "(select range as n, n % 2 as odd, n // 4 as high from range(6))"
+    with duckdb.connect() as connection:
+        connection.register_filesystem(fsspec.filesystem("dynamo"))
+        for option, count in [("", 6), (", append", 12), (", overwrite", 6)]:
+            options = f"format parquet, partition_by (odd, high){option}"
+            connection.sql(f"copy {rows} to 'dynamo:///duck/parts' ({options})")
+            connection.sql("copy (from 'dynamo:///duck/parts/*/*/*.parquet') to 'dynamo:///d.csv'")
+            assert len(connection.sql("from 'dynamo:///d.csv'").fetchall()) == count
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_pandas_appends_text(default, encoding):
+    frame = pytest.importorskip("pandas").DataFrame({"word": ["é"]})
+    for mode in "wa":
+        frame.to_csv("dynamo:///appended.csv", mode=mode, header=False, encoding=encoding)
+    assert fsspec.filesystem("dynamo").cat("/appended.csv") == "0,é\n0,é\n".encode(encoding)
+
+
+@pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")  # in fsspec's MMapCache
+@pytest.mark.parametrize("cache", ["blockcache", "filecache", "simplecache"])
+def test_a_cache_keeps_what_was_read(default, tmp_path, cache):
+    url, options = f"{cache}::dynamo:///cached", {cache: {"cache_storage": str(tmp_path)}}
+    data = bytes(range(256)) * 20
+    with fsspec.open(url, "wb", **options) as file:
+        file.write(data)
+    for start in (300, 0):
+        with fsspec.open(url, **options) as file:
+            file.seek(start)
+            assert file.read() == data[start:]
+        fsspec.filesystem("dynamo").pipe("/cached", b"changed")
+
+
+@pytest.mark.parametrize("options", [{}, {"config": "cluster.ini"}])
+def test_a_pickle_keeps_its_cluster_in_another_folder(cluster, tmp_path, monkeypatch, options):
+    monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
+    monkeypatch.chdir(cluster.path.parent)
+    fs = DynamoFileSystem(**options)
+    fs.pipe("/pickled", b"here")
+    sent = pickle.dumps(fs)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "cluster.ini").write_text("that of another cluster")
+    assert pickle.loads(sent).cat("/pickled") == b"here"
+
+
+def test_a_pickle_from_another_machine_uses_the_configuration_here(default, tmp_path, monkeypatch):
+    with monkeypatch.context() as elsewhere:
+        elsewhere.setenv("DYNAMO_CONFIG", str(tmp_path / "not-here.ini"))
+        sent = pickle.dumps(DynamoFileSystem())
+    assert pickle.loads(sent).store is DynamoFileSystem().store
+
+
+ENDING_PROGRAM = """
+import atexit, sys, fsspec
+fs = fsspec.filesystem("dynamo")
+
+@atexit.register
+def save():
+    fs.pipe("/ending/handler", bytes(9 << 20))
+
+unclosed = fs.open("/ending/unclosed", "w")
+unclosed.write("half")
+with fsspec.open("dynamo:///ending/block", "w") as file:
+    file.write("whole")
+    sys.exit(0)
+"""
+
+
+@pytest.mark.slow
+def test_files_that_are_closed_while_a_program_ends_are_written(default):
+    command = [sys.executable, "-c", ENDING_PROGRAM]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=True)
+    sizes = fsspec.filesystem("dynamo").du("/ending", total=False)
+    assert sizes == {"/ending/block": 5, "/ending/handler": 9 << 20}
+    assert "/ending/unclosed was not written" in ended.stderr

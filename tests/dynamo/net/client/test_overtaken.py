@@ -1,0 +1,138 @@
+"""Real clients whose puts are overtaken, by later writes and by faster clocks."""
+
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from dynamo.cli.views import node_view
+from dynamo.errors import BatchFailed, OutcomeUnknown, ReadOnly
+from dynamo.net.client import Client
+from dynamo.net.client.batches import CoalescedOperation
+from dynamo.net.client.calls import Operation
+from dynamo.net.transport import link
+from dynamo.protocol.messages import ErrorReason, ErrorReply, Item, Overtaker, Put, PutReply
+from dynamo.values.contexts import clock_time, newest_blind
+from tests.dynamo.net.client.test_client import kill
+from tests.dynamo.net.conftest import addresses
+from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
+
+
+@pytest.fixture
+def connect(monkeypatch):
+    """Makes clients that send a request again only if its node has gone."""
+    monkeypatch.setattr(link, "SILENCE_S", FOREVER_S)
+    with ExitStack() as stack:
+        yield lambda config, node: stack.enter_context(
+            Client(addresses(config), prefer=node, timeout_s=DEADLINE_S)
+        )
+
+
+@contextmanager
+def clock_ahead(module="dynamo.net.client.client", by_s=3600.0):
+    clock = SimpleNamespace(time=lambda: time.time() + by_s, monotonic=time.monotonic)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(f"{module}.time", clock)
+        yield
+
+
+def values(store, keys, r=2):
+    return [reading.value for reading in store.multi_get(keys, r=r).values()]
+
+
+@pytest.mark.slow
+def test_writes_that_were_read_and_replaced_while_their_client_waited_stay_replaced(
+    own_cluster, connect
+):
+    waiting, other = connect(own_cluster, "n1"), connect(own_cluster, "n2")
+    keys = ["single", "with context", "deleted", "{batch}1", "{batch}2"]
+    waiting.multi_put(dict.fromkeys(keys, b"old"), w=3)
+    context = other.get("with context").context
+    # The replies of n1 are lost, so the client sends everything again when n1 has gone.
+    waiting._router._ring_refresh.links["n1"]._receive = lambda answer: None
+    with ThreadPoolExecutor(4) as pool:
+        writes = [
+            pool.submit(waiting.put, "single", b"new"),
+            pool.submit(waiting.put, "with context", b"new", context=context),
+            pool.submit(waiting.delete, "deleted"),
+            pool.submit(waiting.multi_put, dict.fromkeys(keys[3:], b"new")),
+        ]
+        wait_until(lambda: b"old" not in values(other, keys, r=3), "the writes to be visible")
+        other.multi_delete(["single", "with context", "{batch}1"])
+        other.delete("{batch}2", context=other.get("{batch}2", r=3).context)
+        other.put("deleted", b"back")
+        kill(own_cluster, "n1")
+        for write in writes:
+            write.result()
+    assert values(other, keys) == [None, None, b"back", None, None]
+
+
+def test_a_slow_clock_gives_a_later_time_to_the_overtaken_keys_only(cluster, connect):
+    store, keys = connect(cluster, "n1"), ["{slow}overtaken", "{slow}other"]
+    with clock_ahead():
+        store.put(keys[0], b"fast", w=3)
+    store.multi_put(dict.fromkeys(keys, b"slow"))
+    assert values(store, keys) == [b"slow", b"slow"]
+    overtaken, other = (clock_time(newest_blind(store.get(key).context)) for key in keys)
+    assert other < time.time() < overtaken
+
+
+@pytest.mark.slow
+def test_a_slow_clock_reports_an_unknown_outcome_if_a_try_was_lost(own_cluster, connect):
+    store, keys = connect(own_cluster, "n1"), ["{slow}overtaken", "{slow}other"]
+    with clock_ahead():
+        store.put(keys[0], b"fast", w=3)
+    kill(own_cluster, "n1", with_signal=signal.SIGSTOP)
+    to_n1 = store._router._ring_refresh.links["n1"]
+    with ThreadPoolExecutor(1) as pool:
+        batch = pool.submit(store.multi_put, dict.fromkeys(keys, b"slow"))
+        wait_until(lambda: to_n1.unanswered, "the batch to be on its way")
+        singles = [store.put_async(key, b"slow") for key in keys]
+        wait_until(lambda: to_n1.unanswered > 1, "a single put to be on its way")
+        kill(own_cluster, "n1")
+    with pytest.raises(BatchFailed) as raised:
+        batch.result()
+    assert (list(raised.value.failed), list(raised.value.done)) == (keys[:1], keys[1:])
+    with pytest.raises(OutcomeUnknown, match="get the key and decide again"):
+        singles[0].result()
+    singles[1].result()
+    assert values(store, keys) == [b"fast", b"slow"]
+    store.delete(keys[0])
+    assert store.get(keys[0]).value is None
+
+
+def test_writers_that_race_through_different_nodes_get_no_error(cluster, connect):
+    stores = [connect(cluster, node) for node in ("n1", "n2", "n3")]
+    with ThreadPoolExecutor(12) as pool:
+        list(pool.map(lambda n: stores[n % 3].put(f"raced{n // 30}", b"%d" % n), range(300)))
+
+
+def coalesced(*keys):
+    puts = [Put(n, (Item(key, b""),), float(n), first_try=True) for n, key in enumerate(keys)]
+    return CoalescedOperation(9, [Operation("put", put.key, put, DEADLINE_S) for put in puts])
+
+
+def test_a_put_that_leaves_its_batch_remains_the_same_write():
+    batch = coalesced("a", "a", "b")
+    alone = [member for member, _ in batch.shares(ErrorReply(9, ErrorReason.CORRUPT))]
+    assert [member.request.written_at for member in alone] == [0.0, 2.0, 2.0]
+    assert all(member.sent_at for member in alone)
+
+
+def test_an_error_in_a_later_round_fails_the_keys_of_that_round_only():
+    batch, reply = coalesced("a", "b"), PutReply(9, ("n1",), (Overtaker("b", 5.0, 1.0),), ("b",))
+    assert batch.next_round(reply, id=10)
+    outcome = batch.outcome_after(ErrorReply(10, ErrorReason.READ_ONLY))
+    assert [type(share) for _, share in batch.shares(outcome)] == [PutReply, ReadOnly]
+
+
+@pytest.mark.parametrize(("days", "text"), [(0, ""), (9, "9 days behind"), (-9, "9 days ahead")])
+def test_status_warns_of_clocks_that_differ(cluster, client, days, text):
+    patient = SimpleNamespace(status=lambda: client.status(DEADLINE_S))
+    with clock_ahead("dynamo.cli.views.node_view", days * 86400):
+        found = node_view.statuses(patient, cluster)
+    warned = [line[:2] for line in node_view.warnings(found) if f"its clock is {text}" in line]
+    assert warned == (["n1", "n2", "n3"] if days else [])

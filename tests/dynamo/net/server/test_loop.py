@@ -1,0 +1,301 @@
+"""The loop of step, commit and send, without sockets: what is told, and when."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+import gevent
+import pytest
+
+from dynamo.disk.contract import INDEXED, MemoryDisk, Write
+from dynamo.errors import NodeFailed, Unreachable
+from dynamo.net import wire
+from dynamo.net.server import loop
+from dynamo.net.server.loop import NodeLoop
+from dynamo.net.transport import queue
+from dynamo.protocol.messages import (
+    Envelope,
+    ErrorReason,
+    ErrorReply,
+    Get,
+    GetReply,
+    Item,
+    Message,
+    Put,
+    PutReply,
+    StoreCopies,
+)
+from dynamo.protocol.node import Node, Step
+from dynamo.protocol.settings import Settings
+from dynamo.values.cluster import initial_state
+from mapreduce.cluster.launch.ports import free_ports
+from tests.waiting import DEADLINE_S, yield_until
+
+
+class WatchedDisk(MemoryDisk):
+    """A disk that tells of its commits."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        super().commit([Write(INDEXED, b"0.0")], sync=True)  # a node has been on it before
+        self.commits: list[tuple[int, bool]] = []
+
+    def commit(self, writes: Sequence[Write], *, sync: bool) -> None:
+        super().commit(writes, sync=sync)
+        self.commits.append((len(writes), sync))
+
+
+class Bench:
+    """One node that is the whole ring, with its loop in a greenlet."""
+
+    def __init__(self) -> None:
+        self.disk = WatchedDisk()
+        self.lives: list[str] = []
+        """Why each node that was made takes no writes, "" where it takes them."""
+        self.loop = NodeLoop(self.make_node, self.disk)
+        self.running = gevent.spawn(self.loop.run)
+        yield_until(lambda: self.disk.commits, "its first note of the cluster")
+        self.disk.commits.clear()
+
+    def make_node(self, read_only: str) -> Node:
+        self.lives.append(read_only)
+        founding = initial_state({"n1": "127.0.0.1:1"}, partitions=1, n=1)
+        settings = Settings(n=1, r=1, w=1)
+        return Node("n1", founding, settings, self.disk, len(self.lives), read_only)
+
+    def exchange(self, *messages: Message, caller: str = "client") -> list[Message]:
+        """All answers; one frame has no room for all where they are large."""
+        sent = [Envelope(caller, "n1", message) for message in messages]
+        answers: list[Message] = []
+        while True:
+            frame = self.loop.exchange(wire.encode(wire.Frame(caller, len(sent), sent)))
+            answer = wire.decode(frame)
+            answers += [envelope.message for envelope in answer.envelopes]
+            if not answer.unanswered or self.running.dead:
+                return answers
+            sent = []
+
+
+@pytest.fixture
+def bench(monkeypatch: pytest.MonkeyPatch) -> Iterator[Bench]:
+    monkeypatch.setattr(loop, "HOLD_S", 5.0)  # a busy machine must not cut an exchange short
+    bench = Bench()
+    yield bench
+    bench.loop.stop()
+    gevent.joinall([bench.running], timeout=DEADLINE_S)
+    assert bench.running.dead
+    bench.loop.close()
+
+
+def put(id: int, *, durable: bool = True, value: bytes = b"v") -> Put:
+    return Put(id, (Item(f"key {id}", value),), 1.0, durable=durable)
+
+
+def test_all_that_comes_together_is_one_commit(bench: Bench) -> None:
+    done = bench.exchange(*(put(id) for id in range(1, 101)))
+    assert [reply.id for reply in done] == list(range(1, 101))
+    assert all(isinstance(reply, PutReply) for reply in done)
+    assert bench.disk.commits == [(2 * 100, True)]  # with their index entries
+
+
+def test_copies_leave_before_the_commit_and_the_reply_after_it(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    events: list[str] = []
+    step, commit, send = bench.loop.node.step, bench.disk.commit, bench.loop._send
+
+    def with_copies(*arguments: Any) -> Step:
+        done = step(*arguments)
+        copies = [Envelope("n1", "n2", StoreCopies(9, ()))] if done.writes else []
+        return done._replace(envelopes=[*done.envelopes, *copies])
+
+    def committed(writes: Sequence[Write], *, sync: bool) -> None:
+        events.append("commit")
+        commit(writes, sync=sync)
+
+    def sent(envelopes: list[Envelope]) -> None:
+        events.extend(type(envelope.message).__name__ for envelope in envelopes)
+        send(envelopes)
+
+    monkeypatch.setattr(bench.loop.node, "step", with_copies)
+    monkeypatch.setattr(bench.disk, "commit", committed)
+    monkeypatch.setattr(bench.loop, "_send", sent)
+    assert [type(reply) for reply in bench.exchange(put(1))] == [PutReply]
+    assert events[:3] == ["StoreCopies", "commit", "PutReply"]
+
+
+def test_callers_hear_that_a_node_is_there_while_it_is_busy_with_a_long_step(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    step = bench.loop.node.step
+    answered: list[bool] = []
+
+    def watched(envelopes: Iterable[Envelope], now: float, wall: float) -> Step:
+        other = gevent.spawn_later(0.0, bench.exchange, caller="another")
+        done = step(envelopes, now, wall)
+        answered.append(other.ready())
+        return done
+
+    monkeypatch.setattr(bench.loop.node, "step", watched)
+    bench.exchange(*(put(id) for id in range(1, 201)))
+    assert answered[0]
+
+
+def test_what_waits_for_its_answer_is_not_taken_in_again(bench: Bench) -> None:
+    frame = wire.encode(wire.Frame("client", 1, [Envelope("client", "n1", put(1))]))
+    calls = [gevent.spawn(bench.loop.exchange, frame) for _ in range(2)]
+    gevent.joinall(calls, timeout=DEADLINE_S)
+    assert sum(len(wire.decode(call.value).envelopes) for call in calls) == 1
+    assert bench.loop.handled["Put"] == 1
+
+
+def test_nothing_is_done_for_a_request_that_has_waited_all_of_its_time(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queue.EnvelopeQueue, "waiting_s", 5.0)
+    late = Put(1, (Item("key 1", b"v"),), 1.0, timeout_s=5.0)
+    in_time = Put(2, (Item("key 2", b"v"),), 1.0, timeout_s=5.1)
+    patient = Put(3, (Item("key 3", b"v"),), 1.0)
+    refused, *done = bench.exchange(late, in_time, patient)
+    assert isinstance(refused, ErrorReply)
+    assert refused.reason is ErrorReason.OVERLOADED
+    assert "timed out in the queue of n1, after 5.0 s" in refused.detail
+    assert [type(reply) for reply in done] == [PutReply, PutReply]
+    [got] = bench.exchange(Get(4, ("key 1",)))
+    assert isinstance(got, GetReply)
+    assert got.siblings[0].values == ()
+
+
+def test_a_put_that_needs_no_fsync_costs_none_and_a_get_no_commit(bench: Bench) -> None:
+    bench.exchange(put(1, durable=False))
+    [got] = bench.exchange(Get(2, ("key 1",)))
+    assert isinstance(got, GetReply)
+    assert got.siblings[0].values == (b"v",)
+    assert bench.disk.commits == [(2, False)]
+
+
+def test_a_disk_that_refuses_acknowledges_nothing_and_reads_go_on(bench: Bench) -> None:
+    bench.exchange(put(1, value=b"before"))
+    bench.disk.refuses = "no room"
+    overwrite = Put(2, (Item("key 1", b"after"),), 2.0)
+    refused, read = bench.exchange(overwrite, Get(3, ("key 1",)))
+    assert refused == ErrorReply(2, ErrorReason.READ_ONLY, "n1 is read-only: no room")
+    assert isinstance(read, GetReply)
+    assert read.siblings[0].values == (b"before",)
+    assert bench.lives == ["", "n1 is read-only: no room"]
+    assert bench.loop.status()["read_only"] == "n1 is read-only: no room"
+
+
+def test_a_disk_that_recovers_takes_writes_again_and_says_so_once(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(loop, "POLL_S", 0.02)
+    bench.disk.refuses = "no room"
+    for id in (1, 2, 3):
+        assert [type(reply) for reply in bench.exchange(put(id))] == [ErrorReply]
+    bench.disk.refuses = ""
+    yield_until(lambda: not bench.loop.status()["read_only"], "a writable node")
+    assert [type(reply) for reply in bench.exchange(put(4))] == [PutReply]
+    assert len(bench.lives) == 3
+    told = [record.getMessage() for record in caplog.records]
+    assert told == [
+        "node n1 is read-only: no room",
+        "node n1 accepts writes again",
+    ]
+
+
+def test_a_disk_that_fails_otherwise_ends_the_node() -> None:
+    bench = Bench()
+
+    def fail() -> None:
+        raise NodeFailed("LevelDB can't be opened again")
+
+    bench.disk.recover = fail  # type: ignore[method-assign]
+    assert bench.exchange(put(1)) == []
+    with pytest.raises(NodeFailed, match="opened again"):
+        bench.running.get(timeout=DEADLINE_S)
+    bench.loop.close()
+
+
+def test_many_large_answers_are_made_in_several_steps(bench: Bench) -> None:
+    large = bytes(1 << 20)
+    bench.exchange(*(put(id, value=large) for id in range(1, 6)))
+    weights: list[int] = []
+    step = bench.loop.node.step
+
+    def weighed(*arguments: Any) -> Step:
+        done = step(*arguments)
+        weights.append(sum(map(wire.estimated_bytes, done.envelopes)))
+        return done
+
+    bench.loop.node.step = weighed  # type: ignore[method-assign]
+    found = bench.exchange(*(Get(id, (f"key {id % 5 + 1}",)) for id in range(10, 110)))
+    assert len(found) == 100
+    assert {type(reply) for reply in found} == {GetReply}
+    assert sum(weights) > 100 << 20
+    assert max(weights) < 48 << 20
+
+
+def test_callers_that_never_fetch_their_answers_share_one_bound(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bench.exchange(put(1, value=bytes(1 << 20)))
+    bench.loop._answers.limit_bytes = 20 << 20
+    sessions = [
+        bench.loop._submit(f"client {number}", [Envelope(f"client {number}", "n1", get)])
+        for number, get in enumerate(Get(1, ("key 1",)) for _ in range(50))
+    ]
+    yield_until(lambda: not any(session.in_progress for session in sessions), "all answers")
+    assert bench.loop._answers.used_bytes < 21 << 20
+    monkeypatch.setattr(loop, "SESSION_TIMEOUT_S", -1.0)
+    [read] = bench.exchange(Get(2, ("key 1",)), caller="a new one")
+    assert isinstance(read, GetReply)
+
+
+def test_past_the_limit_the_answer_is_overloaded_at_once(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queue, "LIMIT_BYTES", 1 << 20)
+    first = gevent.spawn(bench.exchange, *(put(id, value=bytes(100_000)) for id in range(1, 9)))
+    gevent.sleep(0)  # the first call is in the inbox; the loop has not run yet
+    large = [put(id, value=bytes(100_000)) for id in range(11, 19)]
+    refused = bench.exchange(*large, caller="another client")
+    assert {type(reply) for reply in refused} == {ErrorReply}
+    assert {reply.reason for reply in refused if isinstance(reply, ErrorReply)} == {
+        ErrorReason.OVERLOADED
+    }
+    assert [type(reply) for reply in first.get(timeout=DEADLINE_S)] == [PutReply] * 8
+
+
+def test_answers_that_no_frame_had_room_for_are_still_owed(bench: Bench) -> None:
+    for id in (1, 2, 3):
+        bench.exchange(put(id, value=bytes(3 << 20)))
+    gets = [Envelope("client", "n1", Get(id, (f"key {id}",))) for id in (1, 2, 3)]
+    first = wire.decode(bench.loop.exchange(wire.encode(wire.Frame("client", 3, gets))))
+    assert (len(first.envelopes), first.unanswered) == (2, 1)
+    second = wire.decode(bench.loop.exchange(wire.encode(wire.Frame("client", 1, []))))
+    assert (len(second.envelopes), second.unanswered) == (1, 0)
+
+
+def test_a_plain_call_gets_its_own_answer(bench: Bench) -> None:
+    assert isinstance(
+        bench.loop.ask("put", "key", lambda id: put(id), timeout_s=DEADLINE_S), PutReply
+    )
+    status = bench.loop.status()
+    assert status["handled"] == {"Put": 1}
+    assert status["requests_in_flight"] == 0
+
+
+def test_a_request_that_a_link_has_lost_is_news_to_the_node() -> None:
+    settings = Settings(n=1, r=1, w=1)
+    (nobody,) = free_ports(1)
+    addresses = {"n1": "127.0.0.1:1", "n2": f"127.0.0.1:{nobody}"}
+    disk = WatchedDisk()
+    node = Node("n1", initial_state(addresses, partitions=2, n=1), settings, disk, 1)
+    at_work = NodeLoop(lambda read_only: node, disk)
+    running = gevent.spawn(at_work.run)
+    at_work._on_lost([Envelope("n1", "n2", Put(5, (Item("key", b""),), 1.0))], Unreachable("gone"))
+    yield_until(lambda: "n2" not in node.members.up, "n2 to be considered down")
+    assert at_work.status()["members"] == {"n2": False}
+    at_work.stop()
+    running.join(timeout=DEADLINE_S)
+    at_work.close()

@@ -1,0 +1,150 @@
+"""A server with keys, in this process: how it changes its key while it serves."""
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+
+import gevent
+import pytest
+import zerorpc
+from msgspec.structs import replace
+
+from dynamo import keyfiles, people
+from dynamo.errors import Unreachable
+from dynamo.keyfiles import KeyFile, Role
+from dynamo.net.transport.access import AccessControl, caller
+from dynamo.net.transport.connection import Connection, ConnectionLost, KeyRefused
+from dynamo.net.transport.rpc import Server
+from dynamo.net.transport.sockets import SocketContext, new_key
+from mapreduce.cluster.launch.ports import free_ports
+from tests.waiting import DEADLINE_S, yield_until
+
+
+class Service:
+    def who(self) -> str:
+        return f"{caller.get().name} ({caller.get().role})"
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    """The key file of the servers."""
+    path = tmp_path / keyfiles.SERVER_KEY
+    keyfiles.write(path, new_key("server", cluster="test"))
+    return path
+
+
+def _read() -> tuple[bytes, ...]:
+    """The servers know people from their file, while they do not reach the store."""
+    raise Unreachable("the store")
+
+
+@contextmanager
+def serving(file: Path, read: Callable[[], tuple[bytes, ...]] = _read) -> Iterator[str]:
+    """The address of a server with this key file."""
+    [port] = free_ports(1)
+    with SocketContext(keyfiles.read(file)) as context:
+        access = AccessControl(context.key, context, read)
+        server = Server(Service(), 1 << 20, context=context, access=access)
+        server.listen(f"127.0.0.1:{port}")
+        running = gevent.spawn(server.run)
+        try:
+            yield f"127.0.0.1:{port}"
+        finally:
+            running.kill()
+            access.close()
+            server.close()
+
+
+def who(address: str, context: SocketContext) -> str:
+    with closing(Connection(address, DEADLINE_S, context)) as connection:
+        return connection("who")
+
+
+def is_refused(address: str, key: KeyFile | None) -> bool:
+    with SocketContext(key) as context:
+        for _ in range(3):
+            try:
+                who(address, context)
+            except KeyRefused:
+                return True
+            except (ConnectionLost, zerorpc.TimeoutExpired):
+                continue
+            return False
+    return False
+
+
+@pytest.mark.slow
+def test_servers_get_a_new_key_without_a_pause(file: Path) -> None:
+    old, new = keyfiles.read(file), new_key("server", cluster="test")
+    both = replace(old, servers=(old.public, new.public))
+    refreshes = 0
+
+    def read() -> tuple[bytes, ...]:
+        nonlocal refreshes
+        refreshes += 1  # the server has just looked at its key file
+        return _read()
+
+    with serving(file, read) as address, SocketContext(keyfiles.read(file)) as context:
+        for step in both, replace(new, servers=(new.public, old.public)), new:
+            keyfiles.replace(file, step)
+            until, lost = refreshes + 2, 0
+            while refreshes < until:
+                try:
+                    assert who(address, context) == "server (server)"
+                except ConnectionLost:  # while the port is opened again, with another key
+                    lost += 1
+                gevent.sleep(0.05)
+            assert lost <= 3
+            assert is_refused(address, new_key("server", cluster="x", servers=(step.public,)))
+        assert is_refused(address, old)
+
+
+def test_a_cluster_gets_keys_while_clients_without_keys_continue(file: Path) -> None:
+    key = keyfiles.read(file)
+    rolling = replace(key, accepts_plain=True, plain_until=time.time() + 3600)
+    keyfiles.replace(file, rolling)
+    with (
+        serving(file) as address,
+        SocketContext(None) as plain,
+        SocketContext(keyfiles.read(file)) as keyed,
+        closing(Connection(address, DEADLINE_S, plain)) as open_before,
+    ):
+        assert open_before("who") == who(address, plain) == " (server)"
+        yield_until(lambda: not is_refused(address, rolling), "the key to be accepted")
+        keyfiles.replace(file, replace(rolling, accepts_plain=False))
+        yield_until(lambda: is_refused(address, None), "a refusal")
+        with pytest.raises(ConnectionLost):
+            open_before("who")
+        yield_until(lambda: not is_refused(address, key), "the key to be accepted")
+        assert who(address, keyed) == "server (server)"
+
+
+@pytest.mark.slow
+def test_a_person_s_key_file_learns_the_servers_new_key(file: Path, tmp_path: Path) -> None:
+    old, new = keyfiles.read(file), new_key("server", cluster="test")
+    ann = new_key("ann", Role.USER, cluster="test", servers=old.servers)
+    keyfiles.write(tmp_path / "ann.key", ann)
+    person = people.Person(name="ann", role=Role.USER, public=ann.public, added_at=1.0)
+    file.with_name("people.json").write_bytes(people.encode({ann.public: person}))
+    with serving(file) as address, SocketContext(keyfiles.read(tmp_path / "ann.key")) as context:
+        keyfiles.replace(file, replace(old, servers=(old.public, new.public)))
+
+        def has_learned(*servers: KeyFile) -> bool:
+            with suppress(ConnectionLost):
+                assert who(address, context) == "ann (user)"
+            known = keyfiles.read(tmp_path / "ann.key").servers
+            return known == tuple(server.public for server in servers)
+
+        yield_until(lambda: has_learned(old, new), "the new key")
+        keyfiles.replace(file, new)
+        yield_until(lambda: has_learned(new), "the new key")
+
+
+@pytest.mark.slow
+def test_a_damaged_key_file_leaves_the_server_as_it_was(file: Path, caplog) -> None:
+    key = keyfiles.read(file)
+    with serving(file) as address, SocketContext(key) as context:
+        file.write_text("{")
+        yield_until(lambda: "the previous key stays in use" in caplog.text, "the warning")
+        assert who(address, context) == "server (server)"

@@ -1,0 +1,50 @@
+"""Masters that only take part in an election, in this process."""
+
+import functools
+from collections.abc import Callable
+from pathlib import Path
+
+from dynamo.keyfiles import KeyFile
+from mapreduce.cluster.consensus.election import Election
+from mapreduce.cluster.launch.ports import free_ports
+from tests.waiting import wait_until
+
+
+class Masters:
+    """Members of an election, by name."""
+
+    def __init__(self, folder: Path, count: int) -> None:
+        self._folder = folder
+        names = [f"m{number}" for number in range(1, count + 1)]
+        ports = sorted(free_ports(count), key=str)  # a leader resigns to the last one
+        self.addresses = (
+            {name: f"127.0.0.1:{port}" for name, port in zip(names, ports)}
+            if count > 1
+            else {"m1": ""}
+        )
+        self.keys: dict[str, KeyFile | None] = {}
+        """The current key of each master; none has one at first."""
+        self.alive: dict[str, Election] = {}
+
+    def start(self, *names: str, on_change: Callable[[], None] = lambda: None) -> None:
+        for name in names or self.addresses:
+            read_key = functools.partial(self.keys.get, name)
+            self.alive[name] = Election(
+                name, self.addresses, self._folder / name, on_change, read_key
+            )
+
+    def end(self, name: str) -> None:
+        self.alive.pop(name).close()
+
+    def leader(self) -> Election:
+        """The one that leads, when there is one that leads and all others know it."""
+
+        def is_settled() -> bool:
+            leader_infos = [one.leader_info for one in self.alive.values()]
+            return (
+                sum(s.term > 0 for s in leader_infos) == 1
+                and len({s.leader for s in leader_infos}) == 1
+            )
+
+        wait_until(is_settled, "a leader")
+        return next(one for one in self.alive.values() if one.leader_info.term)

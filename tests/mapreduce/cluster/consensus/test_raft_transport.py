@@ -1,0 +1,245 @@
+"""The masters' election among strangers: with keys, only masters take part."""
+
+import math
+import os
+import pickle
+import signal
+import socket
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import msgspec
+import pytest
+import zmq
+from msgspec.structs import replace
+from zmq.utils.monitor import recv_monitor_message
+
+from dynamo import keyfiles
+from dynamo.keyfiles import KeyFile, Role
+from dynamo.net.transport.sockets import new_key, secure_client
+from mapreduce.cluster.consensus.election import Undecided
+from mapreduce.errors import TermOver
+from tests.mapreduce.cluster.consensus.elections import Masters
+from tests.mapreduce.cluster.serving import Cluster
+from tests.waiting import DEADLINE_S, wait_until
+
+SERVER = new_key("server", cluster="example")
+VISITORS: dict[str, KeyFile | None] = {
+    "no key": None,
+    "an unknown key": new_key("server", cluster="other", servers=SERVER.servers),
+    "a user's key": new_key("ann", Role.USER, cluster="example", servers=SERVER.servers),
+    "the servers' key": SERVER,
+}
+REFUSED = (
+    zmq.EVENT_HANDSHAKE_FAILED_AUTH
+    | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
+    | zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
+    | zmq.EVENT_DISCONNECTED
+)
+
+
+class Touch:
+    """Its pickle creates a file."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return touch, (self._path,)
+
+
+def touch(path: Path) -> int:
+    path.touch()
+    return 0
+
+
+@pytest.fixture
+def three(masters: Callable[[int], Masters]) -> Masters:
+    """Masters with the servers' key, one of which leads."""
+    three = masters(3)
+    three.keys = dict.fromkeys(three.addresses, SERVER)
+    three.start()
+    three.leader()
+    return three
+
+
+@pytest.fixture
+def visitor() -> Iterator[zmq.Socket[bytes]]:
+    with zmq.Context() as context, context.socket(zmq.PUSH) as visitor:
+        visitor.linger = 0
+        yield visitor
+
+
+def message(sender: str, sent_at_ns: int, **content: object) -> bytes:
+    return msgspec.msgpack.encode((sender, sent_at_ns, content))
+
+
+def state(masters: Masters) -> list[tuple[object, ...]]:
+    return [(one.leader_info, one._raft.raftCurrentTerm) for one in masters.alive.values()]
+
+
+@pytest.mark.parametrize("who", VISITORS)
+def test_only_who_has_the_servers_key_is_heard(
+    three: Masters, visitor: zmq.Socket[bytes], tmp_path: Path, who: str
+) -> None:
+    """The visitor sends the leader a command in the name of another master. The pickle in the
+    command creates a file."""
+    before = state(three)
+    term, name = three.leader().leader_info
+    sender = next(address for one, address in three.addresses.items() if one != name)
+    command = b"\x03" + pickle.dumps(Touch(tmp_path / "proof"))  # 3: pysyncobj's code version
+
+    def send() -> None:
+        now = time.monotonic_ns()
+        with suppress(zmq.Again):  # ZeroMQ has no connection any more if the visitor was refused
+            visitor.send(message(sender, now, type="apply_command", command=command), zmq.NOBLOCK)
+
+    def is_carried_out() -> bool:
+        send()  # again: a newer message of the real sender may have overtaken the last one
+        return (tmp_path / "proof").exists()
+
+    if key := VISITORS[who]:
+        secure_client(visitor, key, SERVER.public)
+    with visitor.get_monitor_socket(REFUSED | zmq.EVENT_HANDSHAKE_SUCCEEDED) as events:
+        visitor.connect(f"tcp://{three.addresses[name]}")
+        send()
+        assert events.poll(int(DEADLINE_S * 1000)), "neither accepted nor refused"
+        is_accepted = recv_monitor_message(events)["event"] == zmq.EVENT_HANDSHAKE_SUCCEEDED
+        visitor.disable_monitor()
+    assert is_accepted == (who == "the servers' key")
+    if is_accepted:
+        wait_until(is_carried_out, "the command")
+    three.alive[name].confirm(term)
+    assert (tmp_path / "proof").exists() == is_accepted
+    assert state(three) == before
+
+
+@pytest.mark.slow
+def test_200_strangers_leave_an_election_as_it_was(three: Masters) -> None:
+    before = state(three)
+    term, name = three.leader().leader_info
+    host, port = three.addresses[name].split(":")
+    files = len(os.listdir("/proc/self/fd"))  # noqa: PTH208
+    greetings = (b"", b"GET / HTTP/1.1\r\n\r\n", pickle.dumps([1]), b"\xff" + bytes(8) + b"\x7f")
+    with ExitStack() as open_sockets:
+        strangers = [
+            open_sockets.enter_context(socket.create_connection((host, int(port)), DEADLINE_S))
+            for _ in range(200)
+        ]
+        for number, stranger in enumerate(strangers):
+            with suppress(ConnectionError):
+                stranger.sendall(greetings[number % len(greetings)])
+        three.alive[name].decide("end:a", "commit", term)
+        for stranger in strangers:
+            with suppress(ConnectionError), stranger.makefile("rb") as answer:
+                answer.read()  # until the master closes the connection
+        assert state(three) == before
+    wait_until(lambda: len(os.listdir("/proc/self/fd")) <= files, "the end of connections")  # noqa: PTH208
+
+
+NEW = new_key("server", cluster="example")
+BOTH = SERVER.public, NEW.public
+ROLLING = replace(SERVER, accepts_plain=True, plain_until=math.inf)
+CHANGES: dict[str, list[KeyFile | None]] = {
+    "another key": [SERVER, replace(SERVER, servers=BOTH), replace(NEW, servers=BOTH), NEW],
+    "the first key": [None, ROLLING, replace(ROLLING, accepts_plain=False), SERVER],
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", CHANGES)
+def test_masters_get_another_key_one_after_the_other(
+    masters: Callable[[int], Masters], change: str
+) -> None:
+    """In the steps of `keys_commands.Rotation`. A majority can decide after each of them."""
+    first, *steps = CHANGES[change]
+    three = masters(3)
+    three.keys = dict.fromkeys(three.addresses, first)
+    three.start()
+    for number, key in enumerate(steps):
+        for name in three.addresses:
+            three.keys[name] = key
+            wait_until(lambda name=name: has_key(three, name), "the new key")
+            wait_until(lambda key=f"{name}:{number}": decide(three, key), "a decision")
+    for one in three.alive.values():
+        wait_until(lambda one=one: len(one.decided) == 3 * len(steps), "all decisions")
+
+
+def decide(masters: Masters, key: str) -> bool:
+    """False if the leader changes meanwhile."""
+    leader = masters.leader()
+    try:
+        return bool(leader.decide(key, "commit", leader.leader_info.term))
+    except (Undecided, TermOver):
+        return False
+
+
+def has_key(masters: Masters, name: str) -> bool:
+    """True once the master `name` uses its key."""
+    transport = masters.alive[name]._raft._SyncObj__transport
+    return bool(transport._key == masters.keys[name])
+
+
+def test_late_messages_and_those_of_others_are_dropped(
+    masters: Callable[[int], Masters], visitor: zmq.Socket[bytes]
+) -> None:
+    """The visitor is the second of two masters without keys. A request for a vote has the number of
+    its term."""
+    two = masters(2)
+    two.start("m1")
+    visitor.connect(f"tcp://{two.addresses['m1']}")
+
+    def ask(term: int, sent_at_ns: int, sender: str = two.addresses["m2"]) -> None:
+        vote = {"type": "request_vote", "last_log_index": 1, "last_log_term": 0}
+        visitor.send(message(sender, sent_at_ns, term=term, **vote))
+
+    ask(50, sent_at_ns=2)
+    ask(90, sent_at_ns=1)
+    ask(90, sent_at_ns=9, sender=two.addresses["m1"])
+    ask(90, sent_at_ns=9, sender="127.0.0.1:1")
+    visitor.send(b"GET / HTTP/1.1")
+    ask(60, sent_at_ns=3)
+    wait_until(lambda: two.alive["m1"]._raft.raftCurrentTerm >= 60, "the last message")
+    assert two.alive["m1"]._raft.raftCurrentTerm == 60
+
+
+def test_a_repeated_entry_deletes_no_later_ones(
+    masters: Callable[[int], Masters], visitor: zmq.Socket[bytes]
+) -> None:
+    """The visitor is the leader of two masters without keys."""
+    two = masters(2)
+    two.start("m1")
+    visitor.connect(f"tcp://{two.addresses['m1']}")
+    log = two.alive["m1"]._log
+    first, second, third = ((b"\x01", index, 50) for index in (2, 3, 4))  # 1: does nothing
+    append = {"type": "append_entries", "term": 50, "commit_index": 1}
+    after = {"prevLogIdx": 1, "prevLogTerm": 0}
+    for number, (entries, last) in enumerate(
+        [([first, second], 3), ([first], 3), ([first, second, third], 4)], start=1
+    ):
+        sender = two.addresses["m2"]
+        visitor.send(message(sender, 2 * number, entries=entries, **append, **after))
+        visitor.send(msgspec.msgpack.encode((sender, 2 * number + 1)))
+        wait_until(lambda at=2 * number + 1: newest(two) == at, "both messages")
+        assert log[-1][1] == last
+
+
+def newest(masters: Masters) -> int:
+    """When the last message that m1 has begun to handle was sent."""
+    (peer,) = masters.alive["m1"]._raft._SyncObj__transport._peers.values()
+    return int(peer._newest_ns)
+
+
+@pytest.mark.slow
+def test_another_master_with_a_key_leads_after_the_leader_was_killed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    keyfiles.write(tmp_path / "server.key", SERVER)
+    monkeypatch.setenv(keyfiles.ENVIRONMENT, str(tmp_path / "server.key"))
+    (tmp_path / "store").mkdir()
+    with Cluster(tmp_path / "store", workers=0, masters=3) as cluster:
+        first = cluster.wait_for_leader()
+        cluster.end(first, signal.SIGKILL)
+        wait_until(lambda: set(cluster.leaders()) - {first}, "another leader")

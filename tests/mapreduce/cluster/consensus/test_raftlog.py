@@ -1,0 +1,166 @@
+"""What a master remembers for the election: on whole disks, damaged ones and full ones."""
+
+import gzip
+import pickle
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from pysyncobj.journal import FileJournal
+
+from mapreduce.cluster.consensus import raftlog
+from mapreduce.cluster.consensus.raftfile import MAGIC, read
+from mapreduce.cluster.consensus.raftlog import RaftLog
+from tests.dynamo.net.server.test_full_disk import Volume, mounted
+
+ENTRIES = [(b"command %d" % index, index, 1 + index // 4) for index in range(1, 11)]
+
+
+def written(folder: Path) -> RaftLog:
+    """A log with `ENTRIES` and a vote in term 3, closed."""
+    log = RaftLog(folder)
+    for entry in ENTRIES:
+        log.add(*entry)
+    log.setCurrentTerm(3, "m2")
+    log._destroy()
+    return log
+
+
+def opened(folder: Path) -> tuple[list[tuple[bytes, int, int]], int, str | None, bool]:
+    log = RaftLog(folder)
+    log._destroy()
+    return log[:], log.getCurrentTerm(), log.getVotedForNodeId(), log.must_catch_up
+
+
+def test_it_remembers_entries_term_and_vote_and_what_was_dropped(tmp_path: Path) -> None:
+    written(tmp_path)
+    assert opened(tmp_path) == (ENTRIES, 3, "m2", False)
+    log = RaftLog(tmp_path)
+    log.deleteEntriesFrom(8)
+    log.add(b"another", 9, 4)
+    log._destroy()
+    assert opened(tmp_path)[0] == [*ENTRIES[:8], (b"another", 9, 4)]
+    log = RaftLog(tmp_path)
+    log.clear()
+    log.add(b"first", 1, 0)
+    log._destroy()
+    assert opened(tmp_path)[0] == [(b"first", 1, 0)]
+
+
+def test_a_file_is_written_anew_when_it_has_grown(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(raftlog, "REWRITTEN_BYTES", 4096)
+    monkeypatch.setattr(raftlog, "RESERVED_BYTES", 4096)
+    log = RaftLog(tmp_path)
+    for index in range(1, 1001):
+        log.add(bytes(100), index, 1)
+        if len(log) > 10:
+            log.deleteEntriesTo(9)
+        log.flush()
+    assert (tmp_path / "raft.journal").stat().st_size < 20_000
+    log._destroy()
+    with gzip.open(tmp_path / "raft.dump", "wb") as dump:
+        pickle.dump((None, log[1], log[0], set()), dump)
+    assert opened(tmp_path)[0] == log[:]
+
+
+def test_wherever_it_is_damaged_it_is_noticed_and_what_stands_before_is_kept(
+    tmp_path: Path,
+) -> None:
+    written(tmp_path)
+    data = (tmp_path / "raft.journal").read_bytes().rstrip(b"\0")
+    assert read(data).entries == ENTRIES
+    for place in range(len(data)):
+        found = read(data[:place] + bytes([data[place] ^ 0x10]) + data[place + 1 :])
+        assert found.damage
+        assert found.entries == ENTRIES[: len(found.entries)]
+
+
+def test_a_record_of_which_the_end_was_never_written_is_no_damage(tmp_path: Path) -> None:
+    written(tmp_path)
+    data = (tmp_path / "raft.journal").read_bytes().rstrip(b"\0")
+    kept = [read(data[:end] + bytes(100)) for end in range(len(MAGIC), len(data))]
+    assert {found.damage for found in kept} == {""}
+    assert {len(found.entries) for found in kept} == set(range(11))
+    (tmp_path / "raft.journal").write_bytes(data[:-60] + bytes(1000))
+    log = RaftLog(tmp_path)
+    left = log[:]
+    log.add(b"next", left[-1][1] + 1, 4)
+    log._destroy()
+    assert opened(tmp_path) == ([*left, (b"next", left[-1][1] + 1, 4)], 0, None, False)
+
+
+@pytest.mark.parametrize(
+    ("kept", "behind"),
+    [(0, b""), (0, bytes(5000)), (0, b"PYSYNCOBJ"), (10, b"garbage" * 9)],
+)
+def test_who_has_lost_entries_joins_with_a_new_term_and_has_to_catch_up(
+    tmp_path: Path, kept: int, behind: bytes
+) -> None:
+    written(tmp_path)
+    path = tmp_path / "raft.journal"
+    before = path.read_bytes().rstrip(b"\0") + behind if kept else behind
+    path.write_bytes(before)
+    entries, term, vote, must_catch_up = opened(tmp_path)
+    assert (entries, vote, must_catch_up) == (ENTRIES[:kept], None, True)
+    assert term > 1_000_000_000_000
+    [aside] = tmp_path.glob("raft.journal.damaged-*")
+    assert aside.read_bytes() == before
+    assert opened(tmp_path) == (entries, term, vote, True)
+    log = RaftLog(tmp_path)
+    log.add(b"of before", 11, 3)
+    assert log.must_catch_up
+    log.add(b"of a leader elected since", 12, term + 1)
+    assert not log.must_catch_up
+    log._destroy()
+
+
+def test_a_log_without_the_state_it_goes_on_from_is_lost(tmp_path: Path) -> None:
+    log = written(tmp_path)
+    with gzip.open(tmp_path / "raft.dump", "wb") as dump:
+        pickle.dump((None, ENTRIES[5], ENTRIES[4], set()), dump)
+    # It was stopped between writing the state and dropping what that covers.
+    assert opened(tmp_path) == (ENTRIES[4:], 3, "m2", False)
+    (tmp_path / "raft.dump").write_bytes(b"\x1f\x8b damaged")
+    entries, term, _, must_catch_up = opened(tmp_path)
+    assert (entries, must_catch_up) == ([], True)
+    assert term > log.getCurrentTerm()
+    assert len(list(tmp_path.glob("raft.*.damaged-*"))) == 2
+    (tmp_path / "raft.journal").unlink()
+    assert opened(tmp_path)[3]
+
+
+def test_a_journal_of_pysyncobj_is_taken_over(tmp_path: Path) -> None:
+    old = FileJournal(str(tmp_path / "raft.journal"))
+    for entry in ENTRIES:
+        old.add(*entry)
+    old.setCurrentTerm(5, "127.0.0.1:7410")
+    old._destroy()
+    for _ in range(2):
+        assert opened(tmp_path) == (ENTRIES, 5, "127.0.0.1:7410", False)
+    assert [path.name for path in tmp_path.iterdir()] == ["raft.journal"]
+
+
+@pytest.fixture
+def volume(tmp_path: Path) -> Iterator[Volume]:
+    yield from mounted(Volume, tmp_path / "m1")
+
+
+def test_on_a_full_disk_it_goes_on_in_the_room_it_has_reserved(volume: Volume) -> None:
+    log = RaftLog(volume.folder)
+    volume.fill(but_bytes=0)
+    for index in range(1, 101):
+        log.add(bytes(5000), index, 1)
+        log.flush()
+    log._destroy()
+    assert len(read((volume.folder / "raft.journal").read_bytes()).entries) == 100
+    log = RaftLog(volume.folder)
+    assert len(log) == 100
+    log.close()
+    with pytest.raises(OSError, match="No space left"):
+        for index in range(101, 1000):
+            log.add(bytes(5000), index, 1)
+            log.flush()
+    volume.make_room()
+    log._destroy()

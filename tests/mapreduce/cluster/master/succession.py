@@ -1,0 +1,138 @@
+"""Masters that lead one after the other, without a network, over a store in memory.
+
+They are dispatchers of terms that follow each other. The earlier one is not stopped: it is what a
+master is that stood still for a while and does not know yet that it leads no more.
+"""
+
+import contextlib
+import io
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TypeVar
+
+from dynamo import files
+from dynamo.store import MemoryStore, Store
+from mapreduce.cluster.consensus.election import Election
+from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.cluster.master.leadership import Term
+from mapreduce.cluster.master.worker_service import WorkerService
+from mapreduce.cluster.messages import Report, ReportReply
+from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.processes.executor import Outcome
+from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.scheduler import Policy
+from tests.waiting import DEADLINE_S, yield_until
+
+SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
+POLICY = Policy(takeover_wait_s=0.0, locality_wait_s=0.0)
+TEXTS = {"/books/a": b"to be\n", "/books/b": b"or no\n"}
+
+
+AnyStore = TypeVar("AnyStore", bound=Store)
+
+
+def with_texts(store: AnyStore) -> AnyStore:
+    """`store` with the job's input."""
+    for path, text in TEXTS.items():
+        files.write(store, path, io.BytesIO(text))
+    return store
+
+
+class Gated(MemoryStore):
+    """A store in which puts of keys with a prefix wait until the gate is opened."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.closed_for = ""
+        self.waiting = 0
+        self._open = threading.Event()
+
+    def put(self, key, value, **options):
+        if self.closed_for and key.startswith(self.closed_for):
+            self.waiting += 1
+            assert self._open.wait(DEADLINE_S)
+        return super().put(key, value, **options)
+
+    def open(self) -> None:
+        self.closed_for = ""
+        self._open.set()
+
+
+class Succession:
+    """Masters that lead one after the other."""
+
+    def __init__(self, store: Store, election: Election) -> None:
+        self._store = store
+        self._election = election
+        self.terms: list[Term] = []
+
+    def lead(self, store: Store | None = None) -> Term:
+        """The next master begins to lead. With a `store`, it and its successors use that one."""
+        self._store = store or self._store
+        if self.terms:
+            self._election.raise_above(self._election.leader_info.term)
+        number = self.terms[-1].dispatcher.term if self.terms else 0
+        yield_until(lambda: self._election.leader_info.term > number, "a new term")
+        dispatcher = Dispatcher(
+            self._store, self._election, self._election.leader_info.term, POLICY
+        )
+        dispatcher.start()
+        self.terms.append(Term(dispatcher, ClientService(dispatcher), WorkerService(dispatcher)))
+        return self.terms[-1]
+
+
+@contextlib.contextmanager
+def succession(store: Store, folder: Path) -> Iterator[Succession]:
+    """Masters over `store` that have their election in `folder`."""
+    election = Election("m1", {"m1": ""}, folder)
+    masters = Succession(store, election)
+    try:
+        yield masters
+    finally:
+        for term in masters.terms:
+            term.dispatcher.stop()
+        election.close()
+
+
+class TaskServer:
+    """A worker as masters see it; `slots` is what it says it has."""
+
+    def __init__(self, slots: int = 2) -> None:
+        self.slots = slots
+        self.number = 0
+        self.running: list[AttemptId] = []
+
+    def report(self, term: Term, *finished: Outcome) -> ReportReply:
+        self.number += 1
+        done = {outcome.attempt for outcome in finished}
+        self.running = [attempt for attempt in self.running if attempt not in done]
+        orders = term.reports.report(
+            Report(
+                worker="w1", node="", slots=self.slots, session="s", number=self.number,
+                running=tuple(self.running), finished=finished,
+            )
+        )  # fmt: skip
+        self.running += [order.attempt for order in orders.run]
+        return orders
+
+
+def part(store: MemoryStore, task: TaskId, text: bytes, output: str = "/out/wc") -> TaskResult:
+    """What an attempt that writes its output has left."""
+    run = task.job.rpartition(".")[0]
+    written = StoreOutput(store, output, run).write(f"part-{task.index:05d}", "", [(text, 1)])
+    return TaskResult(parts=(written,), counters={"lines": 1})
+
+
+def ended(store: MemoryStore, attempt: AttemptId, text: bytes = b"be\t1\n") -> Outcome:
+    return Outcome(attempt=attempt, result=part(store, attempt.task, text))
+
+
+def output(store: MemoryStore, path: str = "/out/wc") -> dict[str, bytes]:
+    return {name: b"".join(files.read(store, name)) for name in files.paths_under(store, path)}
+
+
+def parts(store: MemoryStore) -> list[bytes]:
+    return [text for name, text in output(store).items() if not name.endswith("_SUCCESS")]

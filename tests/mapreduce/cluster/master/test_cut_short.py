@@ -1,0 +1,225 @@
+"""A master dies in the middle of a user's call: under the next one the call can be made again.
+
+A call that writes several keys is cut after each number of writes in turn.
+"""
+
+from collections.abc import Callable, Iterator
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from dynamo.errors import DynamoError, Unreachable
+from dynamo.store import MemoryStore, Reading, Store, Written
+from mapreduce.cluster import records
+from mapreduce.cluster.master.leadership import Term
+from mapreduce.errors import JobError
+from mapreduce.scheduling.events import JobState
+from tests.mapreduce.cluster.master.succession import (
+    SOURCE,
+    Succession,
+    TaskServer,
+    ended,
+    output,
+    parts,
+    succession,
+    with_texts,
+)
+from tests.mapreduce.specs import job_spec
+from tests.waiting import yield_until
+
+SPEC = job_spec(reducers=0, split_bytes=6)
+NEW, NEW_SOURCE = msgspec.structs.replace(SPEC, params={"new": "yes"}), SOURCE + b"\nclass New: ..."
+
+
+class Mortal(Store):
+    """What a master sees of the common store: nothing any more after `writes_left` writes."""
+
+    def __init__(self, common: MemoryStore) -> None:
+        self.common = common
+        self.writes_left = 10_000
+
+    def get(self, key: str, **options: Any) -> Reading:
+        return self._alive().get(key, **options)
+
+    def put(self, key: str, value: bytes, **options: Any) -> Written:
+        return self._after_write().put(key, value, **options)
+
+    def delete(self, key: str, **options: Any) -> Written:
+        return self._after_write().delete(key, **options)
+
+    def list(self, prefix: str, **options: Any) -> Iterator[str]:
+        return self._alive().list(prefix, **options)
+
+    def locate(self, key: str, **options: Any) -> tuple[str, ...]:
+        return self._alive().locate(key)
+
+    def _alive(self) -> MemoryStore:
+        if self.writes_left < 0:
+            raise Unreachable("the master is dead")
+        return self.common
+
+    def _after_write(self) -> MemoryStore:
+        self.writes_left -= 1
+        return self._alive()
+
+
+@pytest.fixture
+def masters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Succession]:
+    monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.02)
+    with succession(MemoryStore(), tmp_path) as masters:
+        yield masters
+
+
+Before = Callable[[Term, MemoryStore, TaskServer], object]
+
+
+def cut(
+    masters: Succession, before: Before, call: Callable[[Term], object]
+) -> Iterator[tuple[Term, MemoryStore]]:
+    """The next leader and its store, for each number of writes after which a master that makes
+    `call` can die. What it did `before` went well."""
+    for writes in count():
+        store = with_texts(MemoryStore())
+        mortal = Mortal(store)
+        first, worker = masters.lead(mortal), TaskServer()
+        worker.report(first)
+        before(first, store, worker)
+        mortal.writes_left = writes
+        try:
+            call(first)
+        except DynamoError:
+            is_done = False
+        else:
+            is_done = True
+        mortal.writes_left = -1
+        first.dispatcher.stop()
+        yield masters.lead(store), store
+        if is_done:
+            assert writes > 1
+            return
+
+
+def submit(term: Term) -> None:
+    term.requests.submit_job(SPEC, SOURCE)
+
+
+def create(term: Term) -> None:
+    term.requests.new_job(SPEC, SOURCE)
+
+
+def run(term: Term) -> None:
+    term.requests.run_job("wc")
+
+
+def again(call: Callable[[Term], None], term: Term) -> None:
+    """Make a call again, which the dead master may have completed."""
+    try:
+        call(term)
+    except JobError as error:
+        assert "already" in str(error)
+
+
+def finish(term: Term, store: MemoryStore, worker: TaskServer) -> None:
+    """Run the tasks of the job to its end."""
+    worker.report(term)
+    worker.report(term, *(ended(store, attempt) for attempt in worker.running))
+    yield_until(lambda: term.requests.record("wc").state is JobState.SUCCEEDED, "the end")
+    assert parts(store) == [b"be\t1\n"] * 2
+
+
+@pytest.mark.parametrize("call", [submit, create])
+def test_a_job_can_be_stored_again(masters: Succession, call: Callable[[Term], None]) -> None:
+    for term, store in cut(masters, lambda *_: None, call):
+        worker = TaskServer()
+        worker.report(term)
+        again(call, term)
+        if term.requests.record("wc").state is JobState.NEW:
+            run(term)
+        finish(term, store, worker)
+
+
+def test_a_job_can_be_started_again(masters: Succession) -> None:
+    for term, store in cut(masters, lambda term, *_: create(term), run):
+        worker = TaskServer()
+        worker.report(term)
+        again(run, term)
+        finish(term, store, worker)
+
+
+def test_a_commit_is_completed_with_the_same_winners(masters: Succession) -> None:
+    """A master dies after any number of writes at the end of a run, and its worker with it. Once it
+    is decided that the run is committed, the next master has the winners, even if nothing of them
+    is in the journal. Without a decision, the tasks run again."""
+    workers: list[TaskServer] = []
+
+    def start(term: Term, store: MemoryStore, worker: TaskServer) -> None:
+        submit(term)
+        worker.report(term)
+        workers.append(worker)
+
+    def commit(term: Term) -> None:
+        store, worker = term.dispatcher.store, workers[-1]
+        assert isinstance(store, Mortal)
+        worker.report(term, *(ended(store.common, a, b"first\n") for a in worker.running))
+        yield_until(lambda: store.writes_left < 0 or has_closed(term), "the end")
+        if store.writes_left < 0:
+            raise Unreachable("the master is dead")
+
+    decided = 0
+    for term, store in cut(masters, start, commit):
+        seen = {path: text for path, text in output(store).items() if "part" in path}
+        end = f"end:{term.requests.record('wc').run}.1"
+        is_decided = end in term.dispatcher.election.decided
+        decided += is_decided
+        worker = TaskServer()
+        while term.requests.record("wc").state is JobState.RUNNING:
+            worker.report(term)
+            worker.report(term, *(ended(store, a, b"second\n") for a in worker.running))
+        assert term.requests.record("wc").state is JobState.SUCCEEDED
+        assert seen.items() <= output(store).items()
+        assert len(set(parts(store))) == 1
+        assert not is_decided or parts(store) == [b"first\n"] * 2
+    assert decided > 2
+
+
+def has_closed(term: Term) -> bool:
+    """True if the job has ended, and its final record is stored."""
+    return term.requests.record("wc").state.ended and not term.dispatcher.closing
+
+
+def complete(term: Term, store: MemoryStore, worker: TaskServer) -> None:
+    """Run the job, and wait until its final record is stored."""
+    submit(term)
+    finish(term, store, worker)
+    yield_until(lambda: not term.dispatcher.closing, "the record")
+
+
+@pytest.mark.slow
+def test_a_job_can_be_removed_again(masters: Succession) -> None:
+    def remove(term: Term) -> None:
+        term.requests.remove_job("wc", True)
+
+    for term, store in cut(masters, complete, remove):
+        if term.requests.jobs():
+            remove(term)
+        assert [key for key in store.list("job:") if ".servers:" not in key] == []
+        assert parts(store) == []
+
+
+def test_a_job_can_be_replaced_again(masters: Succession) -> None:
+    """And until then it is the old one or the new one, never a mixture."""
+
+    def replace(term: Term) -> None:
+        term.requests.replace_job(NEW, NEW_SOURCE)
+
+    for term, store in cut(masters, complete, replace):
+        spec, code = records.read_spec(store, "wc")
+        assert (spec.params, code) in [(SPEC.params, SOURCE), (NEW.params, NEW_SOURCE)]
+        replace(term)
+        worker = TaskServer()
+        worker.report(term)
+        run(term)
+        finish(term, store, worker)

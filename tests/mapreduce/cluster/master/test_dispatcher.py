@@ -1,0 +1,246 @@
+"""The master's inside, without a network: what happens while the store takes its time."""
+
+import io
+import threading
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import gevent
+import pytest
+
+from dynamo import files
+from dynamo.config import MasterConfig
+from dynamo.errors import QuorumFailed
+from dynamo.net.transport.access import connection
+from dynamo.store import MemoryStore
+from mapreduce.cluster.master.journal import Journal
+from mapreduce.cluster.master.leadership import Leadership, Term
+from mapreduce.cluster.master.threads import Threads
+from mapreduce.cluster.messages import Report, ReportReply
+from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.data.outputs.url import UrlOutput
+from mapreduce.errors import JobError
+from mapreduce.jobs.progress import AttemptProgress
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.processes.executor import Outcome
+from mapreduce.scheduling.events import AttemptId, FailureCounted, JobState, TaskId, Tick
+from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S, yield_until
+
+SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
+SPEC = job_spec(reducers=0)
+
+
+class Patient(MemoryStore):
+    """A store that waits with `locate` until it may go on, and can refuse puts of some key."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.may_go_on = threading.Event()
+        self.may_go_on.set()
+        self.refused = ""
+
+    def locate(self, key, **options):
+        assert self.may_go_on.wait(DEADLINE_S)
+        return super().locate(key, **options)
+
+    def put(self, key, value, **options):
+        if self.refused and key.startswith(self.refused):
+            raise QuorumFailed("put", key, 2, [], ["n1", "n2", "n3"], 1.0)
+        return super().put(key, value, **options)
+
+
+@pytest.fixture
+def store():
+    store = Patient()
+    files.write(store, "/books/a", io.BytesIO(b"to be\n"))
+    return store
+
+
+@pytest.fixture
+def term(store, tmp_path):
+    leadership = Leadership("m1", [MasterConfig("m1", "127.0.0.1:1", "", tmp_path)], store)
+    leadership.start()
+    yield_until(lambda: leadership.leader_info.term, "its term")
+    leadership.term.requests.new_job(SPEC, SOURCE)
+    yield leadership.term
+    leadership.stop()
+
+
+def report(term: Term, number: int, *finished: Outcome, worker: str = "w1") -> ReportReply:
+    return term.reports.report(
+        Report(worker=worker, node="", slots=1, session="s", number=number, finished=finished)
+    )
+
+
+def test_a_leader_whose_journal_the_store_does_not_take_lets_another_lead(store, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.journal.RESIGN_S", 0.0)
+    monkeypatch.setattr("mapreduce.cluster.master.journal.RETRY_S", 0.01)
+    resigned = []
+
+    def resign():
+        resigned.append(store.refused)
+        store.refused = ""
+
+    threads = Threads(1)
+    journal = Journal(store, 1, threads, resign)
+    store.refused = "job:"
+    attempt = AttemptId(TaskId("wc-1.1", "map", 0), 1)
+    journal.append(FailureCounted(attempt, "w1"))
+    with gevent.Timeout(DEADLINE_S):
+        journal.flush()
+    journal.stop()
+    assert resigned == ["job:"]
+
+
+def test_the_scheduler_hears_of_the_machine_of_a_worker_and_of_progress(term):
+    report(term, 1)
+    term.requests.run_job(SPEC.name)
+    scheduler = term.dispatcher.scheduler
+    job = next(iter(term.dispatcher.runs.values())).job
+    [running] = scheduler.running(job)
+    note = AttemptProgress(attempt=running.attempt, progress=0.5)
+    told = {"worker": "w1", "node": "n1", "host": "10.0.0.1", "slots": 1, "session": "s"}
+    term.reports.report(Report(**told, number=2, running=(running.attempt,), progress=(note,)))
+    assert [worker.host for worker in term.requests.workers()] == ["10.0.0.1"]
+    assert scheduler.status(job).map.seconds_left is not None  # known by progress only
+
+
+def test_a_master_that_stood_still_takes_nobody_to_be_silent(term, monkeypatch):
+    report(term, 1)
+    moved = SimpleNamespace(monotonic=lambda: time.monotonic() + 10.0, time=time.time)
+    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.time", moved)
+    term.dispatcher.handle(Tick())
+    [worker] = term.dispatcher.scheduler.scoreboard().workers
+    assert (worker.name, worker.strikes) == ("w1", 0)
+
+
+def test_a_worker_whose_connection_was_closed_is_lost_unless_it_reports_again(term, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.worker_service.RETURN_S", 0.2)
+    for worker, number in (("w1", 7), ("w2", 8)):
+        connection.set(number)
+        report(term, 1, worker=worker)
+    for number in (7, 8):
+        term.reports.connection_closed(number)
+    connection.set(9)
+    report(term, 2, worker="w2")
+    yield_until(lambda: len(term.requests.workers()) == 1, "the loss of w1")
+    board = term.requests.scoreboard()
+    assert [worker.name for worker in board.workers] == ["w2"]
+    assert [(worker.name, worker.state) for worker in board.gone] == [("w1", "lost")]
+    report(term, 2, worker="w1")  # it was only slow
+    assert len(term.requests.workers()) == 2
+
+
+def test_a_job_that_is_run_as_a_term_begins_waits_for_the_workers_to_find_the_leader(term):
+    running = gevent.spawn(term.requests.run_job, SPEC.name)
+    gevent.idle()
+    assert not running.ready()
+    report(term, 1)
+    assert running.get(timeout=DEADLINE_S).state is JobState.RUNNING
+
+
+def test_no_worker_looks_dead_that_has_yet_to_find_a_leader_that_has_just_begun(term):
+    asked = gevent.spawn(term.requests.await_workers, ["w1", "w2"])
+    report(term, 1)
+    gevent.idle()
+    assert not asked.ready()
+    report(term, 1, worker="w2")
+    assert [worker.name for worker in asked.get(timeout=DEADLINE_S)] == ["w1", "w2"]
+
+
+def test_the_master_answers_while_the_store_does_not(term, store):
+    report(term, 1)
+    store.may_go_on.clear()
+    starting = gevent.spawn(term.requests.run_job, "wc")
+    yield_until(lambda: term.requests.record("wc").state is JobState.RUNNING, "the start")
+    with pytest.raises(JobError, match="running already"):
+        term.requests.run_job("wc")
+    store.may_go_on.set()
+    starting.get(timeout=DEADLINE_S)
+    assert len(report(term, 2).run) == 1
+
+
+def test_a_job_killed_while_it_is_planned_gives_no_orders(term, store):
+    report(term, 1)
+    store.may_go_on.clear()
+    starting = gevent.spawn(term.requests.run_job, "wc")
+    yield_until(lambda: term.requests.record("wc").state is JobState.RUNNING, "the start")
+    term.requests.kill_job("wc")
+    store.may_go_on.set()
+    assert starting.get(timeout=DEADLINE_S).state is JobState.KILLED
+    assert report(term, 2).run == ()
+
+
+def test_a_plan_that_fails_leaves_the_job_as_it_was(term, store):
+    report(term, 1)
+    files.remove(store, "/books/a")
+    with pytest.raises(JobError, match="no input '/books'"):
+        term.requests.run_job("wc")
+    assert term.requests.record("wc").state is JobState.NEW
+
+
+@pytest.mark.parametrize("output", ["/out/first", "/out/first/", "/out/first/more", "/out"])
+def test_two_running_jobs_do_not_write_to_one_folder(term, store, output):
+    report(term, 1)
+    second, third = job_spec(name="second", output=output), job_spec(name="third", output=output)
+    term.requests.new_job(second, SOURCE)
+    store.may_go_on.clear()
+    starting = gevent.spawn(term.requests.submit_job, job_spec(name="first"), SOURCE)
+    for is_planned in (False, True):
+        gevent.sleep(0)
+        with pytest.raises(JobError, match="job 'first' is running and writes to '/out/first'"):
+            term.requests.run_job("second")
+        with pytest.raises(JobError, match="'first' is running"):
+            term.requests.submit_job(third, SOURCE)
+        if not is_planned:
+            store.may_go_on.set()
+            starting.get(timeout=DEADLINE_S)
+    term.requests.kill_job("first")
+    assert term.requests.run_job("second").state is JobState.RUNNING
+
+
+def test_a_commit_leaves_the_output_that_another_cluster_has_written(term, tmp_path):
+    output = UrlOutput(f"file://{tmp_path}/shared")
+    report(term, 1)
+    term.requests.submit_job(job_spec(name="late", output=str(output), reducers=0), SOURCE)
+    [order] = report(term, 2).run
+    part = output.write("part-00000", "map-0.1", [(b"ours\n", 1)])
+    output.commit([output.write("part-00000", "map-0.1", [(b"theirs\n", 1)])], {"job": "theirs"})
+    report(term, 3, Outcome(attempt=order.attempt, result=TaskResult(parts=(part,))))
+    yield_until(lambda: term.requests.record("late").state is JobState.FAILED, "the end")
+    assert "exists already" in term.requests.record("late").error
+    assert b"".join(output.read("part-00000")) == b"theirs\n"
+    assert output.summary() == {"job": "theirs"}
+
+
+@pytest.mark.slow
+def test_a_commit_that_fails_fails_the_job_and_leaves_no_output(term, store):
+    report(term, 1)
+    term.requests.run_job("wc")
+    [order] = report(term, 2).run
+    part = StoreOutput(store, "/out/wc").write("part-00000", "map-0.1", [(b"be\t2\n" * 1000, 1)])
+    store.refused = "/out/wc"
+    report(term, 3, Outcome(attempt=order.attempt, result=TaskResult(parts=(part,))))
+    yield_until(lambda: term.requests.record("wc").state is JobState.FAILED, "the end")
+    assert "could not be committed" in term.requests.record("wc").error
+    yield_until(lambda: not any(store.list("file:")), "the part's chunk to go")
+    assert files.paths_under(store, "/out/wc") == []
+
+
+def test_terms_that_end_and_tries_to_begin_one_leave_no_threads(store, tmp_path, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.leadership.RETRY_S", 0.001)
+    tries = []
+
+    def list_nothing(prefix, **options):
+        tries.append(len(list(Path("/proc/self/task").iterdir())))
+        raise QuorumFailed("list", prefix, 2, [], ["n1", "n2", "n3"], 1.0)
+
+    monkeypatch.setattr(store, "list", list_nothing)
+    leadership = Leadership("m1", [MasterConfig("m1", "127.0.0.1:1", "", tmp_path)], store)
+    leadership.start()
+    yield_until(lambda: tries, "the first try")
+    yield_until(lambda: len(tries) > 40, "more of them")
+    leadership.stop()
+    assert tries[-1] < tries[0] + 20

@@ -1,0 +1,155 @@
+"""The output of a replaced job stays until the new job has committed, under every leader."""
+
+import pytest
+
+from dynamo.errors import Unreachable
+from dynamo.store import MemoryStore
+from mapreduce.scheduling.events import JobState
+from tests.mapreduce.cluster.master.succession import (
+    SOURCE,
+    TaskServer,
+    ended,
+    output,
+    parts,
+    succession,
+    with_texts,
+)
+from tests.mapreduce.cluster.master.test_cut_short import SPEC, cut, has_closed
+from tests.waiting import yield_until
+
+OLD, NEW = b"old\n" * 500, b"new\n" * 500
+
+
+@pytest.fixture
+def masters(tmp_path, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.02)
+    monkeypatch.setattr("mapreduce.cluster.master.runs.COMMIT_TRIES", 1)
+    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.CLEANUP_RETRY_S", 0)
+    with succession(MemoryStore(), tmp_path) as masters:
+        yield masters
+
+
+def work(term, store, worker, text, stop=lambda: False):
+    def step():
+        worker.report(term, *(ended(store, attempt, text) for attempt in worker.running))
+        return stop() or has_closed(term)
+
+    yield_until(step, "the end of the run")
+    return term.requests.record("wc")
+
+
+def start_replacing(term, store, worker):
+    worker.report(term)
+    term.requests.submit_job(SPEC, SOURCE)
+    work(term, store, worker, OLD)
+    term.requests.replace_job(SPEC, SOURCE)
+    term.requests.run_job("wc")
+
+
+def test_it_outlasts_killed_runs_takeovers_and_further_replacements(masters):
+    store = with_texts(MemoryStore())
+    first = masters.lead(store)
+    start_replacing(first, store, TaskServer())
+    first.requests.kill_job("wc")
+    first.dispatcher.stop()
+    second = masters.lead()
+    second.requests.replace_job(SPEC, SOURCE)
+    assert parts(store) == [OLD, OLD]
+    second.requests.remove_job("wc", True)
+    assert output(store) == {}
+
+
+class Failing(MemoryStore):
+    """Refuses to write `_SUCCESS`, `refusals` times."""
+
+    refusals = 0
+
+    def put(self, key, value, **options):
+        if key.endswith("/_SUCCESS") and self.refusals:
+            self.refusals -= 1
+            raise Unreachable("no node answers")
+        return super().put(key, value, **options)
+
+
+@pytest.mark.parametrize("refusals", [1, 2, 1000])
+def test_it_comes_back_after_a_commit_that_fails(masters, refusals):
+    store, worker = with_texts(Failing()), TaskServer()
+    term = masters.lead(store)
+    start_replacing(term, store, worker)
+    before, store.refusals = output(store), refusals
+    assert work(term, store, worker, NEW).state is JobState.FAILED
+    assert store.refusals or output(store) == before
+    store.refusals = 0
+    term.requests.run_job("wc")
+    assert output(store) == before
+    assert work(term, store, worker, NEW).state is JobState.SUCCEEDED
+    assert parts(store) == [NEW, NEW]
+
+
+class Unconfirming(MemoryStore):
+    """Once `silences` is set, it writes `_SUCCESS` without a reply, and then leaves that many reads
+    of it without one."""
+
+    silences = None
+    _left = 0
+
+    def put(self, key, value, **options):
+        written = super().put(key, value, **options)
+        if key.endswith("/_SUCCESS") and self.silences is not None:
+            self._left = self.silences
+            raise Unreachable("no node answers")
+        return written
+
+    def get(self, key, **options):
+        if key.endswith("/_SUCCESS") and self._left:
+            self._left -= 1
+            raise Unreachable("no node answers")
+        return super().get(key, **options)
+
+
+@pytest.mark.parametrize(
+    ("silences", "state", "error"),
+    [
+        (0, JobState.SUCCEEDED, ""),
+        (1, JobState.FAILED, "its new output in /out/wc is complete"),
+        (2, JobState.FAILED, "it is the new output if that file names the run"),
+    ],
+)
+def test_a_job_tells_that_its_unconfirmed_commit_took_effect(masters, silences, state, error):
+    store, worker = with_texts(Unconfirming()), TaskServer()
+    term = masters.lead(store)
+    start_replacing(term, store, worker)
+    store.silences = silences
+    record = work(term, store, worker, NEW)
+    assert record.state is state
+    assert error in record.error
+    assert parts(store) == [NEW, NEW]
+    assert not [key for key in store.list("job:") if ".backup:" in key]
+
+
+@pytest.mark.slow
+def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters):
+    workers = []
+
+    def start(term, store, worker):
+        start_replacing(term, store, worker)
+        workers.append(worker)
+
+    def commit(term):
+        mortal = term.dispatcher.store
+        if mortal.writes_left % 2:  # it dies before it can give up the commit
+            term.dispatcher.decisions.retract = lambda subjob: None
+            term.dispatcher.decisions.end = lambda *arguments: None
+        work(term, mortal.common, workers[-1], NEW, lambda: mortal.writes_left < 0)
+        if mortal.writes_left < 0:
+            raise Unreachable("the master is dead")
+
+    states = set()
+    for term, store in cut(masters, start, commit):
+        record = work(term, store, TaskServer(), NEW)
+        states.add(record.state)
+        is_new = b'"run"' in output(store)["/out/wc/_SUCCESS"]
+        assert is_new == (record.state is JobState.SUCCEEDED or "has replaced" in record.error)
+        assert parts(store) == [NEW if is_new else OLD] * 2
+        assert not [key for key in store.list("job:") if ".backup:" in key]
+    assert states == {JobState.SUCCEEDED, JobState.FAILED}

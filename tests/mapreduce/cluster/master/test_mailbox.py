@@ -1,0 +1,85 @@
+"""Orders that wait for a worker."""
+
+import gevent
+
+from mapreduce.cluster.master.mailbox import Mailbox
+from mapreduce.cluster.messages import ReportReply
+from mapreduce.jobs.specs import SubjobSpec, TaskSpec
+from mapreduce.scheduling.events import AttemptId, TaskId
+from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S, FOREVER_S
+
+PHASE = SubjobSpec(name="wc.1", spec=job_spec(), run="wc")
+
+
+def order(number: int) -> TaskSpec:
+    return TaskSpec(attempt=AttemptId(TaskId("wc.1", "map", 0), number))
+
+
+def test_orders_are_given_once():
+    box = Mailbox()
+    box.run(PHASE, order(1))
+    assert box.collect(0) == ReportReply(phases=(PHASE,), run=(order(1),))
+    assert box.collect(0) == ReportReply()
+
+
+def test_a_kill_takes_back_an_order_that_was_not_given():
+    box = Mailbox()
+    box.run(PHASE, order(1))
+    box.kill(order(1).attempt)
+    assert box.collect(0) == ReportReply()
+
+
+def test_a_kill_follows_an_order_that_was_given():
+    box = Mailbox()
+    box.run(PHASE, order(1))
+    box.collect(0)
+    box.kill(order(1).attempt)
+    assert box.collect(0) == ReportReply(kill=(order(1).attempt,))
+
+
+def test_a_held_report_gets_orders_as_soon_as_they_come():
+    box = Mailbox()
+    held = gevent.spawn(box.collect, FOREVER_S)
+    gevent.idle()
+    box.run(PHASE, order(1))
+    assert held.get(timeout=DEADLINE_S) == ReportReply(phases=(PHASE,), run=(order(1),))
+
+
+def test_a_held_report_gets_a_kill_as_soon_as_it_comes():
+    box = Mailbox()
+    held = gevent.spawn(box.collect, FOREVER_S)
+    gevent.idle()
+    box.kill(order(1).attempt)
+    assert held.get(timeout=DEADLINE_S) == ReportReply(kill=(order(1).attempt,))
+
+
+def test_a_newer_report_gets_the_orders_and_the_older_is_let_go_at_once():
+    box = Mailbox()
+    older = gevent.spawn(box.collect, FOREVER_S)
+    gevent.idle()
+    newer = gevent.spawn(box.collect, FOREVER_S)
+    gevent.idle()
+    box.run(PHASE, order(1))
+    assert older.get(timeout=DEADLINE_S) == ReportReply()
+    assert newer.get(timeout=DEADLINE_S) == ReportReply(phases=(PHASE,), run=(order(1),))
+
+
+def test_a_worker_is_told_to_drain_until_it_reports_that_it_does():
+    mailbox = Mailbox()
+    mailbox.drain(True)
+    assert mailbox.is_draining(reported=False)  # a report that was on its way
+    assert mailbox.collect(0).drain is True
+    assert mailbox.collect(0).drain is True  # the answer before may have been lost
+    assert mailbox.is_draining(reported=True)
+    assert mailbox.collect(0).drain is None
+    mailbox.drain(False)
+    assert not mailbox.is_draining(reported=True)
+    assert mailbox.collect(0).drain is False
+    assert not mailbox.is_draining(reported=False)
+    assert mailbox.collect(0).drain is None
+
+
+def test_a_later_leader_believes_what_a_worker_reports_of_itself():
+    assert Mailbox().is_draining(reported=True)
+    assert not Mailbox().is_draining(reported=False)

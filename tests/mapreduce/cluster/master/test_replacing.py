@@ -1,0 +1,83 @@
+"""A job that replaces another one in the store: completely, or not at all."""
+
+import io
+
+import msgspec
+import pytest
+
+from dynamo import files
+from dynamo.errors import QuorumFailed
+from dynamo.store import MemoryStore
+from mapreduce.cluster import records
+from mapreduce.cluster.master import replacement
+from mapreduce.errors import OutputExists
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import SideFile
+from mapreduce.scheduling.events import JobState
+from tests.mapreduce.specs import job_spec
+
+CODE = b"class MyMapper: ...\nclass MyReducer: ..."
+OLD = job_spec(files=(SideFile(name="stop", path="/_jobs/wc-1/files/stop"),))
+NEW = job_spec(reducers=7)
+
+
+class Unsteady(MemoryStore):
+    """A store that can refuse to write one key."""
+
+    refused = ""
+
+    def put(self, key, value, **options):
+        if key == self.refused:
+            raise QuorumFailed("put", key, 2, ["n1"], ["n2", "n3"], 1.0)
+        return super().put(key, value, **options)
+
+
+@pytest.fixture
+def store() -> Unsteady:
+    """It has a job whose run has failed, and what such a run leaves."""
+    store = Unsteady()
+    files.write(store, OLD.files[0].path, io.BytesIO(b"the\n"))
+    record = records.started(records.create(store, OLD, b"old code"), "wc-1a2b")
+    records.save(store, msgspec.structs.replace(record, state=JobState.FAILED))
+    for key in (
+        "job:wc-1a2b:code",
+        "job:wc-1a2b.1:log:map-00000.1",
+        "job:wc:history:wc-1a2b:record",
+    ):
+        store.put(key, b"")
+    return store
+
+
+def contents(store: MemoryStore) -> dict[str, bytes | None]:
+    return {key: store.get(key).value for key in store.list("")}
+
+
+def test_only_the_new_job_and_past_runs_are_left(store: Unsteady) -> None:
+    old = records.read(store, "wc")
+    record = replacement.replace(store, old, NEW, CODE, term=3)
+    assert records.read(store, "wc") == record
+    assert (record.state, record.run, record.term) == (JobState.NEW, "", 3)
+    assert records.read_spec(store, "wc") == (NEW, CODE)
+    new = {store_keys.code("wc", record.revision), store_keys.spec("wc", record.revision)}
+    assert set(store.list("")) == {*new, "job:wc:status", "job:wc:history:wc-1a2b:record"}
+
+
+@pytest.mark.parametrize("refused", [store_keys.replaced("wc"), store_keys.status("wc")])
+def test_if_the_store_fails_the_old_job_is_left(store: Unsteady, refused: str) -> None:
+    before = contents(store)
+    store.refused = refused
+    with pytest.raises(QuorumFailed):
+        replacement.replace(store, records.read(store, "wc"), NEW, CODE)
+    assert contents(store).items() >= before.items()
+    assert records.read_spec(store, "wc") == (OLD, b"old code")
+
+
+def test_only_the_output_of_the_replaced_job_may_exist(store: Unsteady) -> None:
+    old = msgspec.structs.replace(records.read(store, "wc"), state=JobState.SUCCEEDED)
+    for job, reads in (("other", "/books"), ("wc", "/out/*")):
+        files.write(store, "/out/wc/_SUCCESS", io.BytesIO(b'{"job": "%s"}' % job.encode()))
+        with pytest.raises(OutputExists):
+            records.check_output(store, job_spec(inputs=(reads,)), old)
+    records.check_output(store, NEW, old)
+    assert replacement.replace(store, old, NEW, CODE).replaces_output
+    assert list(store.list("/")) == ["/out/wc/_SUCCESS"]

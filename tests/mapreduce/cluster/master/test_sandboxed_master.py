@@ -1,0 +1,34 @@
+"""The master of sandboxed workers does not look at URLs for its callers."""
+
+import contextlib
+from functools import partial
+
+import pytest
+
+from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.errors import JobError
+from tests.mapreduce.cluster.master.succession import SOURCE
+from tests.mapreduce.sandboxes import needs_bwrap
+from tests.mapreduce.specs import job_spec
+from tests.running import running
+
+
+@needs_bwrap
+@pytest.mark.slow
+def test_no_call_tells_what_is_on_the_masters_disk(tmp_path):
+    config = write_config(
+        tmp_path, nodes=1, masters=1, workers=1, worker_settings="sandbox = bwrap"
+    )
+    urls = [f"file://{tmp_path}", f"local://{tmp_path}/no*", f"simplecache::file://{tmp_path}/new"]
+    specs = [job_spec(inputs=(url,)) for url in urls]
+    specs += [job_spec(inputs=("range:1",), output=url) for url in urls]
+    with (
+        running(config),
+        contextlib.closing(Connection(config.master_addresses.values())) as master,
+    ):
+        master.new_job(job_spec(inputs=("range:1",)), SOURCE)
+        for call in master.new_job, master.submit_job, partial(master.new_job, replace=True):
+            for spec in specs:
+                with pytest.raises(JobError, match="run in a sandbox and can't reach the URL"):
+                    call(spec, SOURCE)

@@ -1,0 +1,88 @@
+"""Many readers watch a large job: its progress is always current, its sums are computed seldom."""
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from mapreduce.cluster import records
+from mapreduce.cluster.master import client_service
+from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.scheduling.events import (
+    AttemptId,
+    AttemptSucceeded,
+    JobStarted,
+    TaskId,
+    WorkerReported,
+)
+from mapreduce.scheduling.scheduler import Scheduler
+from tests.mapreduce.specs import job_spec
+
+SUMMING_S = 0.03
+"""How long each computation of the sums takes."""
+
+
+@pytest.fixture
+def service(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """The job wc has three tasks, which count lines. `win` ends one of them."""
+    clock = SimpleNamespace(now=100.0, worked_s=0.0, time=lambda: 0.0)
+    clock.monotonic, clock.thread_time = lambda: clock.now, lambda: clock.worked_s
+    monkeypatch.setattr(client_service, "time", clock)
+    summed = records.summed
+
+    def slowly(*args: Any) -> dict[str, Any]:
+        clock.worked_s += SUMMING_S
+        return summed(*args)
+
+    monkeypatch.setattr(records, "summed", slowly)
+    run, scheduler = Run("wc-1", job_spec("wc"), "store", "/_runs/wc-1"), Scheduler()
+    scheduler.handle(JobStarted(run.job, ((),) * 3, ()), now=clock.now)
+    scheduler.handle(WorkerReported("w1", "n1", 3), now=clock.now)
+    dispatcher = SimpleNamespace(
+        store=None,
+        term=1,
+        records={"wc": records.started(records.new(run.spec), "wc-1")},
+        reserved=set(),
+        threads=SimpleNamespace(call=None),
+        find=lambda name: None,
+        runs={"wc-1": run},
+        scheduler=scheduler,
+        notes={},
+    )
+
+    def win(number: int) -> None:
+        attempt = AttemptId(TaskId(run.job, "map", number), 1)
+        result = TaskResult(counters={"lines": 10})
+        scheduler.handle(AttemptSucceeded(attempt, "w1", result), now=clock.now)
+
+    service: Any = ClientService(dispatcher)  # type: ignore[arg-type]
+    service.clock, service.win, service.records = clock, win, dispatcher.records
+    return service
+
+
+def seen(service: Any) -> tuple[int, int]:
+    """How many maps are done, and the lines that they have counted, for a reader."""
+    record = service.job_status("wc")
+    return record.map.done, record.counters.get("lines", 0)
+
+
+def test_readers_share_the_sums_for_a_while(service: Any) -> None:
+    service.win(0)
+    assert seen(service) == (1, 10)
+    service.win(1)
+    service.clock.now += 0.9 * SUMMING_S / client_service.SUMS_SHARE
+    assert seen(service) == (2, 10)
+    assert service.clock.worked_s == SUMMING_S
+    service.clock.now += 0.2 * SUMMING_S / client_service.SUMS_SHARE
+    assert seen(service) == (2, 20)
+
+
+def test_users_see_their_own_changes_with_current_sums(service: Any) -> None:
+    service.win(0)
+    assert seen(service) == (1, 10)
+    service.win(1)
+    assert service.record("wc").counters["lines"] == 20
+    service.records["wc"] = ended = records.unrecoverable(service.records["wc"])
+    assert service.job_status("wc") is ended

@@ -1,0 +1,85 @@
+"""`LocalCluster`: starts a real cluster, and leaves no server however the program ends."""
+
+import io
+import os
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from dynamo import Client, files
+from dynamo.config import load
+from dynamo.errors import ConfigError, DynamoError
+from examples.wordcount import MyMapper, MyReducer
+from mapreduce import Job, LocalCluster
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from tests.conftest import child_processes
+from tests.waiting import DEADLINE_S, wait_until
+
+
+@pytest.mark.slow
+def test_jobs_run_on_it_and_a_folder_keeps_its_data(tmp_path: Path) -> None:
+    job = Job("words", mapper=MyMapper, reducer=MyReducer)
+    counts = {"to": 2, "be": 2, "or": 1, "not": 1}
+    with pytest.raises(ZeroDivisionError), LocalCluster(1, 1, tmp_path) as cluster:
+        files.write(cluster.store, "/book", io.BytesIO(b"to be or\nnot to be\n"))
+        assert dict(cluster.run(job, "/book")) == counts
+        assert dict(job.run("/book", runner="cluster", cluster=cluster)) == counts
+        raise ZeroDivisionError
+    assert not child_processes()
+
+    with pytest.raises(DynamoError, match="has 1 nodes and 1 workers, not 3 and 2"):
+        LocalCluster(folder=tmp_path)
+    host, _, port = load(tmp_path / "cluster.ini").nodes[0].address.partition(":")
+    with (
+        socket.create_server((host, int(port))),
+        pytest.raises(DynamoError, match="node n1 has ended; its log"),
+    ):
+        LocalCluster(1, 1, tmp_path)
+    with LocalCluster(1, 1, tmp_path) as cluster:
+        key = tmp_path / "keys" / "server.key"
+        with Client(cluster.config.nodes[0].address, key=key) as client:
+            assert b"".join(files.read(client, "/book")) == b"to be or\nnot to be\n"
+        with pytest.raises(DynamoError, match=r"3 servers of .* are running already"):
+            LocalCluster(1, 1, tmp_path)
+        assert cluster.store.get("nothing").value is None  # the other call has stopped nothing
+
+
+def test_a_cluster_without_nodes_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="it needs at least one of each"):
+        LocalCluster(nodes=0, folder=tmp_path)
+    assert list(tmp_path.iterdir()) == []
+
+
+PROGRAM = """
+import signal
+from mapreduce import LocalCluster
+
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may ignore it
+with LocalCluster(nodes=1, workers=1) as cluster:
+    print(cluster.config.path, flush=True)
+    signal.pause()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+def test_a_program_that_a_signal_ends_leaves_no_server_and_no_file(
+    tmp_path: Path, number: int
+) -> None:
+    program = subprocess.Popen(
+        [sys.executable, "-c", PROGRAM], env={**os.environ, "TMPDIR": str(tmp_path)},
+        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, start_new_session=True,
+    )  # fmt: skip
+    assert program.stdout
+    servers = ClusterProcesses(load(program.stdout.readline().strip())).running().values()
+    assert len(servers) == 3
+    os.killpg(program.pid, number)  # as a terminal does
+    program.communicate(timeout=DEADLINE_S)
+    if number == signal.SIGKILL:
+        wait_until(lambda: not list(tmp_path.iterdir()), "the end of the cluster")
+    assert not any(server.alive for server in servers)
+    assert list(tmp_path.iterdir()) == []
