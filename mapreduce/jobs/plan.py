@@ -23,6 +23,10 @@ class Plan(msgspec.Struct, frozen=True):
         read = (InputSpec(folder_of(need), self.output_format(need)) for need in self.needs(step))
         return tuple(read) or self.spec.inputs
 
+    def input_steps(self, step: int) -> tuple[int | None, ...]:
+        """For each of `inputs(step)` the step that writes it; None for the user's files."""
+        return self.needs(step) or (None,) * len(self.spec.inputs)
+
     def output_format(self, step: int) -> str:
         """The format of the files that `step` writes."""
         return self.spec.output_format if step == len(self.spec.steps) - 1 else INTERMEDIATE_FORMAT

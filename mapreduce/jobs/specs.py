@@ -144,6 +144,10 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The code of the run, unless it is large: then tasks read it from the store."""
     step: int = 0
     """The index of the step, from 0."""
+    inputs: tuple[InputSpec, ...] = ()
+    """All that the step reads. The input of a slice is an index into them."""
+    input_steps: tuple[int | None, ...] = ()
+    """For each of `inputs` the step that wrote it; None for the user's files."""
     sampling: bool = False
     """True: only compute the split points between the partitions of a total order."""
     output: str = ""
