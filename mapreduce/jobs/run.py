@@ -18,15 +18,15 @@ from msgspec.structs import replace
 
 from dynamo.store import Store
 from mapreduce.data import formats, inputs, outputs, sampling
-from mapreduce.data.inputs import Files, InputSpec, Split
+from mapreduce.data.inputs import Files, Split
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece
 from mapreduce.errors import OutputChanged
 from mapreduce.jobs import provenance, store_keys, summary
 from mapreduce.jobs.map_updates import MapOutputUpdates
+from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import (
-    INTERMEDIATE_FORMAT,
     JobSpec,
     MapOutputUpdate,
     SubjobSpec,
@@ -62,10 +62,11 @@ class Subjob(NamedTuple):
 def subjobs(spec: JobSpec) -> list[Subjob]:
     """The subjobs of a run of the job, in order.
 
-    >>> from mapreduce.jobs.specs import StepSpec
-    >>> steps = StepSpec(), StepSpec(reducers=2, total_order=True)
-    >>> subjobs(JobSpec(name="sort", inputs=(), output="/out", steps=steps))
-    [Subjob(step=0, sampling=False), Subjob(step=1, sampling=True), Subjob(step=1, sampling=False)]
+        >>> from mapreduce.jobs.plan import Plan
+    from mapreduce.jobs.specs import StepSpec
+        >>> steps = StepSpec(), StepSpec(reducers=2, total_order=True)
+        >>> subjobs(JobSpec(name="sort", inputs=(), output="/out", steps=steps))
+        [Subjob(step=0, sampling=False), Subjob(step=1, sampling=True), Subjob(step=1, sampling=False)]
     """
     return [
         Subjob(number, sampling)
@@ -125,6 +126,7 @@ class Run:
         """The current subjob, and the results of earlier ones."""
         self.splits: list[Split] = []
         """The splits of the current subjob's map tasks: all of the input, or a sample of it."""
+        self._plan = Plan(spec)
         self._files = files
         self._work = work.rstrip("/")
         self._limit = limit
@@ -173,7 +175,7 @@ class Run:
 
     @property
     def output_format(self) -> str:
-        return self.spec.output_format if self._is_final else INTERMEDIATE_FORMAT
+        return self._plan.output_format(self.phase.step)
 
     @property
     def _is_final(self) -> bool:
@@ -191,14 +193,12 @@ class Run:
         if not (self._splits and self._follows_its_sampling):
             self._splits = inputs.plan(
                 self._files,
-                self.spec.inputs
-                if step == 0
-                else [InputSpec(self._intermediate_folder(step - 1), INTERMEDIATE_FORMAT)],
+                self._plan.inputs(step, self._intermediate_folder),
                 store,
                 split_bytes=self.spec.split_bytes,
                 least_split_bytes=self.spec.least_split_bytes,
-                task_per_file=self.spec.task_per_file and step == 0,
-                combine_files=self.spec.combine_files or step > 0,
+                task_per_file=self.spec.task_per_file and not self._plan.needs(step),
+                combine_files=self.spec.combine_files or bool(self._plan.needs(step)),
             )
             self._check_input_sizes()
         self.splits = self._splits
@@ -209,7 +209,8 @@ class Run:
 
     def _check_input_sizes(self) -> None:
         """Raise if files between two steps were added, removed or cut. Tasks check the content."""
-        if not self.state.input_sizes:
+        step = self.phase.step
+        if not self.state.input_sizes or self._plan.input_steps(step) != (step - 1,):
             return
         planned: Counter[str] = Counter()
         for part in (part for split in self._splits for part in split.slices):
@@ -272,7 +273,7 @@ class Run:
         if self.phase.step == 0 or not is_url(self._work):
             return {}
         paths = (part.path for part in split.slices)
-        return {path: self._step_digests.get(path.rpartition("/")[2], b"") for path in paths}
+        return {p: self._step_digests.get("/".join(p.split("/")[-2:]), b"") for p in paths}
 
     def _is_skipping(self, failures: int) -> bool:
         """True when a task should search for bad records: it has failed twice or has one attempt
@@ -290,6 +291,8 @@ class Run:
             run=self.id,
             code=self._code,
             step=step,
+            inputs=self._plan.inputs(step, self._intermediate_folder),
+            input_steps=self._plan.input_steps(step),
             sampling=is_sampling,
             output=self.output,
             output_format=self.output_format,
@@ -434,7 +437,8 @@ class Run:
             prefix = store_keys.output_digests(self.id) if self._is_final else between
             provenance.save_digests(store, prefix, self.digests(parts))
         else:
-            self._step_digests = self.digests(parts)
+            folder = self.output.rpartition("/")[2]
+            self._step_digests |= {f"{folder}/{n}": d for n, d in self.digests(parts).items()}
 
     def advance(self, status: JobStatus, results: Sequence[TaskResult]) -> None:
         """Continue with the next subjob, as the current one has succeeded."""

@@ -21,6 +21,7 @@ from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -95,12 +96,14 @@ class _Replay(NamedTuple):
 
     @property
     def subjob(self) -> SubjobSpec:
-        step = self.task.step
+        step, plan = self.task.step, Plan(self.spec)
         return SubjobSpec(
             name=store_keys.subjob(self.run, step),
             spec=self.spec,
             run=self.run,
             step=step,
+            inputs=plan.inputs(step, lambda n: f"{records.work_folder(self.run)}/step-{n + 1}"),
+            input_steps=plan.input_steps(step),
             output=self.spec.output,
             output_format=self.spec.output_format,
         )
