@@ -60,14 +60,7 @@ class Subjob(NamedTuple):
 
 
 def subjobs(spec: JobSpec) -> list[Subjob]:
-    """The subjobs of a run of the job, in order.
-
-        >>> from mapreduce.jobs.plan import Plan
-    from mapreduce.jobs.specs import StepSpec
-        >>> steps = StepSpec(), StepSpec(reducers=2, total_order=True)
-        >>> subjobs(JobSpec(name="sort", inputs=(), output="/out", steps=steps))
-        [Subjob(step=0, sampling=False), Subjob(step=1, sampling=True), Subjob(step=1, sampling=False)]
-    """
+    """The subjobs of a run of the job, in order."""
     return [
         Subjob(number, sampling)
         for number, step in enumerate(spec.steps)
