@@ -8,11 +8,12 @@ import resource
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
-from dynamo import ending, keyfiles
+from dynamo import addresses, ending, keyfiles
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import ConfigError, Unreachable
@@ -31,8 +32,9 @@ atexit.register(gc.freeze)
 CONTEXT_SETTINGS = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 
 
-def _load(ctx: click.Context, parameter: click.Parameter, value: str) -> ClusterConfig:
-    config = worker_counts.applied(load(value))
+def load_config(ctx: click.Context, path: str) -> ClusterConfig:
+    """Read a cluster.ini, and choose the key of the command's clients."""
+    config = worker_counts.applied(load(path))
     use_key(ctx, config)
     return config
 
@@ -73,18 +75,21 @@ def local_files(
     return [CompletionItem(incomplete, type="file")]
 
 
-config_option = click.option(
+_config_option = partial(
+    click.option,
     "--config",
     metavar="FILE",
     default="cluster.ini",
     show_default=True,
     envvar=CONFIG,
     show_envvar=True,
-    callback=_load,
     shell_complete=local_files,
     help="The cluster's configuration file.",
 )
+config_option = _config_option(callback=lambda ctx, _, path: load_config(ctx, path))
 """The command gets a checked `ClusterConfig`."""
+unread_config_option = _config_option()
+"""The command gets the path, for `load_config`."""
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 ready_option = click.option("--ready-fd", type=int, default=None, hidden=True)
 """The pipe on which a server reports to `mapreduce up` that it is ready."""
@@ -131,9 +136,8 @@ def check_listening(config: ClusterConfig) -> None:
 
 def _listens(address: str) -> bool:
     """Check one port. A client would wait for its whole timeout, in case a node is starting."""
-    host, _, port = address.rpartition(":")
     try:
-        socket.create_connection((host, int(port)), timeout=1.0).close()
+        socket.create_connection(addresses.split(address), timeout=1.0).close()
     except OSError:
         return False
     return True

@@ -1,7 +1,9 @@
-"""Addresses of servers: host:port, with a name or an IPv4 address as host."""
+"""Addresses of servers: host:port, with a name, an IPv4 address, or an IPv6 address in brackets as
+host. A name stands for its IPv4 address."""
 
 import ipaddress
 import re
+import socket
 from collections.abc import Iterable
 
 from dynamo.errors import RequestError
@@ -33,28 +35,72 @@ def check_all(addresses: str | Iterable[str]) -> tuple[str, ...]:
     return checked
 
 
+def split(address: str) -> tuple[str, int]:
+    """The host and the port, as sockets want them.
+
+    >>> split("127.0.0.1:7401"), split("[::1]:7401")
+    (('127.0.0.1', 7401), ('::1', 7401))
+    """
+    host, _, port = address.rpartition(":")
+    return host.strip("[]"), int(port)
+
+
+def join(host: str, port: int) -> str:
+    """The reverse of `split`.
+
+    >>> join("db1", 7401), join("::1", 7401)
+    ('db1:7401', '[::1]:7401')
+    """
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def host_of(address: str) -> str:
+    return split(address)[0]
+
+
+def is_ipv6(address: str) -> bool:
+    return address.startswith("[")
+
+
+def family(address: str) -> socket.AddressFamily:
+    return socket.AF_INET6 if is_ipv6(address) else socket.AF_INET
+
+
+def ip_of(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    """None for a name."""
+    try:
+        return ipaddress.ip_address(host)
+    except ValueError:
+        return None
+
+
+def is_loopback(address: str) -> bool:
+    """True if only this machine reaches the address.
+
+    >>> [is_loopback(f"{host}:1") for host in ("localhost", "[::1]", "[::]", "db1")]
+    [True, True, False, False]
+    """
+    host = host_of(address)
+    ip = ip_of(host)
+    return host == "localhost" if ip is None else ip.is_loopback
+
+
 def _wrong(text: object) -> str:
     """Why an address is invalid; "" if it is valid."""
     if not isinstance(text, str):
         return "is not a string"
     if "://" in text:
         return "begins with a scheme"
-    if text.count(":") > 1:
-        return "has several colons, and IPv6 is not supported"
-    host, colon, port = text.partition(":")
-    if not colon:
+    host, colon, port = text.rpartition(":")
+    if not colon or text.endswith("]"):
         return "has no port"
     if not re.fullmatch(r"[0-9]{1,5}", port) or not 0 < int(port) < 1 << 16:
         return f"has the port {port!r}"
+    if bracketed := re.fullmatch(r"\[([0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*)\]", host):
+        return "" if ip_of(bracketed[1]) else f"has the invalid IPv6 address {bracketed[1]!r}"
+    if ":" in host:
+        return "has several colons (an IPv6 address needs brackets, as in [::1]:7401)"
     if not re.fullmatch(r"[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_.])?", host):
         return f"has the host {host!r}"
     is_name = not re.fullmatch(r"[0-9.]+", host)
-    return "" if is_name or _is_ipv4(host) else f"has the invalid IPv4 address {host!r}"
-
-
-def _is_ipv4(host: str) -> bool:
-    try:
-        ipaddress.IPv4Address(host)
-    except ValueError:
-        return False
-    return True
+    return "" if is_name or ip_of(host) else f"has the invalid IPv4 address {host!r}"

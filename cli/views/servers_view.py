@@ -78,10 +78,14 @@ def _master_and_worker_rows(config: ClusterConfig) -> list[Row]:
         alive = workers.get(worker.name)
         state = "up" if alive else "no answer"
         rows.append(("worker", worker.name, f"next to {worker.node}", state, _slots(alive)))
-    # Other hosts may run more workers than cluster.ini names: `mapreduce up --workers`.
+    # Other hosts may run more workers than cluster.ini names, and others may have joined.
     others = [alive for name, alive in workers.items() if name not in expected]
-    rows += [("worker", w["name"], f"next to {w['node']}", "up", _slots(w)) for w in others]
+    rows += [("worker", w["name"], _place(w), "up", _slots(w)) for w in others]
     return rows
+
+
+def _place(worker: dict[str, Any]) -> str:
+    return f"next to {worker['node']}" if worker["node"] else f"on {worker['host']}"
 
 
 def _slots(worker: dict[str, Any] | None) -> str:

@@ -23,7 +23,7 @@ from gevent import socket
 import dynamo.errors as store_errors
 import mapreduce.errors as job_errors
 from dynamo import keyfiles
-from dynamo.addresses import check_all
+from dynamo.addresses import check_all, split
 from dynamo.errors import DynamoError, NotPermitted, Unreachable
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.keyfiles import KeyFile
@@ -150,6 +150,17 @@ class Connection:
             with contextlib.suppress(DynamoError):
                 infos[address] = self._call_one(address, "leader", (), LEADER_TIMEOUT_S)
         return infos
+
+    def describe(self) -> tuple[str, Record]:
+        """The address of the first master that answers, leading or not, and its description of the
+        cluster (`mapreduce.cluster.description`)."""
+        for address in self.addresses:
+            with contextlib.suppress(_NotListening, _TimedOut, _Disconnected):
+                return address, self._call_one(address, "describe", (), self._timeout_s)
+        raise Unreachable(
+            f"no master answers at {', '.join(self.addresses)}; `mapreduce status` shows their "
+            "addresses"
+        )
 
     # Finding the leader --------------------------------------------------------------------------
 
@@ -324,9 +335,8 @@ def _small(code: bytes) -> bytes:
 
 def _check_port(address: str, timeout_s: float) -> None:
     """Raise if no process listens at a port: zerorpc would wait for its whole timeout."""
-    host, _, port = address.rpartition(":")
     try:
-        socket.create_connection((host, int(port)), timeout=timeout_s).close()
+        socket.create_connection(split(address), timeout=timeout_s).close()
     except OSError:
         raise _NotListening(address) from None
 

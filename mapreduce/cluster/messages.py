@@ -49,7 +49,9 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     draining: bool = False
     """True if it must get no further tasks, because a master has asked it to drain."""
     goodbye: bool = False
-    """True in the last report of a worker that stops."""
+    """True in the last report of a worker that stops. It hands back all unfinished attempts."""
+    has_joined: bool = False
+    """True if it has no section in cluster.ini: nobody misses it when it is gone."""
 
 
 class ReportReply(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,8 +13,10 @@ WRONG = {
     "10.1.2.3": "'10.1.2.3' has no port",
     "": "'' has no port",
     "tcp://127.0.0.1:7401": "begins with a scheme",
-    "[::1]:7401": "IPv6 is not supported",
-    "::1": "IPv6 is not supported",
+    "[::1]": "has no port",
+    "[::1::]:7401": "has the invalid IPv6 address '::1::'",
+    "[127.0.0.1]:7401": "has the host '[127.0.0.1]'",
+    "::1": "an IPv6 address needs brackets",
     "127.0.0.1:0": "has the port '0'",
     "127.0.0.1:65536": "has the port '65536'",
     "127.0.0.1:http": "has the port 'http'",
@@ -44,7 +46,13 @@ def test_no_address_and_no_texts_are_refused(given: list[object]) -> None:
 
 
 def test_one_address_may_be_given_as_it_is() -> None:
-    for good in ("127.0.0.1:7401", "localhost:1", "db-1.example.org:65535", "store_node:7401"):
+    for good in (
+        "127.0.0.1:7401",
+        "localhost:1",
+        "db-1.example.org:65535",
+        "store_node:7401",
+        "[::1]:1",
+    ):
         assert addresses.check_all(good) == (good,)
     assert addresses.check_all(iter(["a:1", "b:2"])) == ("a:1", "b:2")
 

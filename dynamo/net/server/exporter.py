@@ -13,6 +13,7 @@ from typing import Any, Literal, NamedTuple
 import gevent
 from gevent.hub import get_hub
 
+import dynamo.addresses as addresses
 from dynamo.errors import NodeFailed
 from dynamo.values.histogram import BOUNDS, Histogram
 
@@ -62,9 +63,9 @@ def serve(
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
     registry.register(_Collector(metrics, read))
-    host, _, port = address.rpartition(":")
+    host, port = addresses.split(address)
     try:
-        start_http_server(int(port), host, registry)
+        start_http_server(port, host, registry)
     except OSError as error:
         raise NodeFailed(
             f"{server} can't serve metrics on {address}: {error.strerror}; stop what uses the "

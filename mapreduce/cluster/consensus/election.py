@@ -54,7 +54,8 @@ class Election:
     `on_change` is called in another thread whenever `leader_info` has changed. With a key, only
     masters that have it too can take part; without one, the port must be out of reach for everyone
     else. `read_key` is called in another thread too. Raises `NodeFailed` if the port or the folder
-    can't be used. Masters with another name as `cluster` are ignored.
+    can't be used. Masters with another name as `cluster` are ignored. `listen` is where it
+    listens, if not at its own address.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class Election:
         on_change: Callable[[], None] = lambda: None,
         read_key: ReadKey = lambda: None,
         cluster: str = "",
+        listen: str = "",
     ) -> None:
         self._name = name
         self._names = {address: member for member, address in members.items()}
@@ -82,14 +84,16 @@ class Election:
         try:
             folder.mkdir(parents=True, exist_ok=True)
             self._log = RaftLog(folder, self._on_log_trouble)
-            self._raft = join(name, members, folder, self._log, self._decisions, read_key, cluster)
+            self._raft = join(
+                name, members, folder, self._log, self._decisions, read_key, cluster, listen
+            )
         except OSError as error:
             raise NodeFailed(f"master {name} can't use its folder {folder}: {error}") from error
         except TransportNotReadyError as error:
             self._log._destroy()
             raise NodeFailed(
-                f"master {name} can't listen on {members[name]} for the election; stop what uses "
-                "the port, or give the master another `election` in cluster.ini"
+                f"master {name} can't listen on {listen or members[name]} for the election; stop "
+                "what uses the port, or give the master another `election` in cluster.ini"
             ) from error
         self._lost = self._log.must_catch_up and len(members) > 1
         """True while this master must not vote because it has lost its log."""

@@ -90,8 +90,9 @@ class _StickyTransport(RaftTransport):
         others: Collection[TCPNode],
         read_key: ReadKey,
         cluster: str,
+        listen: str,
     ) -> None:
-        super().__init__(raft, me, others, read_key, cluster)
+        super().__init__(raft, me, others, read_key, cluster, listen)
         self._log = raft.log
         self._may_vote_without_log = len(others) == 1
         """With two masters, both have every decision, so the only other candidate lacks none."""
@@ -232,9 +233,10 @@ def join(
     state: Replicated,
     read_key: ReadKey,
     cluster: str,
+    listen: str,
 ) -> Raft:
     """Join the election as the master `name` among `members` (name -> host:port). Raises
-    `TransportNotReadyError` if it can't listen."""
+    `TransportNotReadyError` if it can't listen at `listen`, or if that is "" at its address."""
     address = members[name]
     others = [TCPNode(member) for member in members.values() if member != address]
     is_single = not others
@@ -258,6 +260,8 @@ def join(
         transportClass=(
             Transport
             if is_single
-            else functools.partial(_StickyTransport, read_key=read_key, cluster=cluster)
+            else functools.partial(
+                _StickyTransport, read_key=read_key, cluster=cluster, listen=listen
+            )
         ),
     )

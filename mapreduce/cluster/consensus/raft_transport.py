@@ -28,6 +28,7 @@ from zmq.error import Again, ZMQError
 from zmq.sugar.context import Context
 from zmq.utils import z85
 
+from dynamo import addresses
 from dynamo.errors import UNDECODABLE
 from dynamo.keyfiles import KeyFile
 from dynamo.net.identity import Identity
@@ -87,13 +88,13 @@ class _Peer:
         self._socket.immediate = True  # queue nothing until there is a connection
         self._socket.handshake_ivl = int(SILENCE_S * 1000)
         self.connected_at = time.monotonic()
-        if ip := self.node.ip:  # from pysyncobj's cache: a slow DNS server must not delay messages
-            # While the servers' key is changed, one of several is right. A socket with a key can't
-            # return to none, so "" comes first.
-            for server in sorted(server_keys(key)):
-                if key and server:
-                    secure_client(self._socket, key, server)
-                self._socket.connect(f"tcp://{ip}:{self.node.port}")
+        self._socket.ipv6 = addresses.is_ipv6(self.node.address)
+        # While the servers' key is changed, one of several is right. A socket with a key can't
+        # return to none, so "" comes first.
+        for server in sorted(server_keys(key)):
+            if key and server:
+                secure_client(self._socket, key, server)
+            self._socket.connect(f"tcp://{self.node.address}")
 
     @property
     def is_silent(self) -> bool:
@@ -140,7 +141,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
     """Connects the master `me` with `others`. When the key changes, all connections are replaced.
 
     After the constructor, everything runs in pysyncobj's thread. Raises `TransportNotReadyError`
-    if it can't listen.
+    if it can't listen at `listen`, by default its own address.
     """
 
     def __init__(
@@ -150,10 +151,12 @@ class RaftTransport(Transport):  # type: ignore[misc]
         others: Collection[TCPNode],
         read_key: ReadKey,
         cluster: str = "",
+        listen: str = "",
     ) -> None:
         super().__init__(raft, me, others)
         self._poller = raft._poller
         self._me = me
+        self._listen = listen or me.address
         self._peers = {node.address: _Peer(node, cluster) for node in others}
         self._read_key = read_key
         self._key = read_key()
@@ -190,7 +193,8 @@ class RaftTransport(Transport):  # type: ignore[misc]
         incoming.handshake_ivl = incoming.heartbeat_ivl = int(SILENCE_S * 1000)
         if self._key and not self._key.accepts_plain:
             secure_server(incoming, self._key)
-        incoming.bind(f"tcp://{self._me.ip}:{self._me.port}")
+        incoming.ipv6 = addresses.is_ipv6(self._listen)
+        incoming.bind(f"tcp://{self._listen}")
         for peer in self._peers.values():
             peer.connect(self._context, self._key)
         self._sockets = {self._questions: self._answer, incoming: self._receive}

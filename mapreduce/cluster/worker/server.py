@@ -7,10 +7,12 @@ since the last one. It keeps results until a master has accepted them.
 
 import contextlib
 import logging
+import math
 import queue
 import secrets
 import signal
 import sys
+import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -45,6 +47,9 @@ RETRY_S = 0.3
 POLL_S = 0.25
 """How often it checks whether prefetched tasks would wait too long for a slot."""
 GOODBYE_TIMEOUT_S = 1.0
+SIGTERM_WAIT_S = 1.0
+"""Slurm and systemd send SIGTERM to the worker and its tasks, in any order. A task that ended by it
+has failed only if the worker still runs this much later."""
 CONCURRENT_REPORTS = 2
 """One that the master holds, and one with new results."""
 
@@ -62,6 +67,8 @@ def serve(
     open_gate: OpenEndpoint | None = None,
     metrics: str = "",
     cluster: str = "",
+    has_joined: bool = False,
+    idle_exit_s: float | None = None,
 ) -> None:
     """Run the worker `name` in this process until SIGTERM or SIGINT.
 
@@ -70,7 +77,8 @@ def serve(
     tries all masters until one leads. `open_store` is pickled for the child processes. Sandboxed
     ones get `open_store_inside` instead, which uses the endpoint that `open_gate` opens for each.
     `allowance` limits what tasks may use of this machine. `metrics` is the address of the worker's
-    metrics, "" for none. `cluster` is the cluster's name.
+    metrics, "" for none. `cluster` is the cluster's name. For `has_joined` and `idle_exit_s` see
+    `TaskServer.run`.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs errors of calls we repeat
     allow_connections()
@@ -81,7 +89,7 @@ def serve(
     exporter.serve(f"worker {name}", metrics, worker_metrics.METRICS, worker.status)
     for number in (signal.SIGTERM, signal.SIGINT):
         gevent.signal_handler(number, worker.stop)
-    worker.run()
+    worker.run(has_joined=has_joined, idle_exit_s=idle_exit_s)
 
 
 class TaskServer:
@@ -137,6 +145,9 @@ class TaskServer:
         """How many reports have no reply yet."""
         self._stopping = False
         self._draining = False
+        self._has_joined = False
+        self._busy_at = time.monotonic()
+        """When it last had an attempt."""
         self._changed = Event()
         self._done: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
         self._wake = gevent.get_hub().loop.async_()
@@ -158,8 +169,11 @@ class TaskServer:
             "has_master": self._term > 0 and not self._failed_calls,
         }
 
-    def run(self) -> None:
-        """Work until `stop`; then end all child processes and send the last report."""
+    def run(self, *, has_joined: bool = False, idle_exit_s: float | None = None) -> None:
+        """Work until `stop`, or until there was no task for `idle_exit_s`; then end all child
+        processes and send the last report. Masters forget a worker that `has_joined` once it is
+        gone."""
+        self._has_joined = has_joined
         try:
             with Executor(
                 self._slots,
@@ -180,6 +194,7 @@ class TaskServer:
                         self._in_flight += 1
                         gevent.spawn(self._report)
                     self._changed.wait(POLL_S)
+                    self._stop_if_idle(idle_exit_s or math.inf)
             self._say_goodbye()
             self._logs.stop()
         finally:
@@ -191,6 +206,13 @@ class TaskServer:
                 if client is not None:
                     client.close()
 
+    def _stop_if_idle(self, limit_s: float) -> None:
+        if self._active:
+            self._busy_at = time.monotonic()
+        elif time.monotonic() - self._busy_at > limit_s:
+            self._log_once(f"no task for {limit_s:g} s; it ends")
+            self.stop()
+
     def _on_done(self, outcome: Outcome) -> None:
         """Called in a thread of the executor."""
         self._done.put(outcome)
@@ -201,15 +223,26 @@ class TaskServer:
         ended."""
         while not self._done.empty():
             outcome = self._done.get()
-            self._active.discard(outcome.attempt)
-            self._log(outcome.attempt, _how_it_ended(outcome))
-            self._unsent.append(msgspec.structs.replace(outcome, output=""))
-            self._logs.ended(outcome)
+            if outcome.result is None and "SIGTERM" in outcome.error:
+                gevent.spawn_later(SIGTERM_WAIT_S, self._end_unless_stopping, outcome)
+            else:
+                self._end(outcome)
         returned = self._executor.return_prefetched()
         self._active.difference_update(returned)
         self._returned += returned
         for attempt in returned:
             self._log(attempt, "returned: no free slot soon")
+
+    def _end(self, outcome: Outcome) -> None:
+        self._active.discard(outcome.attempt)
+        self._log(outcome.attempt, _how_it_ended(outcome))
+        self._unsent.append(msgspec.structs.replace(outcome, output=""))
+        self._logs.ended(outcome)
+
+    def _end_unless_stopping(self, outcome: Outcome) -> None:
+        if not self._stopping:
+            self._end(outcome)
+            self._changed.set()
 
     # Reports to the master -----------------------------------------------------------------------
 
@@ -302,6 +335,7 @@ class TaskServer:
             progress=() if goodbye else self._executor.progress,
             draining=self._draining,
             goodbye=goodbye,
+            has_joined=self._has_joined,
         )
 
     def _carry_out(self, reply: ReportReply) -> None:
@@ -339,6 +373,8 @@ class TaskServer:
     def _say_goodbye(self) -> None:
         """Send the last report, so that the master need not wait for a timeout."""
         self._collect()
+        for attempt in sorted(self._active):
+            self._log(attempt, "handed back: the worker stops")
         with contextlib.suppress(zerorpc.TimeoutExpired, zerorpc.RemoteError, DynamoError):
             method = "relay" if self._is_relayed else "report"
             self._call(method, self._next_report(self._unsent, goodbye=True), GOODBYE_TIMEOUT_S)

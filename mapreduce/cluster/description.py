@@ -1,0 +1,31 @@
+"""What a master tells a worker that joins: all that the worker would else read in cluster.ini."""
+
+import msgspec
+
+from dynamo.config import ClusterConfig
+from dynamo.net import wire
+
+
+class Description(msgspec.Struct, frozen=True, kw_only=True):
+    """The answer to the master's call `describe`. Servers are name -> host:port."""
+
+    protocol: int
+    name: str
+    timeout_s: float
+    nodes: dict[str, str]
+    masters: dict[str, str]
+    elections: dict[str, str]
+    sandboxed: bool
+    """True if all workers of cluster.ini run their tasks in a sandbox."""
+
+
+def describe(config: ClusterConfig) -> Description:
+    return Description(
+        protocol=wire.VERSION[0],
+        name=config.name,
+        timeout_s=config.timeout_s,
+        nodes=config.node_addresses,
+        masters=config.master_addresses,
+        elections={master.name: master.election for master in config.masters if master.election},
+        sandboxed={worker.limits.sandbox for worker in config.workers} == {"bwrap"},
+    )
