@@ -115,6 +115,8 @@ class Overtaker(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """By its writer's clock."""
     held_s: float
     """How long the replica had had it when the put arrived; infinite if it does not remember."""
+    is_replaced: bool = False
+    """True if a still newer write has replaced it there."""
 
 
 class PutReply(Reply, frozen=True):

@@ -6,13 +6,15 @@ time takes effect again, even if it was read and deleted meanwhile. So the write
 key, by the first row that holds:
 
     no node has written the item                          write it with a later time
+    a newer write arrived before the put began,
+        or a replica has forgotten when                   the outcome is unknown
     all newer writes arrived after the put began          done
-    one had arrived before, or a replica has forgotten    the outcome is unknown
     the reply took too long to tell                       send the same put again
 
 Replicas report how long they have had a newer write, so no two clocks need to agree. If that write
 was acknowledged before the put began, W replicas had it then, and with 2 W > N one of them is in
-the put's quorum.
+the put's quorum. That replica reports it even if a third write has replaced it since: the third one
+may be on no other replica yet.
 """
 
 from collections import defaultdict
@@ -98,10 +100,12 @@ class OvertakenPut:
             return Verdict.REPEAT
         if has_later_mark(item.context or {}, put.written_at):
             return Verdict.UNKNOWN  # the writer has read a newer write, which may have survived
-        if all(self._is_concurrent(overtaker, now) for overtaker in overtakers):
+        if any(overtaker.held_s > now - self._began_at for overtaker in overtakers):
+            return Verdict.UNKNOWN
+        # A replaced write counts only as such proof. On a busy key, doubts about it would not end.
+        if all(one.is_replaced or self._is_concurrent(one, now) for one in overtakers):
             return Verdict.DONE
-        came_before = any(overtaker.held_s > now - self._began_at for overtaker in overtakers)
-        return Verdict.UNKNOWN if came_before or self._rounds >= ROUNDS else Verdict.REPEAT
+        return Verdict.UNKNOWN if self._rounds >= ROUNDS else Verdict.REPEAT
 
     def _is_concurrent(self, overtaker: Overtaker, now: float) -> bool:
         """True if a write reached its replica after the put began; see also `CONCURRENT_S`."""

@@ -11,9 +11,9 @@ class Settings:
     n: int = 3
     """Replicas of each key in a new cluster. An existing cluster has its n in the ring state."""
     r: int = 2
-    """Copies that a get merges before it answers."""
+    """Copies that a get merges before it answers; 0 for a majority of the replicas."""
     w: int = 2
-    """Copies on disk before a put is acknowledged."""
+    """Copies on disk before a put is acknowledged; 0 for a majority of the replicas."""
     timeout_s: float = 10.0
     """Deadline of a request."""
     resend_s: float = 0.5
@@ -57,3 +57,20 @@ class Settings:
     scrub_interval_s: float = 7 * 86400.0
     """How often the scrub reads all copies, checks their checksums and corrects their index
     entries; 0 for never."""
+
+    def read_quorum(self, n: int) -> int:
+        """R for a key with `n` replicas."""
+        return quorum(self.r, n)
+
+    def write_quorum(self, n: int) -> int:
+        """W for a key with `n` replicas."""
+        return quorum(self.w, n)
+
+
+def quorum(configured: int, n: int) -> int:
+    """How many of `n` replicas must answer.
+
+    >>> quorum(0, n=5), quorum(2, n=5), quorum(2, n=1)
+    (3, 2, 1)
+    """
+    return min(configured, n) or n // 2 + 1

@@ -151,8 +151,12 @@ def _deleted(
 
 
 def _may_yield(write: Operation, newer: Operation) -> bool:
-    """True if the client of `write` may have taken `newer` for a concurrent write."""
-    return write.overtaken and write.began_at - (newer.ended_at or math.inf) < CONCURRENT_S
+    """True if the client of `write` can't have told `newer` from a concurrent write: its arrival
+    was recent, and its time does not show a faster clock."""
+    since_s = write.began_at - (newer.ended_at or math.inf)
+    took_s = (write.ended_at or math.inf) - write.began_at
+    shows_faster_clock = newer.written_at + since_s > write.times[0] + took_s
+    return write.overtaken and since_s < max(CONCURRENT_S, took_s) and not shows_faster_clock
 
 
 def read_again(

@@ -176,6 +176,15 @@ def new_writes(before: Siblings, after: Siblings) -> list[int]:
     return gained
 
 
+def newest_write(copy: Siblings) -> int:
+    """The newest write that a copy has, named as by `overtakers`; 0 for none."""
+    newest = newest_blind(copy.context)
+    for version in copy.versions:
+        if not _is_blind(version):
+            newest = max(newest, clock_count(None, version.written_at))
+    return newest
+
+
 def _newer_than_blind(copy: Siblings, count: int, written_at: float) -> list[int]:
     newest = newest_blind(copy.context)
     newer = [newest] if newest > count else []
