@@ -79,7 +79,15 @@ class Bench:
         run = f"run-{hash(statements)}"
         self._store.put(store_keys.code(run), source)
         spec = JobSpec(name="job", inputs=(InputSpec("/in"),), output="/out", steps=(step,))
-        phase = SubjobSpec(name="job.1", spec=spec, run=run, output="/out", output_format="text")
+        phase = SubjobSpec(
+            name="job.1",
+            spec=spec,
+            run=run,
+            inputs=spec.inputs,
+            input_steps=(None,),
+            output="/out",
+            output_format="text",
+        )
         attempt = AttemptId(TaskId("job.1", "map", 0), number)
         self.executor.start(phase, TaskSpec(attempt=attempt, split=Split(())))
         outcome = self._done.get()

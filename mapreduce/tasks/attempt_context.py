@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from dynamo.store import Store
 from mapreduce.api import Context, Step
-from mapreduce.data.inputs import Files
+from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.ordering import Ordering
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.tasks.attempt_output import AttemptOutput
@@ -50,6 +50,22 @@ class AttemptContext(NamedTuple):
     @property
     def step(self) -> Step:
         return self.program.steps[self.subjob.step]
+
+    @property
+    def input(self) -> InputSpec:
+        """The input that a map task reads a split of."""
+        return self.subjob.inputs[self._input_index]
+
+    @property
+    def input_step(self) -> int | None:
+        """The step that has written `input`; None for the user's files."""
+        return self.subjob.input_steps[self._input_index]
+
+    @property
+    def _input_index(self) -> int:
+        """An empty split counts as one of the first input."""
+        split = self.task_spec.split
+        return split.slices[0].input if split and split.slices else 0
 
     @property
     def ordering(self) -> Ordering:

@@ -30,7 +30,7 @@ def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> 
     shared = _shared_store(task, slices[0])
     digests = task.task_spec.digests
     # The owner may edit an input that nobody else can write, but never the data between steps.
-    if task.subjob.step and source == "store":
+    if task.input_step is not None and source == "store":
         digests = _digests(task, paths, task.environment.store, task.subjob.spec.owner)
     elif shared and source != "key":
         digests = _digests(task, paths, *shared)
@@ -47,11 +47,11 @@ def _stores(task: AttemptContext, part: Slice) -> Iterator[tuple[Store, str]]:
     spec = task.subjob.spec
     if part.source in ("store", "key"):
         yield task.environment.store, spec.owner
-    elif part.source == "url" and task.subjob.step == 0:
+    elif part.source == "url" and task.input_step is None:
         from mapreduce.data import remote  # slow to import
 
         # The job's own URL decides, because other people may have named the files.
-        for url in links(spec.inputs[part.input].path):
+        for url in links(task.input.path):
             if url.partition("://")[0] == "dynamo":
                 fs, _ = remote.opened(url)
                 yield fs.store, spec.owner or fs.person  # only jobs on a cluster have an owner
@@ -60,16 +60,15 @@ def _stores(task: AttemptContext, part: Slice) -> Iterator[tuple[Store, str]]:
 def _digests(
     task: AttemptContext, paths: Iterable[str], store: Store, person: str
 ) -> dict[str, bytes]:
-    """The digests of those files that the step before, or another job of `person`, wrote."""
-    subjob = task.subjob
+    """The digests of those files that an earlier step, or another job of `person`, wrote."""
     folders = defaultdict(list)
     for path in paths:
         folder, _, name = path.rpartition("/")
         folders[folder].append(name)
     digests = {}
     for folder, names in folders.items():
-        if subjob.step:
-            prefix = store_keys.step_digests(subjob.run, subjob.step - 1)
+        if task.input_step is not None:
+            prefix = store_keys.step_digests(task.subjob.run, task.input_step)
         elif run := provenance.own_run(store, folder, person):
             prefix = store_keys.output_digests(run)
         else:

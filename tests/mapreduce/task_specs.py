@@ -35,5 +35,13 @@ def map_order(
         job, ("/in",), output=output, code=Code(filename=f"{job}.py"), steps=(step,), **fields
     )
     attempt = AttemptId(TaskId(f"{job}.1", "map", index), number)
-    phase = SubjobSpec(name=f"{job}.1", spec=spec, run=run, output=output, output_format="text")
+    phase = SubjobSpec(
+        name=f"{job}.1",
+        spec=spec,
+        run=run,
+        inputs=spec.inputs,
+        input_steps=(None,),
+        output=output,
+        output_format="text",
+    )
     return phase, TaskSpec(attempt=attempt, split=Split(slices))
