@@ -44,7 +44,7 @@ class Executable:
     `input_separator`   separates key and value in the lines that it reads
     `output_separator`  separates the fields of the lines that it writes
     `key_fields`        the number of fields that form the key; the rest of the line is the value
-    `reads_keys`        for a mapper: it reads lines of key and value, as in all later steps
+    `reads_keys`        for a mapper: it reads lines of key and value, as it does from another step
     `whole_files`       for a mapper: it runs once for each file, and reads the unchanged file; the
                         input format must be whole
 
@@ -198,9 +198,14 @@ class ExecutableTask:
         self._executable = executable
         self._role: Role = "mapper"
 
-    def mapped(self, batches: Iterator[Batch], slices: Sequence[Slice]) -> LinePairs:
-        """The output for the records of `slices`. The program runs once for each file."""
-        return self._pairs("mapper", self._mapped(batches, slices))
+    def mapped(
+        self, batches: Iterator[Batch], slices: Sequence[Slice], *, of_step: bool | None = None
+    ) -> LinePairs:
+        """The output for the records of `slices`. The program runs once for each file. `of_step`
+        is True if the records are the pairs of another step."""
+        of_step = self.context.step > 1 if of_step is None else of_step
+        with_keys = of_step or self._executable.reads_keys
+        return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 
     def reduced(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
         """The output for the groups of a partition. Counts the groups."""
@@ -231,7 +236,9 @@ class ExecutableTask:
         else:
             yield from self._run(itertools.chain([first], feed))
 
-    def _mapped(self, batches: Iterator[Batch], slices: Sequence[Slice]) -> Iterator[bytes]:
+    def _mapped(
+        self, batches: Iterator[Batch], slices: Sequence[Slice], with_keys: bool
+    ) -> Iterator[bytes]:
         context, parts = self.context, file_parts(slices)
         was_run = False
         for path, of_file in itertools.groupby(batches, lambda _: context.input):
@@ -241,14 +248,14 @@ class ExecutableTask:
                 for _, content in _records(of_file):
                     yield from self._run(iter([fields.as_bytes(content)]), part)
             else:
-                yield from self._run(self._lines(of_file), part)
+                yield from self._run(self._lines(of_file, with_keys), part)
         if not was_run:
             yield from self._run(iter(()), next(iter(parts.values()), NO_FILE))
 
-    def _lines(self, batches: Iterator[Batch]) -> Iterator[bytes]:
-        executable = self._executable
-        if executable.reads_keys or self.context.step > 1:
-            return fields.lines_of_pairs(_records(batches), executable.input_separator.encode())
+    def _lines(self, batches: Iterator[Batch], with_keys: bool) -> Iterator[bytes]:
+        if with_keys:
+            separator = self._executable.input_separator.encode()
+            return fields.lines_of_pairs(_records(batches), separator)
         return fields.lines_of_batches(batches)
 
     def _run(self, feed: Iterator[bytes], part: FilePart = NO_FILE) -> Iterator[bytes]:
