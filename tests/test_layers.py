@@ -278,6 +278,7 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data.shuffle.spilled_tables",
         "mapreduce.data.shuffle.table_blocks",
         "mapreduce.data.shuffle.table_runs",
+        "mapreduce.data.shuffle.tables",
     ),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),
