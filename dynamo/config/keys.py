@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dynamo import addresses
-from dynamo.config.model import DEFAULT_NAME
+from dynamo.config.model import DEFAULT_NAME, LEAST_SIZE
 
 
 def name_of(text: str) -> str:
@@ -61,6 +61,23 @@ def percent(text: str) -> float:
     if not match or not 1 <= float(match[1]) <= 100:
         raise ValueError("expected a percentage from 1% to 100%, such as 10%")
     return float(match[1]) / 100
+
+
+def capacity(text: str) -> float:
+    """A size in bytes, or a weight below `LEAST_SIZE`.
+
+    >>> capacity("2"), capacity("1.5 GB"), capacity("1GiB")
+    (2.0, 1500000000.0, 1073741824.0)
+    """
+    match = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]+)?) ?(?:([MGTP])(I?)B?)?", text.upper())
+    if match:
+        number, unit, binary = match.groups()
+        value = float(number) * (1024 if binary else 1000) ** (
+            "MGTP".index(unit) + 2 if unit else 0
+        )
+        if value > 0 and (value >= LEAST_SIZE) == bool(unit):
+            return float(value)
+    raise ValueError("expected a size from 1 MB, such as 500 GB, or a weight above 0, such as 2")
 
 
 def files(text: str) -> int:
@@ -201,6 +218,8 @@ CLUSTER_KEYS = (
 NODE_KEYS = (
     Key("address", address, REQUIRED, "host:port the node listens on"),
     Key("host", name_of, None, "the machine it runs on; default: the host of its address"),
+    Key("zone", name_of, None, "what fails together with it: its rack, room or data centre"),
+    Key("capacity", capacity, None, "its space, such as 500 GB, or a weight; default 1"),
     Key("data", folder, None, "the node's folder, relative to this file; default data/NAME"),
     Key("engine", ENGINE, None, "leveldb or rocksdb; default: as in [cluster]"),
     METRICS,
@@ -208,6 +227,7 @@ NODE_KEYS = (
 MASTER_KEYS = (
     Key("address", address, REQUIRED, "host:port the master listens on"),
     Key("host", name_of, None, "the machine it runs on; default: the host of its address"),
+    Key("zone", name_of, None, "its rack, room or data centre; default: that of its host's nodes"),
     Key(
         "election",
         address,

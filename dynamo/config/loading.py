@@ -8,7 +8,7 @@ from typing import Any
 from dynamo.config.keys import CLUSTER_KEYS, check_reach, host_of
 from dynamo.config.layout import hosts as hosts_of
 from dynamo.config.layout import workers as workers_of
-from dynamo.config.model import ClusterConfig, MasterConfig, NodeConfig
+from dynamo.config.model import LEAST_SIZE, ClusterConfig, MasterConfig, NodeConfig
 from dynamo.config.sections import Section, read_sections
 from dynamo.errors import ConfigError
 
@@ -30,7 +30,7 @@ def load(path: str | os.PathLike[str], worker_counts: Mapping[str, int] = {}) ->
             f"{path}: no nodes; a cluster needs at least one section [node NAME] with an address"
         )
     nodes = _nodes(path, clusters[0], sections["node"])
-    masters = _masters(path, clusters[0], sections["master"])
+    masters = _masters(path, clusters[0], sections["master"], nodes)
     _check_workers(sections["worker"], nodes, masters)
     workers = workers_of(nodes, sections["worker"], worker_counts)
     listening = [*sections["node"], *sections["master"]]
@@ -71,6 +71,7 @@ def _cluster_values(section: Section, node_count: int) -> dict[str, Any]:
     if values["ui"]:
         _check_reach(section, "ui", section.has("keys"))
     values["data"] = _path(section.path, values["data"])
+    values["given"] = frozenset(row.name for row in CLUSTER_KEYS if section.has(row.name))
     values["engine"] = values["engine"] or ""
     values["keys"] = values["keys"] and _path(section.path, values["keys"])
     return values
@@ -88,6 +89,7 @@ def _nodes(path: Path, cluster: Section, sections: list[Section]) -> tuple[NodeC
         "data",
         "has the same folder; each needs its own",
     )
+    _check_capacities(sections)
     engine = cluster.get("engine") or ""
     return tuple(
         NodeConfig(
@@ -97,9 +99,21 @@ def _nodes(path: Path, cluster: Section, sections: list[Section]) -> tuple[NodeC
             _host(s),
             s.get("engine") or engine,
             s.get("metrics") or "",
+            zone=s.get("zone") or "",
+            capacity=s.get("capacity") or 1.0,
         )
         for s in sections
     )
+
+
+def _check_capacities(sections: list[Section]) -> None:
+    """Check that all capacities are sizes, or none: a weight can't be compared with a size."""
+    sized = [section for section in sections if (section.get("capacity") or 1) >= LEAST_SIZE]
+    for section in sections:
+        if sized and section not in sized:
+            raise section.error(
+                "", f"it needs a capacity such as 500 GB, because {sized[0].title} has a size"
+            )
 
 
 def _check_workers(
@@ -113,7 +127,9 @@ def _check_workers(
             raise section.error("", "a worker needs a master: add a section [master NAME]")
 
 
-def _masters(path: Path, cluster: Section, sections: list[Section]) -> tuple[MasterConfig, ...]:
+def _masters(
+    path: Path, cluster: Section, sections: list[Section], nodes: Iterable[NodeConfig]
+) -> tuple[MasterConfig, ...]:
     for section in sections:
         if len(sections) > 1 and not section.has("election"):
             raise section.error(
@@ -122,6 +138,7 @@ def _masters(path: Path, cluster: Section, sections: list[Section]) -> tuple[Mas
                 "the election of the leader",
             )
     base = _path(path, cluster.get("data"))
+    zones = {node.host: node.zone for node in nodes}
     return tuple(
         MasterConfig(
             s.name,
@@ -130,6 +147,7 @@ def _masters(path: Path, cluster: Section, sections: list[Section]) -> tuple[Mas
             base / s.name,
             _host(s),
             s.get("metrics") or "",
+            zone=s.get("zone") or zones.get(_host(s), ""),
         )
         for s in sections
     )

@@ -8,6 +8,8 @@ from typing import TypeVar
 from dynamo.errors import ConfigError
 
 DEFAULT_NAME = "dynamo"
+LEAST_SIZE = 1_000_000
+"""A capacity from this number on is a size in bytes; a smaller one is only a weight."""
 
 
 @dataclass(frozen=True)
@@ -22,6 +24,9 @@ class NodeConfig:
     """The storage engine, leveldb or rocksdb; "" for the one installed there, LevelDB first."""
     metrics: str = ""
     """Where it serves metrics (`dynamo.net.server.exporter`); "" for none."""
+    zone: str = ""
+    capacity: float = 1.0
+    """Its share of the data is in proportion to this: see `LEAST_SIZE`."""
 
 
 @dataclass(frozen=True)
@@ -35,6 +40,7 @@ class MasterConfig:
     data: Path
     host: str = ""
     metrics: str = ""
+    zone: str = ""
 
 
 @dataclass(frozen=True)
@@ -111,6 +117,9 @@ class ClusterConfig:
     """The folder with the cluster's keys; None if its servers accept everyone."""
     ui: str | None = None
     """host:port of the dashboard that `mapreduce up` starts."""
+    given: frozenset[str] = frozenset()
+    """The keys that the section [cluster] has. Without them, `replicas` and the quorums follow the
+    running cluster, and the values here are only those of a new one."""
 
     def node(self, name: str) -> NodeConfig:
         """The store node `name`; raises `ConfigError` if there is none."""
