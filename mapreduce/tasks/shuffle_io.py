@@ -9,17 +9,15 @@ from typing import Any
 from mapreduce.api import Context, Pair, Step
 from mapreduce.data import shuffle
 from mapreduce.data.ordering import PLAIN
-from mapreduce.data.shuffle import Piece, can_be_sorted
-from mapreduce.data.shuffle.collector import Collector
-from mapreduce.data.shuffle.linecollector import LineCollector
+from mapreduce.data.shuffle import Gather as Gather
+from mapreduce.data.shuffle import Piece, can_be_sorted, contract
+from mapreduce.data.shuffle.lines.collector import LineCollector
+from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.tasks import piece_fetcher
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.tasks.piece_store import PieceSink, piece_fetch
 from mapreduce.usercode import calling
 from mapreduce.usercode.executables.streaming import Executable, ExecutableTask
-
-Gather = Callable[..., Iterator[shuffle.Group]]
-"""Reads pieces as groups: `shuffle.grouped` or `shuffle.by_map`."""
 
 
 def store_map_output(
@@ -32,8 +30,6 @@ def store_map_output(
     attempt = task.task_spec.attempt
     sink = PieceSink(task.environment.pieces if task.task_spec.probe is None else None, attempt)
     writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
-    if isinstance(pairs, shuffle.Results) and task.ordering == PLAIN:
-        pairs = _without_tables(task, pairs, writer, partitioning, combiner)
     collector = _collector(task, pairs, writer, partitioning, combiner)
     collector.collect(pairs)
     pieces = sink.finish(collector.finish(), task.subjob.attached_bytes)
@@ -43,32 +39,14 @@ def store_map_output(
     return pieces
 
 
-def _without_tables(
-    task: AttemptContext,
-    results: shuffle.Results,
-    writer: shuffle.PieceWriter,
-    partitioning: shuffle.Partitioning,
-    combiner: Callable[..., Any] | None,
-) -> Iterable[Pair]:
-    """Fold the tables that a mapper returns, and store them as pieces. Returns the pairs that are
-    left: all from the first one on that can't be folded in columns."""
-    aggregate = shuffle.aggregate_of(task.step.reducer, combiner)
-    if aggregate is None and combiner is not None:
-        return results
-    from mapreduce.data.shuffle import table_runs  # it needs pyarrow
-
-    has_combiner = combiner is not None
-    runs = table_runs.TableRuns(writer, partitioning, task.counters, has_combiner=has_combiner)
-    return runs.store(results, aggregate, task.subjob.spec.memory_bytes)
-
-
 def _collector(
     task: AttemptContext,
     pairs: Iterable[Pair],
     writer: shuffle.PieceWriter,
     partitioning: shuffle.Partitioning,
     combiner: Callable[..., Any] | None,
-) -> Collector | LineCollector:
+) -> contract.Collector:
+    """The collector for lines, tables or pairs."""
     bound = task.subjob.spec.memory_bytes
     combine: Any = _combine(combiner, task.context)
     if can_be_sorted(pairs) and task.ordering == PLAIN and _preserves_form(combiner, pairs.form):
@@ -86,13 +64,15 @@ def _collector(
     # The values of a sample are weights, which the step's reducer never gets.
     if combiner is None and not task.ordering.sort_values and not task.subjob.sampling:
         combine = shuffle.partial_aggregation(task.step.reducer)
-    return Collector(
-        writer,
-        partitioning,
-        combine=combine,
-        ordering=task.ordering,
-        memory_bytes=bound,
-    )
+    collector = Collector(writer, partitioning, combine, task.ordering, bound)
+    aggregate = shuffle.aggregate_of(task.step.reducer, combiner)
+    has_combiner = combiner is not None
+    has_tables = isinstance(pairs, shuffle.Results) and task.ordering == PLAIN
+    if not has_tables or (has_combiner and aggregate is None):
+        return collector
+    from mapreduce.data.shuffle.tables.collector import TableCollector  # it needs pyarrow
+
+    return TableCollector(writer, partitioning, collector, aggregate, has_combiner, bound)
 
 
 def _preserves_form(combiner: Any, form: shuffle.LineForm) -> bool:

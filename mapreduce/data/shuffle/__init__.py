@@ -9,22 +9,27 @@ explains the whole path of a pair.
 from mapreduce.data.pieces import Fetch, Group, LineForm, Piece
 from mapreduce.data.shuffle.columns import ReducedGroups, Repeated, Results
 from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold
-from mapreduce.data.shuffle.grouping import SortedGroups, by_map, grouped
-from mapreduce.data.shuffle.linecollector import can_be_sorted
-from mapreduce.data.shuffle.lines import LineGroups, LinePairs, Lines, whole_lines
+from mapreduce.data.shuffle.contract import Gather
+from mapreduce.data.shuffle.gathering import by_map, grouped, reduced_or_grouped
+from mapreduce.data.shuffle.lines.collector import can_be_sorted
+from mapreduce.data.shuffle.lines.text import LineGroups, LinePairs, Lines, whole_lines
+from mapreduce.data.shuffle.pairs.grouping import SortedGroups
 from mapreduce.data.shuffle.partial_aggregation import aggregate_of, partial_aggregation
 from mapreduce.data.shuffle.partitioning import HashPartitioner, Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.data.shuffle.progress import ReduceProgress
-from mapreduce.data.shuffle.reducing import reduced_or_grouped
 from mapreduce.data.shuffle.standalone import Collector, LineCollector
 
+CORE = "python"
+
 __all__ = [
+    "CORE",
     "Collector",
     "CombineAll",
     "Combiner",
     "Fetch",
     "Fold",
+    "Gather",
     "Group",
     "HashPartitioner",
     "LineCollector",

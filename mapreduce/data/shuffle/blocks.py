@@ -4,7 +4,7 @@ A block is
 
     4 bytes  CRC-32 of the rest, big-endian
     zstd     pickle, protocol 5: (keys, counts, values), or `Lines`
-             or a table: see `mapreduce.data.shuffle.table_blocks`
+             or a table: see `mapreduce.data.shuffle.tables.blocks`
 
 `keys` are sorted, except in the run of a `PairWriter`, which sorts only its chunks. `counts` has
 the number of values of each key, or is None if each key has one value. The values of a key may
@@ -26,7 +26,7 @@ import zstandard
 from dynamo.store import VALUE_LIMIT_BYTES
 from mapreduce.api import Pair
 from mapreduce.data.shuffle.columns import Repeated
-from mapreduce.data.shuffle.lines import Lines
+from mapreduce.data.shuffle.lines.text import Lines
 from mapreduce.data.shuffle.sizes import deep_size, sampled_size
 from mapreduce.errors import BadPair
 
@@ -148,7 +148,7 @@ def decoded(data: bytes) -> Columns:
     """Decode any block. Raises `CorruptBlock`."""
     content = unpacked(data)
     if isinstance(content, bytes):
-        import mapreduce.data.shuffle.table_blocks as table_blocks  # it needs pyarrow
+        import mapreduce.data.shuffle.tables.blocks as table_blocks  # it needs pyarrow
 
         return table_blocks.as_objects(table_blocks.read(content))
     if isinstance(content, Lines):

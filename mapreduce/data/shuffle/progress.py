@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from mapreduce.data.shuffle.piece_reader import Fetched
-from mapreduce.data.shuffle.sorted_runs import Ranked
 
 READING = 0.1
 """The part of the task that is reading its pieces. It is small, so that slow reducers are not taken
@@ -34,7 +33,7 @@ class ReduceProgress:
             yield piece, data
             self._read += piece.records / piece.blocks
 
-    def merging(self, entries: Iterable[Ranked]) -> Iterator[Ranked]:
+    def merging(self, entries: Iterable[Any]) -> Iterator[Any]:
         """Count the values that are merged for the reducer."""
         for entry in entries:
             self.reduced += len(entry[3])

@@ -7,8 +7,8 @@ and a function that stores blocks.
 from collections.abc import Callable
 from typing import Any
 
-import mapreduce.data.shuffle.collector as collector
-import mapreduce.data.shuffle.linecollector as linecollector
+import mapreduce.data.shuffle.lines.collector as linecollector
+import mapreduce.data.shuffle.pairs.collector as collector
 from mapreduce.data.pieces import Put
 from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter

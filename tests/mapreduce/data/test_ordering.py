@@ -15,8 +15,9 @@ from hypothesis import strategies as st
 from mapreduce.api import Pair
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.portable_hash import partition_of
-from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped, sorted_runs
-from mapreduce.data.shuffle.collector import Collector
+from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped
+from mapreduce.data.shuffle.pairs import sorted_runs
+from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadPair
 
 Groups = list[tuple[Any, list[Any]]]

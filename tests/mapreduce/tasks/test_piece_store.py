@@ -8,7 +8,7 @@ import pytest
 
 from dynamo.store import MemoryStore, Reading, Written
 from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped
-from mapreduce.data.shuffle.collector import Collector
+from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import PieceLost
 from mapreduce.jobs import store_keys
 from mapreduce.scheduling.events import AttemptId, TaskId

@@ -10,7 +10,7 @@ import pytest
 from mapreduce.api import Context, Mapper, Pair, Reducer
 from mapreduce.data.formats import Batch
 from mapreduce.data.shuffle import Fold, HashPartitioner, Partitioning, PieceWriter
-from mapreduce.data.shuffle.collector import Collector
+from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadPair, JobError
 from mapreduce.usercode import calling
 

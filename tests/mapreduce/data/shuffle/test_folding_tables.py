@@ -5,7 +5,7 @@ import math
 import operator
 import os
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -29,11 +29,11 @@ from mapreduce.data.shuffle import (
     aggregate_of,
     grouped,
     reduced_or_grouped,
-    reducing_tables,
-    spilled_tables,
 )
-from mapreduce.data.shuffle.collector import Collector
-from mapreduce.data.shuffle.table_runs import TableRuns, partitions_of_integers
+from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.tables import reducing as reducing_tables
+from mapreduce.data.shuffle.tables import spilled as spilled_tables
+from mapreduce.data.shuffle.tables.collector import TableCollector, partitions_of_integers
 from mapreduce.errors import BadPair, ScratchFailed
 
 KEYS = {
@@ -91,16 +91,15 @@ class Shuffled:
             self._blocks[number, partition, run, block] = data
 
         results = Results(one if isinstance(one, list) else TablePairs(one) for one in task)
-        pairs: Iterable[Pair] = results
         has_combiner = combiner is not None
         writer = PieceWriter(number, 1, put)
-        runs = TableRuns(writer, Partitioning(2), self.counters, has_combiner=has_combiner)
-        aggregate = aggregate_of(reducer, combiner)
-        if memory_bytes is not None and (aggregate or not has_combiner):
-            pairs = runs.store(results, aggregate, memory_bytes)
         combine = Fold(combiner) if has_combiner else None
         collector = Collector(writer, Partitioning(2), combine=combine)
-        collector.collect(pairs)
+        aggregate = aggregate_of(reducer, combiner)
+        if memory_bytes is not None and (aggregate or not has_combiner):
+            options = aggregate, has_combiner, memory_bytes
+            collector = TableCollector(writer, Partitioning(2), collector, *options)
+        collector.collect(results)
         self.pieces += collector.finish()
         self.counters["map_output_records"] += collector.counters["map_output_records"]
         self.counters["combine_input_records"] += collector.counters["combine_input_records"]

@@ -28,13 +28,13 @@ from mapreduce.data.shuffle import (
     PieceWriter,
     Repeated,
     can_be_sorted,
-    linecollector,
-    sort,
     whole_lines,
 )
 from mapreduce.data.shuffle import blocks as blocks_module
-from mapreduce.data.shuffle.collector import Collector
-from mapreduce.data.shuffle.linecollector import LineCollector
+from mapreduce.data.shuffle.lines import collector as linecollector
+from mapreduce.data.shuffle.lines import sort
+from mapreduce.data.shuffle.lines.collector import LineCollector
+from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadPair, PieceLost, ScratchFailed
 
 Pairs = list[tuple[bytes, bytes | None]]
@@ -314,7 +314,7 @@ def test_many_files_are_merged_by_a_process_that_may_open_few(tmp_path: Path) ->
     merge = (
         "import sys; from pathlib import Path\n"
         "from mapreduce.data.pieces import LineForm\n"
-        "from mapreduce.data.shuffle.sort import merged\n"
+        "from mapreduce.data.shuffle.lines.sort import merged\n"
         "files = [Path(sys.argv[1], str(number)) for number in range(100)]\n"
         "sys.stdout.buffer.writelines(merged(files, LineForm()))"
     )

@@ -13,9 +13,9 @@ import pytest
 
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.shuffle.blocks import Values, decoded, encoded, flattened, lists
-from mapreduce.data.shuffle.originals import Originals
+from mapreduce.data.shuffle.pairs.originals import Originals
+from mapreduce.data.shuffle.pairs.sorted_runs import SortedRuns
 from mapreduce.data.shuffle.sizes import deep_size
-from mapreduce.data.shuffle.sorted_runs import SortedRuns
 from mapreduce.errors import ScratchFailed
 
 MIB = 1 << 20
@@ -29,7 +29,7 @@ from collections import Counter
 from pathlib import Path
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.shuffle import Fold, Partitioning, PieceWriter, grouped
-from mapreduce.data.shuffle.collector import Collector
+from mapreduce.data.shuffle.pairs.collector import Collector
 
 pairs, combine, ordering = eval(sys.argv[1])
 folder, budget = Path(sys.argv[2]), int(sys.argv[3])

@@ -7,7 +7,7 @@ import pytest
 
 from mapreduce.data import shuffle
 from mapreduce.data.shuffle import ReduceProgress
-from mapreduce.data.shuffle.linecollector import LineCollector
+from mapreduce.data.shuffle.lines.collector import LineCollector
 from tests.mapreduce.data.shuffle import test_lines, test_shuffle
 
 RECORDS = 1000

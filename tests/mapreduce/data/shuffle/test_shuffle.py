@@ -20,7 +20,7 @@ from mapreduce.data.ordering import PLAIN
 from mapreduce.data.portable_hash import partition_of
 from mapreduce.data.shuffle import Fold, Partitioning, Piece, PieceWriter, piece_reader
 from mapreduce.data.shuffle import blocks as blocks_module
-from mapreduce.data.shuffle.collector import Collector
+from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadRecord, PieceLost
 
 NOWHERE = PieceWriter(0, 1, lambda *_: None)

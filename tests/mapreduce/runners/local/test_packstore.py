@@ -10,7 +10,7 @@ import pytest
 
 from mapreduce import Job, Mapper, Reducer
 from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped
-from mapreduce.data.shuffle.collector import Collector
+from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import PieceLost
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId

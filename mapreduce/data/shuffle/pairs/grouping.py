@@ -4,104 +4,28 @@ The pieces are fetched in order of map task and run, and their pairs are collect
 exceed the memory limit, they are spilled to the local disk as a sorted run. At the end the runs are
 merged. A merge needs memory for one block of each run, and streams the values of a key, so their
 number has no limit.
-
-Pieces of lines are merged by GNU `sort` if this machine has it. For a `PartitionReducer` the pieces
-of each map task are grouped separately (`by_map`).
 """
 
 import contextlib
 import itertools
 import operator
 import sys
-import tempfile
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 from mapreduce.api import Pair
-from mapreduce.data.ordering import PLAIN, Ordering, asked
-from mapreduce.data.pieces import MEMORY_BYTES, Fetch, Group, LineForm, Piece
+from mapreduce.data.ordering import asked
+from mapreduce.data.pieces import Group
 from mapreduce.data.portable_hash import is_canonical, order, shape_of
-from mapreduce.data.shuffle.blocks import Columns, decoded, unpacked
+from mapreduce.data.shuffle.blocks import Columns
 from mapreduce.data.shuffle.columns import Repeated
-from mapreduce.data.shuffle.lines import LineGroups, whole_lines
-from mapreduce.data.shuffle.originals import Originals
-from mapreduce.data.shuffle.piece_reader import Fetched, opened, read_ahead
-from mapreduce.data.shuffle.progress import ReduceProgress
+from mapreduce.data.shuffle.contract import GroupingOptions
+from mapreduce.data.shuffle.pairs.originals import Originals
+from mapreduce.data.shuffle.pairs.sorted_runs import KEY_RANK, Ranked, SortedRuns
 from mapreduce.data.shuffle.sizes import LIST_BYTES, POINTER_BYTES, deep_size, sampled_size
-from mapreduce.data.shuffle.sort import can_sort, merged, written
-from mapreduce.data.shuffle.sorted_runs import KEY_RANK, Ranked, SortedRuns
 
 _KEY, _VALUE = operator.itemgetter(0), operator.itemgetter(1)
-
-
-@dataclass(frozen=True)
-class GroupingOptions:
-    """The options of all functions that group a partition. Spilled runs are in a folder below
-    `scratch`, which is removed at the end; `counters` counts them. `progress` is updated."""
-
-    scratch: Path
-    ordering: Ordering = PLAIN
-    memory_bytes: int = MEMORY_BYTES
-    counters: Counter[str] = field(default_factory=Counter)
-    progress: ReduceProgress = field(default_factory=ReduceProgress)
-
-
-def grouped(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[Group]:
-    """The keys of one partition with all their values, in the order of `ordering`. `options` are
-    the fields of `GroupingOptions`.
-
-    Values are in order of map task and emission, unless `ordering` sorts them. The first group is
-    returned after all pieces were fetched.
-
-    Raises `PieceLost` if a block is missing or corrupt, `BadRecord` if keys or values can't be
-    compared, and `ScratchFailed` if the local disk is full.
-    """
-    pieces, chosen = list(pieces), GroupingOptions(**options)
-    blocks = chosen.progress.reading(read_ahead(pieces, fetch))
-    if form := _mergeable_form(pieces):
-        lines = _merged_lines(blocks, form, chosen.scratch)
-        return LineGroups(chosen.progress.merging_lines(lines), form)
-    return SortedGroups((opened(block, decoded) for block in blocks), chosen)
-
-
-def _mergeable_form(pieces: Iterable[Piece]) -> LineForm | None:
-    """The form of the lines in all pieces. None if the pieces have different forms or are not
-    lines, or if this machine has no GNU `sort`."""
-    forms = {piece.lines for piece in pieces}
-    form = forms.pop() if len(forms) == 1 else None
-    return form if form is not None and can_sort(form) else None
-
-
-def _merged_lines(blocks: Iterable[Fetched], form: LineForm, scratch: Path) -> Iterator[bytes]:
-    """Merge the lines of all pieces by key, once all are on the local disk. Returns blocks of whole
-    lines; those with equal keys are in order of map task and emission."""
-    with tempfile.TemporaryDirectory(
-        prefix="lines-", dir=scratch, ignore_cleanup_errors=True
-    ) as folder:
-        runs = itertools.groupby(blocks, _KEY)
-        files = [
-            written(Path(folder, f"{number}"), (opened(block, unpacked).text for block in run))
-            for number, (_, run) in enumerate(runs)
-        ]
-        yield from whole_lines(merged(files, form))
-
-
-def by_map(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[Group]:
-    """The pairs of one partition, grouped by map task. The key of a group is the name of the task,
-    such as "map-00003". `options` are the fields of `GroupingOptions`.
-
-    The pairs of a task are sorted by key; pairs with equal keys are in order of emission. Each
-    task's pieces are fetched when its group is read, so only one task's pairs are in memory. Raises
-    the same errors as `grouped`.
-    """
-    chosen = GroupingOptions(**options)
-    blocks = chosen.progress.reading(read_ahead(pieces, fetch))
-    for map_index, its_blocks in itertools.groupby(blocks, lambda block: block[0].map_index):
-        groups = SortedGroups((opened(block, decoded) for block in its_blocks), chosen)
-        yield f"map-{map_index:05d}", ((key, value) for key, values in groups for value in values)
 
 
 class SortedGroups(Iterator[Group]):

@@ -8,20 +8,15 @@ equal keys keep that order.
 import heapq
 import itertools
 import operator
-import shutil
-import struct
-import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from mapreduce.data.ordering import Descending, Ordering, Rank
 from mapreduce.data.portable_hash import MIXED, Shape, common_shape, shape_of
 from mapreduce.data.shuffle.blocks import (
     BLOCK_BYTES,
-    Block,
     Columns,
-    CorruptBlock,
     Values,
     decoded,
     encoded,
@@ -29,66 +24,18 @@ from mapreduce.data.shuffle.blocks import (
     flattened,
     lists,
 )
-from mapreduce.data.shuffle.originals import Originals
-from mapreduce.data.shuffle.sort import written
-from mapreduce.errors import BadPair, ScratchFailed
+from mapreduce.data.shuffle.pairs.originals import Originals
+from mapreduce.data.shuffle.runs import Runs
+from mapreduce.errors import BadPair
 
 FAN_IN = 64
 """The most runs of pairs in one merge. Each needs a block in memory."""
 
-_LENGTH = struct.Struct(">I")
 _LEAST_BLOCK_BYTES = 16 << 10
 
 Ranked = tuple[Rank, Rank, Any, list[Any]]
 """The ranks of the key and of the value, then the key and some of its values."""
 KEY_RANK = operator.itemgetter(0)
-Content = TypeVar("Content")
-
-
-class Runs:
-    """Runs of blocks in a separate folder below `scratch`, which `close` removes."""
-
-    def __init__(self, scratch: Path) -> None:
-        self.failure: ScratchFailed | None = None
-        self._runs: list[Path] = []
-        self._scratch = scratch
-        self._folder: Path | None = None
-        self._created = 0
-
-    def close(self) -> None:
-        """Remove all runs."""
-        if self._folder is not None:
-            shutil.rmtree(self._folder, ignore_errors=True)
-
-    def _stored(self, run: Iterable[Block]) -> Path:
-        """Write a run. Raises `ScratchFailed` if the disk is full."""
-        if self._folder is None:
-            self._folder = Path(tempfile.mkdtemp(prefix="runs-", dir=self._scratch))
-        path = self._folder / f"run-{self._created:05d}"
-        self._created += 1
-        try:
-            return written(path, (_LENGTH.pack(len(block.data)) + block.data for block in run))
-        except ScratchFailed as error:
-            path.unlink(missing_ok=True)
-            self.failure = error
-            raise
-
-    def _blocks(self, run: Path, decode: Callable[[bytes], Content]) -> Iterator[Content]:
-        """The decoded blocks of a run. Its file is open only while a block is read: a merge may
-        have more runs than a task may have open files."""
-        position = 0
-        try:
-            while True:
-                with run.open("rb") as file:
-                    file.seek(position)
-                    if not (head := file.read(_LENGTH.size)):
-                        return
-                    data = file.read(_LENGTH.unpack(head)[0])
-                    position = file.tell()
-                yield decode(data)
-        except (OSError, CorruptBlock, struct.error) as error:
-            self.failure = ScratchFailed(run, f"it can't be read again ({error!r})")
-            raise self.failure from error
 
 
 class SortedRuns(Runs):

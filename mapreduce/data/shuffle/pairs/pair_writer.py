@@ -14,7 +14,7 @@ from typing import Any
 from mapreduce.api import Pair
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.shuffle.blocks import encoded_pairs
-from mapreduce.data.shuffle.buffers import check_pair, next_batch, unhashable
+from mapreduce.data.shuffle.pairs.buffers import check_pair, next_batch, unhashable
 from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.data.shuffle.sizes import POINTER_BYTES, deep_size

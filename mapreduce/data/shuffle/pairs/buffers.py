@@ -27,7 +27,7 @@ from mapreduce.canonical import CANONICAL, canonical
 from mapreduce.data.shuffle.blocks import Values, flattened
 from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.combining import Combine, CombineAll, Combiner, Fold, combined, failed
-from mapreduce.data.shuffle.originals import Originals
+from mapreduce.data.shuffle.pairs.originals import Originals
 from mapreduce.data.shuffle.partial_aggregation import PartialAggregation
 from mapreduce.data.shuffle.sizes import LIST_BYTES, POINTER_BYTES, Mean, deep_size
 from mapreduce.errors import BadPair, NotAPair, is_pair

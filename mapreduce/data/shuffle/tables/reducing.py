@@ -9,12 +9,16 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import mapreduce.aggregates as aggregates
-import mapreduce.data.shuffle.table_blocks as table_blocks
+import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.api import REDUCERS, Pair
 from mapreduce.data.formats.tables import TablePairs
 from mapreduce.data.pieces import Fetch, Group, Piece
 from mapreduce.data.shuffle.columns import ReducedGroups
-from mapreduce.data.shuffle.folding_tables import (
+from mapreduce.data.shuffle.contract import GroupingOptions
+from mapreduce.data.shuffle.pairs.grouping import SortedGroups
+from mapreduce.data.shuffle.piece_reader import opened, read_ahead
+from mapreduce.data.shuffle.progress import ReduceProgress
+from mapreduce.data.shuffle.tables.folding import (
     AGGREGATES,
     MEMORY_SHARE,
     FoldedTable,
@@ -27,10 +31,7 @@ from mapreduce.data.shuffle.folding_tables import (
     runs_of,
     sorted_results,
 )
-from mapreduce.data.shuffle.grouping import GroupingOptions, SortedGroups
-from mapreduce.data.shuffle.piece_reader import opened, read_ahead
-from mapreduce.data.shuffle.progress import ReduceProgress
-from mapreduce.data.shuffle.spilled_tables import KeyRange, SpilledTables, decoded
+from mapreduce.data.shuffle.tables.spilled import KeyRange, SpilledTables, decoded
 
 _ROWS_SHARE = 2
 """Rows that are reduced in memory have at most 1/2 of the limit. To sort them takes the rest."""

@@ -1,9 +1,9 @@
 """The map side for tables: folds and partitions them, and stores them as pieces."""
 
 import itertools
-from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
 from zlib import crc32
 
 import pyarrow
@@ -12,8 +12,12 @@ from pyarrow import types
 
 from mapreduce.api import Pair
 from mapreduce.data.formats import columns
+from mapreduce.data.pieces import MEMORY_BYTES, Piece
 from mapreduce.data.shuffle.columns import Results
-from mapreduce.data.shuffle.folding_tables import (
+from mapreduce.data.shuffle.contract import Collector
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
+from mapreduce.data.shuffle.tables.folding import (
     AGGREGATES,
     MEMORY_SHARE,
     FoldedTable,
@@ -25,25 +29,38 @@ from mapreduce.data.shuffle.folding_tables import (
     runs_of,
     unfolded,
 )
-from mapreduce.data.shuffle.partitioning import Partitioning
-from mapreduce.data.shuffle.piece_writer import PieceWriter
-from mapreduce.data.shuffle.spilled_tables import encoded
+from mapreduce.data.shuffle.tables.spilled import encoded
 from mapreduce.errors import BadPair
 
 
-class TableRuns(NamedTuple):
-    """Folds tables and stores them as sorted runs. Without a combiner, tables are folded only if
-    that can't change the output."""
+@dataclass
+class TableCollector:
+    """Folds the tables that a mapper returns for `aggregate`, and stores them as sorted runs.
+    Without a combiner, tables are folded only if that can't change the output. From the first pair
+    on that can't be stored in columns, all go to `rest`, which has the same writer."""
 
     writer: PieceWriter
     partitioning: Partitioning
-    counters: Counter[str]
-    has_combiner: bool
+    rest: Collector
+    aggregate: str | None = None
+    has_combiner: bool = False
+    memory_bytes: int = MEMORY_BYTES
 
-    def store(self, results: Results, aggregate: str | None, memory_bytes: int) -> Iterator[Pair]:
-        """Fold the tables in the results of a mapper for `aggregate`, and store them. Returns the
-        pairs that are left: all from the first one on that can't be stored in columns."""
-        limit_bytes = memory_bytes // MEMORY_SHARE
+    def __post_init__(self) -> None:
+        self.counters = self.rest.counters
+
+    def collect(self, pairs: Iterable[Pair]) -> None:
+        """Collect the `Results` of a mapper."""
+        assert isinstance(pairs, Results)
+        self.rest.collect(self._store(pairs))
+
+    def finish(self) -> tuple[Piece, ...]:
+        """Returns all pieces, in order of run and partition."""
+        return self.rest.finish()
+
+    def _store(self, results: Results) -> Iterator[Pair]:
+        """Store tables. Returns the pairs that are left."""
+        aggregate, limit_bytes = self.aggregate, self.memory_bytes // MEMORY_SHARE
         is_exact = not self.has_combiner
         parts: Iterator[Part] = itertools.filterfalse(is_empty, results.results)
         if aggregate in AGGREGATES:

@@ -17,11 +17,17 @@ from mapreduce.api import Pair
 from mapreduce.data.ordering import PLAIN, Ordering
 from mapreduce.data.pieces import MEMORY_BYTES, Group, Piece
 from mapreduce.data.shuffle.blocks import encoded
-from mapreduce.data.shuffle.buffers import BATCH_PAIRS, CountingBuffer, ListBuffer, PairBuffer, Rest
 from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.combining import CombineAll, Combiner
-from mapreduce.data.shuffle.lines import LinePairs
-from mapreduce.data.shuffle.pair_writer import PairWriter
+from mapreduce.data.shuffle.lines.text import LinePairs
+from mapreduce.data.shuffle.pairs.buffers import (
+    BATCH_PAIRS,
+    CountingBuffer,
+    ListBuffer,
+    PairBuffer,
+    Rest,
+)
+from mapreduce.data.shuffle.pairs.pair_writer import PairWriter
 from mapreduce.data.shuffle.partial_aggregation import PartialAggregation
 from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter

@@ -17,10 +17,11 @@ from mapreduce.data.pieces import MEMORY_BYTES, LineForm, Piece
 from mapreduce.data.shuffle.blocks import encoded_lines
 from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.combining import CombineAll
-from mapreduce.data.shuffle.lines import LineGroups, LinePairs, Lines, whole_lines
+from mapreduce.data.shuffle.lines.sort import Sorting, blocks_of, can_sort
+from mapreduce.data.shuffle.lines.text import LineGroups, LinePairs, Lines, whole_lines
 from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter
-from mapreduce.data.shuffle.sort import Sorting, blocks_of, can_sort, written
+from mapreduce.data.shuffle.runs import written
 from mapreduce.errors import ScratchFailed
 
 RUN_BYTES = 8 << 20

@@ -16,7 +16,7 @@ import pyarrow
 import pyarrow.compute
 from pyarrow import types
 
-import mapreduce.data.shuffle.table_blocks as table_blocks
+import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.api import Pair
 from mapreduce.data.formats.tables import PAIRS, TablePairs
 
@@ -61,7 +61,7 @@ AGGREGATES = {
 
 
 class FoldedTable(NamedTuple):
-    """A table with the columns of `table_blocks`, folded from `records` rows."""
+    """A table with the columns of `tables.blocks`, folded from `records` rows."""
 
     table: Any
     records: int

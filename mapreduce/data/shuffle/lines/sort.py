@@ -9,7 +9,7 @@ import functools
 import os
 import shutil
 import subprocess
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from mapreduce.data.pieces import LineForm
@@ -90,20 +90,6 @@ def merged(files: Sequence[Path], form: LineForm) -> Iterator[bytes]:
         _end(process, folder)
     finally:
         _kill(process)
-
-
-def written(file: Path, texts: Iterable[bytes]) -> Path:
-    """Write `texts` to a new file. Raises `ScratchFailed`, for example if the disk is full."""
-    size_bytes = 0
-    try:
-        with file.open("wb") as opened:
-            for text in texts:
-                size_bytes += len(text)
-                opened.write(text)
-    except OSError as error:
-        reason = f"{error.strerror} after {size_bytes:,} bytes"
-        raise ScratchFailed(file, reason) from error
-    return file
 
 
 def blocks_of(file: Path) -> Iterator[bytes]:

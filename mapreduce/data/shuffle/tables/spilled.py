@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-import mapreduce.data.shuffle.table_blocks as table_blocks
+import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, encoded_content, unpacked
-from mapreduce.data.shuffle.folding_tables import MEMORY_SHARE, key_order
-from mapreduce.data.shuffle.sorted_runs import Runs
+from mapreduce.data.shuffle.runs import Runs
+from mapreduce.data.shuffle.tables.folding import MEMORY_SHARE, key_order
 
 _SPILLED_BLOCK_BYTES = 256 << 10
 """A merge has at least one block of each run in memory."""

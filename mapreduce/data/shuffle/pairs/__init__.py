@@ -1,0 +1,1 @@
+"""The shuffle of pairs of Python objects."""

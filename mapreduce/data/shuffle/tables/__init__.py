@@ -1,0 +1,1 @@
+"""The shuffle of the tables that `map_table` returns. It needs pyarrow."""
