@@ -31,9 +31,11 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "dynamo.store": ("dynamo.errors", "dynamo.values", "dynamo.options"),
     "dynamo.update": ("dynamo.errors", "dynamo.store"),
     "dynamo.people": ("dynamo.errors", "dynamo.keyfiles", "dynamo.store", "dynamo.update"),
-    "dynamo.manifest": (),
+    "dynamo.manifest": ("dynamo.errors", "dynamo.store"),
+    "dynamo.catalog": ("dynamo.errors", "dynamo.store", "dynamo.paths", "dynamo.manifest"),
     "dynamo.paths": ("dynamo.errors", "dynamo.store"),
     "dynamo.files": (
+        "dynamo.catalog",
         "dynamo.errors",
         "dynamo.interrupts",
         "dynamo.store",
@@ -41,6 +43,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.manifest",
     ),
     "dynamo.smallfiles": (
+        "dynamo.catalog",
         "dynamo.errors",
         "dynamo.store",
         "dynamo.paths",
@@ -48,6 +51,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.files",
     ),
     "dynamo.net": (
+        "dynamo.catalog",
         "dynamo.errors",
         "dynamo.interrupts",
         "dynamo.addresses",
@@ -69,6 +73,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.files",
     ),
     "dynamo.file_system": (
+        "dynamo.catalog",
         "dynamo.errors",
         "dynamo.addresses",
         "dynamo.keyfiles",

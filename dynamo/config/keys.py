@@ -200,6 +200,13 @@ CLUSTER_KEYS = (
         "twice as long; 0: for ever",
     ),
     Key(
+        "keep_deleted_s",
+        seconds_or_never,
+        None,
+        "seconds for which `dynamo undelete` can restore a deleted or replaced file; default: "
+        "reap_after_s",
+    ),
+    Key(
         "keys",
         folder,
         None,

@@ -120,6 +120,8 @@ class ClusterConfig:
     given: frozenset[str] = frozenset()
     """The keys that the section [cluster] has. Without them, `replicas` and the quorums follow the
     running cluster, and the values here are only those of a new one."""
+    keep_deleted_s: float | None = None
+    """How long deleted and replaced files are kept; None for `reap_after_s`."""
 
     def node(self, name: str) -> NodeConfig:
         """The store node `name`; raises `ConfigError` if there is none."""
