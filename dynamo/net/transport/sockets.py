@@ -22,6 +22,7 @@ from zmq import curve_keypair
 from zmq.error import ZMQError
 
 import dynamo.keyfiles as keyfiles
+from dynamo.addresses import is_ipv6
 from dynamo.errors import ConfigError
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.identity import ANY_CLUSTER, Identity
@@ -126,6 +127,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         servers = server_keys(self.key)
         if self.key and (server := servers[self._next_key[address] % len(servers)]):
             secure_client(socket, self.key, server)
+        socket.ipv6 = is_ipv6(address)
         socket.connect(f"tcp://{address}")
 
     def listen(self, socket: Any, address: str) -> None:
@@ -136,6 +138,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
             self._listened += 1
             told = f"{SERVERS}{self._listened}:{','.join(self.key.servers)}"
             socket.setsockopt(METADATA, told.encode())
+        socket.ipv6 = is_ipv6(address)
         socket.bind(f"tcp://{address}")
 
     def learn_servers(self, frame: Any) -> None:
