@@ -10,6 +10,9 @@ owners, so on at least W - 1 of the others. Any N - W + 1 complete sources there
 with the write, and the partition is complete after a full sync with that many. If there are not
 that many complete sources, a sync with all sources, complete or not, is enough: together they have
 everything there is.
+
+When the number of replicas shrinks, an owner that stays may lack writes that only departing owners
+have. It *catches up* in the same way, but goes on serving reads, which still ask the old quorum.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -35,16 +38,17 @@ class Bootstrap:
         """Partition -> peers synced with since its bootstrap began, and whether they were complete.
         A restart forgets the peers, but keeps the copies, so another sync is quick."""
         self._began_at: dict[int, float] = {}
+        self._catching_up: set[int] = set()
         self.on_complete: list[Callable[[int], None]] = []
         """Called with each partition that has become complete."""
 
     @property
     def pending(self) -> Collection[int]:
-        """The partitions that are not complete yet."""
+        """The partitions that are not complete yet, or that catch up."""
         return self._synced.keys()
 
     def is_complete(self, partition: int) -> bool:
-        return partition not in self._synced
+        return partition not in self._synced or partition in self._catching_up
 
     def start(self, partitions: Iterable[int]) -> None:
         """Mark these partitions as incomplete, durably with this step."""
@@ -52,9 +56,19 @@ class Bootstrap:
             self._staging.put(bootstrap_key(partition), b"", durable=True)
             self._synced[partition] = {}
             self._began_at.pop(partition, None)
+            self._catching_up.discard(partition)
+
+    def catch_up(self, partitions: Iterable[int]) -> None:
+        """Sync these partitions anew. Those that are complete stay so. A restart forgets this."""
+        for partition in partitions:
+            if self.is_complete(partition):
+                self._catching_up.add(partition)
+            self._synced[partition] = {}
+            self._began_at.pop(partition, None)
 
     def cancel(self, partition: int) -> None:
         """End the bootstrap of a partition: it is complete, or not owned by this node any more."""
+        self._catching_up.discard(partition)
         if self._synced.pop(partition, None) is not None:
             self._staging.delete(bootstrap_key(partition))
 
@@ -80,7 +94,7 @@ class Bootstrap:
         if synced is None:
             return
         whole = sum(synced.get(source, False) for source in sources)
-        enough = n - self._settings.w + 1
+        enough = n - self._settings.write_quorum(n) + 1
         if whole >= enough or all(source in synced for source in sources):
             self.cancel(partition)
             for callback in self.on_complete:

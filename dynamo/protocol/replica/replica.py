@@ -154,7 +154,7 @@ class Replica:
         if copy is NO_COPY and not item.context:
             return []
         newer = versions.overtakers(copy.siblings, item.context, item.value, put.written_at)
-        return self._arrivals.report(item.key, newer) if newer else []
+        return self._arrivals.report(item.key, newer, put.written_at) if newer else []
 
     def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
         ephemeral = put.ephemeral or _deletes_only_ephemeral(copy.siblings, item)
@@ -230,7 +230,7 @@ class Replica:
         Returns None if the disk can't be read, because a gap would hide keys. For the same reason a
         partition with a corrupt copy counts as one that is bootstrapping.
         """
-        self._gaps = set(self._bootstrap.pending)
+        self._gaps = {p for p in self._bootstrap.pending if not self._bootstrap.is_complete(p)}
         try:
             copies = list(islice(self._scan(prefix, after), limit + 1))
         except CorruptData:
@@ -258,7 +258,7 @@ class Replica:
                     local, siblings, request.written_at, request.blind
                 )
                 if newer:
-                    overtakers += self._arrivals.report(key, newer)
+                    overtakers += self._arrivals.report(key, newer, request.written_at)
         if corrupt:
             return envelope.refuse(ErrorReason.CORRUPT)
         return [envelope.reply(StoreCopiesReply(request.id, overtakers=tuple(overtakers)))]
@@ -336,7 +336,8 @@ class Replica:
         self._staging.put(copy_key(partition, key), stored, durable=durable)
         self._trees.add(partition, key, copy.siblings, durable=durable)
         self._tombstones.enter(partition, key, copy.siblings, before)
-        self._arrivals.add(key, versions.new_writes(before, copy.siblings))
+        gained = versions.new_writes(before, copy.siblings)
+        self._arrivals.add(key, gained, after=versions.newest_write(before))
         droppable_at = versions.droppable_at(copy.siblings)
         if droppable_at != math.inf:
             self._expiry.note(droppable_at, partition, key)
