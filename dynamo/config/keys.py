@@ -4,13 +4,13 @@ A parser raises ValueError with what it expected.
 """
 
 import configparser
-import ipaddress
 import math
 import re
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import urlsplit
 
 from dynamo import addresses
 from dynamo.config.model import DEFAULT_NAME, LEAST_SIZE
@@ -110,37 +110,59 @@ def folder(text: str) -> str:
 
 
 def address(text: str) -> str:
-    """host:port, the host an IPv4 address; `localhost` becomes 127.0.0.1."""
-    host, _, port = addresses.check(text).rpartition(":")
-    return f"{'127.0.0.1' if host == 'localhost' else host}:{int(port)}"
+    """host:port in its shortest form; `localhost` becomes 127.0.0.1."""
+    host, port = addresses.split(addresses.check(text))
+    host = "127.0.0.1" if host == "localhost" else str(addresses.ip_of(host) or host)
+    return addresses.join(host, port)
 
 
-def check_reach(address: str, anywhere: bool) -> None:
-    """Raise ValueError for an address on which a server may not listen. `anywhere` allows addresses
-    that other machines reach."""
-    host = host_of(address)
-    try:
-        ip = ipaddress.IPv4Address(host)
-    except ValueError:
-        ip = None
-    if ip is not None and ip.is_loopback:
-        return
-    if not anywhere:
+def listen(text: str) -> tuple[str, int]:
+    """An IP address, and a port or 0.
+
+    >>> listen("0.0.0.0"), listen("[::]"), listen("[::1]:7401")
+    (('0.0.0.0', 0), ('::', 0), ('::1', 7401))
+    """
+    if ip := addresses.ip_of(text.removeprefix("[").removesuffix("]")):
+        return str(ip), 0
+    if ":" not in text or not addresses.ip_of(addresses.host_of(address(text))):
+        raise ValueError("expected an IP address with or without a port, such as 0.0.0.0 or [::]")
+    return addresses.split(address(text))
+
+
+def check_open(address: str, anywhere: bool) -> None:
+    """Raise ValueError if other machines reach `address`, unless `anywhere` allows that."""
+    if not anywhere and not addresses.is_loopback(address):
         raise ValueError(
-            f"{host} is not an IPv4 loopback address, and this cluster has no keys: everyone who "
-            "reaches a server could read and change everything; make keys with `mapreduce keys "
-            "init`, or use 127.0.0.1"
+            f"{addresses.host_of(address)} is not an IPv{6 if addresses.is_ipv6(address) else 4} "
+            "loopback address, and this cluster has no keys: everyone who reaches a server could "
+            "read and change everything; make keys with `mapreduce keys init`, or use 127.0.0.1"
         )
-    if ip is None or ip.is_unspecified or ip.is_multicast:
-        raise ValueError(f"{host} is not the address of one machine: write its IPv4 address")
 
 
-def host_of(address: str) -> str:
+def check_reach(address: str, anywhere: bool, *, may_be_name: bool = False) -> None:
+    """Raise ValueError for an address that a server may not have: see `check_open`."""
+    check_open(address, anywhere)
+    host = addresses.host_of(address)
+    ip = addresses.ip_of(host)
+    if (ip.is_unspecified or ip.is_multicast) if ip else not may_be_name:
+        raise ValueError(
+            f"{host} is not the address of one machine: write its IPv4 address, or its IPv6 "
+            "address in brackets; in a container, see the key `listen`"
+        )
+
+
+def public_url(text: str) -> str:
+    """A URL as browsers send it, without a slash at its end.
+
+    >>> public_url("https://Example.org:443/mapreduce/")
+    'https://example.org/mapreduce'
     """
-    >>> host_of("127.0.0.1:7401")
-    '127.0.0.1'
-    """
-    return address.rpartition(":")[0]
+    shape = r"https?://([\w.-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?(/[\w~-][\w.~-]*)*/?"
+    if not re.fullmatch(shape, text, re.ASCII):
+        raise ValueError("expected a URL such as https://example.org/mapreduce")
+    url = urlsplit(text)
+    host = url.netloc.lower().removesuffix(":443" if url.scheme == "https" else ":80")
+    return f"{url.scheme}://{host}{url.path.rstrip('/')}"
 
 
 def ssh_target(text: str) -> str:
@@ -182,6 +204,12 @@ METRICS = Key(
     None,
     "host:port where Prometheus reads the server's metrics, for everyone who reaches it",
 )
+LISTEN = Key(
+    "listen",
+    listen,
+    None,
+    "IP address, with or without a port, to listen on if not `address`, such as 0.0.0.0",
+)
 CLUSTER_KEYS = (
     Key("name", name_of, DEFAULT_NAME, "name of the cluster"),
     Key("replicas", count, None, "nodes that store each key (N); default 3, or all if fewer"),
@@ -220,10 +248,12 @@ CLUSTER_KEYS = (
         "yes: servers may listen on addresses that other machines reach, without keys",
     ),
     Key("ui", address, None, "host:port of the dashboard that `mapreduce up` starts"),
+    Key("ui_url", public_url, None, "URL at which browsers reach the dashboard through a proxy"),
     Key("data", folder, "var", "folder for data, logs and process ids, relative to this file"),
 )
 NODE_KEYS = (
-    Key("address", address, REQUIRED, "host:port the node listens on"),
+    Key("address", address, REQUIRED, "host:port at which others call the node"),
+    LISTEN,
     Key("host", name_of, None, "the machine it runs on; default: the host of its address"),
     Key("zone", name_of, None, "what fails together with it: its rack, room or data centre"),
     Key("capacity", capacity, None, "its space, such as 500 GB, or a weight; default 1"),
@@ -232,7 +262,8 @@ NODE_KEYS = (
     METRICS,
 )
 MASTER_KEYS = (
-    Key("address", address, REQUIRED, "host:port the master listens on"),
+    Key("address", address, REQUIRED, "host:port at which others call the master"),
+    LISTEN,
     Key("host", name_of, None, "the machine it runs on; default: the host of its address"),
     Key("zone", name_of, None, "its rack, room or data centre; default: that of its host's nodes"),
     Key(

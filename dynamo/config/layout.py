@@ -38,7 +38,8 @@ def workers(
         on_host = [node.name for node in nodes if node.host == host]
         if on_host:
             # Names must be unique in the whole cluster.
-            names = (f"{host}-w{n}" if several else f"w{n}" for n in itertools.count(1))
+            prefix = f"{host.replace(':', '_')}-" if several else ""
+            names = (f"{prefix}w{n}" for n in itertools.count(1))
             placements = _with_count(placements, on_host, host, count, names)
     workers_on = Counter(worker.host for worker in placements)
     return tuple(

@@ -5,7 +5,8 @@ from collections.abc import Hashable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from dynamo.config.keys import CLUSTER_KEYS, check_reach, host_of
+from dynamo import addresses
+from dynamo.config.keys import CLUSTER_KEYS, check_open, check_reach
 from dynamo.config.layout import hosts as hosts_of
 from dynamo.config.layout import workers as workers_of
 from dynamo.config.model import LEAST_SIZE, ClusterConfig, MasterConfig, NodeConfig
@@ -101,6 +102,7 @@ def _nodes(path: Path, cluster: Section, sections: list[Section]) -> tuple[NodeC
             s.get("metrics") or "",
             zone=s.get("zone") or "",
             capacity=s.get("capacity") or 1.0,
+            listen=_listen(s),
         )
         for s in sections
     )
@@ -148,13 +150,21 @@ def _masters(
             _host(s),
             s.get("metrics") or "",
             zone=s.get("zone") or zones.get(_host(s), ""),
+            listen=_listen(s),
         )
         for s in sections
     )
 
 
 def _host(section: Section) -> str:
-    return section.get("host") or host_of(section.get("address"))
+    return section.get("host") or addresses.host_of(section.get("address"))
+
+
+def _listen(section: Section) -> str:
+    if not section.has("listen"):
+        return ""
+    ip, port = section.get("listen")
+    return addresses.join(ip, port or addresses.split(section.get("address"))[1])
 
 
 def _check_master_folders(
@@ -180,12 +190,20 @@ def _check_addresses(sections: Iterable[Section], anywhere: bool) -> None:
                 if owner != f"{key} of {section.title}":
                     raise section.error(key, f"it is also the {owner}; each needs its own")
                 _check_reach(section, key, anywhere)
+        if section.has("listen"):
+            _check_reach(section, "listen", anywhere)
 
 
 def _check_reach(section: Section, key: str, anywhere: bool) -> None:
-    """Check that an address is a loopback one, or with `anywhere` that of one machine."""
+    """Check that an address is a loopback one, or with `anywhere` that of one machine. A server
+    that others call at another address may listen on all of its machine."""
     try:
-        check_reach(section.get(key), anywhere)
+        if key == "listen":
+            check_open(_listen(section), anywhere)
+        elif key == "ui" and section.has("ui_url"):
+            check_open(section.get(key), anywhere)
+        else:
+            check_reach(section.get(key), anywhere, may_be_name=section.has("listen"))
     except ValueError as error:
         raise section.error(key, str(error)) from None
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from dynamo import addresses
 from dynamo.errors import ConfigError
 
 DEFAULT_NAME = "dynamo"
@@ -27,6 +28,8 @@ class NodeConfig:
     zone: str = ""
     capacity: float = 1.0
     """Its share of the data is in proportion to this: see `LEAST_SIZE`."""
+    listen: str = ""
+    """The host:port on which it listens; "" for `address`."""
 
 
 @dataclass(frozen=True)
@@ -41,6 +44,15 @@ class MasterConfig:
     host: str = ""
     metrics: str = ""
     zone: str = ""
+    listen: str = ""
+    """The host:port on which it listens; "" for `address`."""
+
+    @property
+    def election_listen(self) -> str:
+        """Where it listens for the election: the host of `listen`, and the port of `election`."""
+        if not (self.listen and self.election):
+            return self.election
+        return addresses.join(addresses.host_of(self.listen), addresses.split(self.election)[1])
 
 
 @dataclass(frozen=True)
@@ -122,6 +134,8 @@ class ClusterConfig:
     running cluster, and the values here are only those of a new one."""
     keep_deleted_s: float | None = None
     """How long deleted and replaced files are kept; None for `reap_after_s`."""
+    ui_url: str | None = None
+    """Where browsers reach the dashboard through a proxy."""
 
     def node(self, name: str) -> NodeConfig:
         """The store node `name`; raises `ConfigError` if there is none."""

@@ -147,6 +147,14 @@ class WorkerLost(Event, frozen=True):
     worker: str
     signed_off: bool = True
     """False if its process has ended without a last report."""
+    hands_back: bool = False
+    """True if it was stopped in good order: its attempts count as returned, not as lost."""
+
+
+class WorkerForgotten(Event, frozen=True):
+    """A worker that is gone will not return, and need not be listed any more."""
+
+    worker: str
 
 
 class AttemptSucceeded(Event, frozen=True):

@@ -69,6 +69,7 @@ class Scheduler(SchedulerTables):
             events.TaskKilled: self._task_killed,
             events.WorkerReported: self._worker_reported,
             events.WorkerLost: self._worker_left,
+            events.WorkerForgotten: lambda event: self._workers.forget(event.worker),
             events.AttemptSucceeded: self._attempt_succeeded,
             events.AttemptFailed: self._attempt_failed,
             events.AttemptReturned: self._attempt_returned,
@@ -215,7 +216,10 @@ class Scheduler(SchedulerTables):
         if worker:
             self._readmit_workers(worker)
             for attempt in list(worker.attempts.values()):
-                self._lose_running(attempt, f"worker {worker.name} was lost")
+                if event.hands_back:
+                    self._attempt_returned(events.AttemptReturned(attempt.id, worker.name))
+                else:
+                    self._lose_running(attempt, f"worker {worker.name} was lost")
 
     def _readmit_workers(self, gone: Worker) -> None:
         for job in self._active.values():

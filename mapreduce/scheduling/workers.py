@@ -75,9 +75,13 @@ class Workers:
             self._count(worker, -1)
             self._gone[name] = worker
             while len(self._gone) > GONE_LIMIT:
-                oldest = next(iter(self._gone))
-                del self._gone[oldest], self.done[oldest], self.failed[oldest]
+                self.forget(next(iter(self._gone)))
         return worker
+
+    def forget(self, name: str) -> None:
+        """Drop all that is known of a worker, if it is gone."""
+        if name in self._gone:
+            del self._gone[name], self.done[name], self.failed[name]
 
     def strike(self, now: float, timeout_s: float, strikes: int) -> list[str]:
         """Update the strikes of silent workers: one for each `timeout_s / strikes` of silence.

@@ -67,9 +67,15 @@ class Leadership:
         """Join the election. Raises `NodeFailed` if that is not possible."""
         self._wake.start(self._changed.set)
         members = {master.name: master.election for master in self._masters.values()}
-        folder = self._masters[self._name].data
+        me = self._masters[self._name]
         self._election = Election(
-            self._name, members, folder, self._wake.send, self._read_key, self._cluster
+            me.name,
+            members,
+            me.data,
+            self._wake.send,
+            self._read_key,
+            self._cluster,
+            me.election_listen,
         )
         self._follower = gevent.spawn(self._follow, self._election)
 

@@ -6,7 +6,6 @@ executing them.
 
 import functools
 import inspect
-import ipaddress
 import logging
 import signal
 from collections.abc import Callable, Sequence
@@ -18,7 +17,7 @@ import msgspec
 from gevent.event import Event
 from zmq.error import ZMQError
 
-from dynamo import people
+from dynamo import addresses, people
 from dynamo.config import MasterConfig
 from dynamo.errors import NodeFailed, RequestError
 from dynamo.keyfiles import Role
@@ -29,6 +28,7 @@ from dynamo.net.transport.rpc import Server, allow_connections
 from dynamo.net.transport.sockets import shared
 from dynamo.store import Store
 from mapreduce.cluster import messages
+from mapreduce.cluster.description import Description
 from mapreduce.cluster.master import metrics as master_metrics
 from mapreduce.cluster.master import plain_spec
 from mapreduce.cluster.master.client_service import ClientService
@@ -92,8 +92,9 @@ class MasterService:
     nothing.
     """
 
-    def __init__(self, name: str, leadership: Leadership) -> None:
+    def __init__(self, name: str, leadership: Leadership, description: Description | None) -> None:
         self._name = name
+        self._description = description
         self._leadership = leadership
         self._forwarder = ReportForwarder()
         for role, names in CALLS_OF_USERS.items():
@@ -122,6 +123,13 @@ class MasterService:
             "leader": leader,
             "trouble": self._leadership.trouble,
         }
+
+    @_call(Role.SERVER)
+    def describe(self) -> dict[str, Any]:
+        """For workers that join; see `mapreduce.cluster.description`. Standbys answer it too."""
+        if self._description is None:
+            raise RequestError(f"workers can't join master {self._name}: it has no cluster.ini")
+        return msgspec.structs.asdict(self._description)
 
     @_call(Role.SERVER)
     def report(self, report: bytes) -> bytes:
@@ -166,23 +174,24 @@ def serve(
     trusted_network: bool = False,
     cluster: str = "",
     sandboxed: bool = False,
+    description: Description | None = None,
 ) -> None:
     """Run the master `me`, one of `masters`, in this process until SIGTERM or SIGINT.
 
     `ready` is called once it accepts calls; a leader may be elected only later. With
     `trusted_network`, or with keys, it may listen on addresses that other machines can reach.
     `cluster` is the cluster's name. `sandboxed` says that all workers run tasks in a sandbox.
-    Raises `NodeFailed` if it can't listen or use its folder.
+    Workers can join if there is a `description`. Raises `NodeFailed` if it can't listen or use its
+    folder.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs each error that it returns
     allow_connections()
     context = shared()
     context.cluster = Identity(cluster)
-    host, _, port = me.address.rpartition(":")
-    for address in (
-        () if trusted_network or context.key else (me.address, *filter(None, [me.election]))
-    ):
-        check_loopback(me.name, address.rpartition(":")[0])
+    listen = me.listen or me.address
+    if not (trusted_network or context.key):
+        for address in filter(None, (listen, me.election_listen)):
+            check_loopback(me.name, address)
     reading = Threads(1)
     leadership = Leadership(
         me.name, masters, store, policy, lambda: context.key, cluster, sandboxed
@@ -194,7 +203,7 @@ def serve(
         lambda: master_metrics.figures(me.name, leadership),
     )
     access = access_control(context, lambda: reading.call(store.get, people.KEY).values)
-    rpc = Server(MasterService(me.name, leadership), CALL_LIMIT_BYTES, access=access)
+    rpc = Server(MasterService(me.name, leadership, description), CALL_LIMIT_BYTES, access=access)
     stopped = Event()
 
     def on_closed(connection: int) -> None:
@@ -203,7 +212,7 @@ def serve(
 
     departures = Departures(rpc._socket, context, on_closed)
     try:
-        _listen(rpc, me.name, host, int(port))
+        _listen(rpc, me.name, listen)
         leadership.start()
         calls = gevent.spawn(rpc.run)
         calls.link(lambda _: stopped.set())
@@ -221,24 +230,21 @@ def serve(
         reading.close()
 
 
-def check_loopback(name: str, host: str) -> None:
-    """Raise unless only this machine can reach `host`."""
-    try:
-        loopback = ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        loopback = host == "localhost"
-    if not loopback:
+def check_loopback(name: str, address: str) -> None:
+    """Raise unless only this machine can reach `address`."""
+    if not addresses.is_loopback(address):
         raise NodeFailed(
-            f"master {name} does not listen on {host}: servers don't authenticate clients, so "
-            "anyone who reaches the port could run code; use a loopback address such as 127.0.0.1"
+            f"master {name} does not listen on {addresses.host_of(address)}: servers don't "
+            "authenticate clients, so anyone who reaches the port could run code; use a loopback "
+            "address such as 127.0.0.1"
         )
 
 
-def _listen(rpc: Server, name: str, host: str, port: int) -> None:
+def _listen(rpc: Server, name: str, address: str) -> None:
     try:
-        rpc.listen(f"{'127.0.0.1' if host == 'localhost' else host}:{port}")
+        rpc.listen(address.replace("localhost:", "127.0.0.1:"))
     except ZMQError as error:
         raise NodeFailed(
-            f"master {name} can't listen on {host}:{port}: {error}; stop what uses the port, "
+            f"master {name} can't listen on {address}: {error}; stop what uses the port, "
             "or give the master another address in cluster.ini"
         ) from error

@@ -22,6 +22,9 @@ RETURN_S = 1.0
 """How long a worker may take to report again after its connection was closed. A live one closes its
 connection only when it has another."""
 RETURN_CHECKS = 4
+LOST_SHOWN_S = 300.0
+"""How long a worker that has joined is listed as lost. One that signs off is forgotten at once."""
+FORGET_CHECK_S = 1.0
 
 
 class WorkerService:
@@ -30,6 +33,8 @@ class WorkerService:
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
         self._handle = dispatcher.handle
+        self._forget_at: dict[str, float] = {}
+        """For each worker that has joined: when it is forgotten unless it reports again."""
 
     def report(self, report: Report) -> ReportReply:
         """Process a worker's report, and reply as soon as there is something for the worker."""
@@ -39,6 +44,7 @@ class WorkerService:
         hold_s = HOLD_S if report.session == mailbox.session else 0.0
         self._check_session(mailbox, report)
         mailbox.connection = connection.get()
+        self._remember(report)
         for outcome in report.finished:
             self._handle(_as_event(outcome, report.worker))
         for attempt in report.missed_updates:
@@ -48,7 +54,7 @@ class WorkerService:
         mailbox.received(report.number, self._dispatcher.journal.noted)
         self._dispatcher.notes[report.worker] = report.progress
         if report.goodbye:
-            self._handle(events.WorkerLost(report.worker))
+            self._handle(events.WorkerLost(report.worker, hands_back=True))
             return ReportReply(term=term)
         if report.number > mailbox.number:
             mailbox.number = report.number
@@ -73,6 +79,23 @@ class WorkerService:
                 return
         mailbox.heard_at = float("-inf")
         self._handle(events.WorkerLost(worker, signed_off=False))
+
+    def _remember(self, report: Report) -> None:
+        """Workers that join have new names each time, which must not pile up."""
+        is_watched = report.worker in self._forget_at
+        if report.has_joined or is_watched:
+            keep_s = 0.0 if report.goodbye and report.has_joined else LOST_SHOWN_S
+            self._forget_at[report.worker] = time.monotonic() + keep_s
+            if not is_watched:
+                self._dispatcher.spawn(self._forget_when_gone, report.worker)
+
+    def _forget_when_gone(self, worker: str) -> None:
+        while time.monotonic() < self._forget_at[worker]:
+            gevent.sleep(FORGET_CHECK_S)
+        self._handle(events.WorkerForgotten(worker))
+        del self._forget_at[worker]
+        self._dispatcher.mailboxes.pop(worker, None)
+        self._dispatcher.notes.pop(worker, None)
 
     def _check_term(self, report: Report) -> None:
         """End this term if the worker has seen a newer one: it would ignore all replies. Either
