@@ -6,7 +6,7 @@ from typing import Any
 from mapreduce.api import Mapper, Pair
 from mapreduce.data import inputs
 from mapreduce.data.formats import Batch, table_reader
-from mapreduce.data.inputs import InputSpec, Reader, Split
+from mapreduce.data.inputs import Reader, Split
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.jobs.progress import ProgressReader
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT
@@ -26,9 +26,8 @@ def mapped(task: AttemptContext) -> Iterator[Pair]:
 
 def mapper_of(task: AttemptContext) -> Any:
     """A mapper for the split's input. Without one in the job, it returns the records unchanged."""
-    make = task.step.mapper
-    if task.subjob.step == 0:
-        make = task.program.mappers[_input(task).mapper]
+    own = task.input.mapper
+    make = task.program.mappers[own] if own else task.step.mapper
     return calling.instantiate(make or Mapper, task.context)
 
 
@@ -39,14 +38,14 @@ def call_mapper(
     if split.slices:
         task.context.input = split.slices[0].path  # `setup` may use it before anything is read
     if isinstance(mapper, ExecutableTask):
-        return mapper.mapped(records, split.slices)
+        return mapper.mapped(records, split.slices, of_step=task.input_step is not None)
     return calling.map_pairs(mapper, records)
 
 
 def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Batch]:
     """The records of `split`, which is the task's split or a sample of it. Sets `context.input` to
     the file of the current records. With `as_tables` each batch is a `TableBatch`."""
-    input_format = INTERMEDIATE_FORMAT if task.subjob.step else _input(task).format
+    input_format = task.input.format
     whole = task.task_spec.split
     fetches = whole is not None and split is not whole and whole.slices[0].source == "store"
     read_split = whole if whole is not None and fetches else split
@@ -69,12 +68,6 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
             for batch in read_file(file, its_reader):
                 progress.begin(batch)
                 yield batch
-
-
-def _input(task: AttemptContext) -> InputSpec:
-    """The input that the split is a part of; the first input for an empty split."""
-    split = task.task_spec.split
-    return task.subjob.spec.inputs[split.slices[0].input if split and split.slices else 0]
 
 
 def _records(task: AttemptContext, *, as_tables: bool) -> Iterator[Batch]:
