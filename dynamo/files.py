@@ -315,9 +315,10 @@ def discard(store: Store, manifest: Manifest) -> None:
     store.multi_delete(manifest.chunk_keys)
 
 
-def remove(store: Store, path: str, before: Reading | None = None) -> None:
+def remove(store: Store, path: str, before: Reading | None = None, *, purge: bool = False) -> None:
     """Delete the file at `path` and its chunks. `before` is what `path` holds, if the caller has
-    read it already; a file that was written since then stays."""
+    read it already; a file that was written since then stays. `purge` says that nobody will
+    want the file back."""
     before = before or store.get(path)
     if not before.values:
         raise FileMissing(path)
