@@ -425,7 +425,7 @@ def forget_steps(store: Store, run: str) -> None:
     store.multi_delete(store.list(store_keys.split_points(run)), durable=False)
     store.multi_delete(store.list(store_keys.step_digests(run)))
     for path in files.paths_under(store, work_folder(run)):
-        files.remove(store, path)
+        files.remove(store, path, purge=True)
 
 
 def journal_keys(store: Store, run: str) -> list[str]:
