@@ -1,7 +1,5 @@
 """The command `mapreduce`: starts and stops a cluster, and runs jobs on it or on this machine."""
 
-from functools import partial
-
 import click
 
 from dynamo.cli.errors import CommandGroup, Later
@@ -61,11 +59,12 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     """
     me = config.master(name)
     from dynamo.net.client import Client
+    from mapreduce.cluster.description import describe
     from mapreduce.cluster.master import server as master
 
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
-    nodes = config.node_addresses.values()
+    nodes, description = config.node_addresses.values(), describe(config)
     with Client(nodes, timeout_s=config.timeout_s, cluster=config.name) as store:
         master.serve(
             me,
@@ -73,56 +72,14 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
             store,
             ready,
             trusted_network=config.trusted_network,
-            sandboxed={worker.limits.sandbox for worker in config.workers} == {"bwrap"},
-            cluster=config.name,
-        )
-
-
-@main.command(short_help="Run a worker.")
-@click.argument("name")
-@config_option
-@ready_option
-def worker(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
-    """Run the worker NAME of cluster.ini until it is stopped (Ctrl-C or SIGTERM).
-
-    \b
-    Example:
-      mapreduce worker w1
-    """
-    me = config.worker(name)
-    from dynamo.net.client import Client
-    from mapreduce.cluster.launch import worker_sandbox
-    from mapreduce.cluster.worker import server as worker
-
-    open_store = partial(
-        Client,
-        list(config.node_addresses.values()),
-        prefer=me.node,
-        timeout_s=config.timeout_s,
-        cluster=config.name,
-    )
-    become_server(config)
-    ready = say_ready(f"worker {name} next to node {me.node} is connected to the master", ready_fd)
-    masters = list(config.master_addresses.values())
-    local_node = config.node(me.node)
-    host = local_node.address.rpartition(":")[0] if local_node.host == me.host else me.host
-    node = me.node if local_node.host == me.host else ""
-    with worker_sandbox.tasks_of(me, open_store) as inside:
-        worker.serve(
-            name,
-            node,
-            me.slots,
-            masters,
-            open_store,
-            ready,
-            host,
-            *inside,
-            metrics=me.metrics,
+            sandboxed=description.sandboxed,
+            description=description,
             cluster=config.name,
         )
 
 
 for command in (
+    ("worker", "cluster.worker:worker", "Run a worker."),
     ("submit", "jobs.submit:submit", "Upload inputs, run a job, and fetch its output."),
     ("new_job", "jobs.submit:new_job", "Create a job: its code, inputs and output."),
     ("run_job", "jobs.submit:run_job", "Start a job."),

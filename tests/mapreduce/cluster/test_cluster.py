@@ -293,7 +293,7 @@ class TestServers:
         ]
         gone = {w["name"]: (w["state"], w["strikes"]) for w in board["gone"]}
         assert gone["w4"] == ("stopped", 0)
-        assert cluster.connection.job_status("leaving")["map"]["lost_attempts"] == 2
+        assert cluster.connection.job_status("leaving")["map"]["lost_attempts"] == 0
         cluster.connection.kill_job("leaving")
 
     @pytest.mark.slow

@@ -1,0 +1,146 @@
+"""The command `mapreduce worker`: a worker of cluster.ini, or one that joins by an address."""
+
+from functools import partial
+
+import click
+from click.core import ParameterSource
+
+from dynamo import addresses, keyfiles
+from dynamo.cli.options import (
+    become_server,
+    check_listening,
+    load_config,
+    ready_option,
+    say_ready,
+    unread_config_option,
+)
+from dynamo.config import ClusterConfig
+from dynamo.config.keys import WORKER_KEYS, name_of, seconds
+from dynamo.errors import RequestError
+
+SETTINGS = tuple(key.name for key in WORKER_KEYS if key.name not in ("node", "host"))
+
+
+@click.command()
+@click.argument("name", required=False, type=name_of)
+@click.option(
+    "--join",
+    "masters",
+    metavar="ADDRESS[,...]",
+    help="Need no cluster.ini: ask the master at this host:port.",
+)
+@click.option("--slots", type=click.IntRange(1), help="With --join: parallel tasks; default: CPUs.")
+@click.option(
+    "--set",
+    "settings",
+    metavar="KEY=VALUE",
+    multiple=True,
+    help=f"With --join: a key of a worker's section: {', '.join(SETTINGS)}.",
+)
+@click.option(
+    "--idle-exit",
+    "idle_exit_s",
+    metavar="SECONDS",
+    type=seconds,
+    help="End after this time without a task.",
+)
+@unread_config_option
+@ready_option
+@click.pass_context
+def worker(
+    ctx: click.Context,
+    name: str | None,
+    masters: str | None,
+    slots: int | None,
+    settings: tuple[str, ...],
+    idle_exit_s: float | None,
+    config: str,
+    ready_fd: int | None,
+) -> None:
+    """Run the worker NAME of cluster.ini until it is stopped (Ctrl-C or SIGTERM). Its unfinished
+    tasks then run elsewhere.
+
+    With --join it needs no cluster.ini, no NAME and no store node on its machine. If the cluster
+    has keys, DYNAMO_KEY must name a copy of keys/server.key.
+
+    \b
+    Examples:
+      mapreduce worker w1
+      DYNAMO_KEY=server.key mapreduce worker --join 10.0.0.5:7400 --idle-exit 300
+    """
+    if masters is None:
+        if name is None:
+            raise click.UsageError("name a worker of cluster.ini, or give --join ADDRESS")
+        if slots or settings:
+            raise click.UsageError(f"--slots and --set need --join; else edit [worker {name}]")
+        _serve(load_config(ctx, config), name, idle_exit_s, ready_fd)
+        return
+    if ctx.get_parameter_source("config") is ParameterSource.COMMANDLINE:
+        raise click.UsageError("--join needs no cluster.ini; give either --join or --config")
+    own = dict(map(_setting, settings)) | ({"slots": str(slots)} if slots else {})
+    key = keyfiles.chosen()
+    if key and key.role is not keyfiles.Role.SERVER:
+        raise RequestError(
+            f"{key.path} is the key of {key.name}; a worker needs the servers' key: name a copy of "
+            "keys/server.key in DYNAMO_KEY"
+        )
+    from mapreduce.cluster.worker import joining  # slow to import
+
+    name = name or joining.new_name()
+    with joining.joined(masters.split(","), name, own, key) as cluster:
+        check_listening(cluster)
+        _serve(cluster, name, idle_exit_s, ready_fd, joined_from=joining.own_host(cluster))
+
+
+def _setting(text: str) -> tuple[str, str]:
+    key, equals, value = text.partition("=")
+    if not equals or key not in SETTINGS or not value.isprintable():
+        raise RequestError(f"--set {text!r}: expected KEY=VALUE, with {', '.join(SETTINGS)} as KEY")
+    return key, value
+
+
+def _serve(
+    config: ClusterConfig,
+    name: str,
+    idle_exit_s: float | None,
+    ready_fd: int | None,
+    joined_from: str | None = None,
+) -> None:
+    """`joined_from` is the host of a worker that has joined."""
+    me = config.worker(name)
+    from dynamo.net.client import Client  # slow to import
+    from mapreduce.cluster.launch import worker_sandbox
+    from mapreduce.cluster.worker import server
+
+    beside = config.node(me.node)
+    if joined_from is not None:
+        node, host = "", joined_from
+    elif beside.host == me.host:
+        node, host = me.node, addresses.host_of(beside.address)
+    else:
+        node, host = "", me.host
+    open_store = partial(
+        Client,
+        list(config.node_addresses.values()),
+        prefer=me.node if joined_from is None else None,
+        timeout_s=config.timeout_s,
+        cluster=config.name,
+    )
+    become_server(config)
+    place = f" next to node {me.node}" if joined_from is None else ""
+    ready = say_ready(f"worker {name}{place} is connected to the master", ready_fd)
+    with worker_sandbox.tasks_of(me, open_store) as inside:
+        server.serve(
+            name,
+            node,
+            me.slots,
+            list(config.master_addresses.values()),
+            open_store,
+            ready,
+            host,
+            *inside,
+            metrics=me.metrics,
+            cluster=config.name,
+            has_joined=joined_from is not None,
+            idle_exit_s=idle_exit_s,
+        )
