@@ -1,13 +1,12 @@
 """The commands `mapreduce up` and `down`: start and stop servers, here or on all hosts."""
 
-import contextlib
-import ipaddress
 import socket
 import time
 from pathlib import Path
 
 import click
 
+from dynamo import addresses
 from dynamo.cli.cluster import init as init_command
 from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.options import config_option, open_master, ssh_option, use_key
@@ -124,8 +123,8 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
 
 def _warn_of_open_servers(config: ClusterConfig) -> None:
     """Warn if servers without keys have addresses that other machines reach."""
-    ips = {server.address.rpartition(":")[0] for server in servers(config) if server.address}
-    if config.keys is None and not all(ipaddress.ip_address(ip).is_loopback for ip in ips):
+    places = [server.listen or server.address for server in servers(config) if server.address]
+    if config.keys is None and not all(map(addresses.is_loopback, places)):
         click.echo(
             "warning: everyone who reaches these servers can read and change all data, and run "
             "programs; `mapreduce keys init` protects them",
@@ -163,15 +162,16 @@ def _check_is_here(config: ClusterConfig, host: str) -> None:
     """Raise if servers of `host` can't listen on this machine, before any is started."""
     for server in servers(config):
         if server.host == host and server.address:
-            ip = server.address.rpartition(":")[0]
-            with contextlib.closing(socket.socket()) as one:
-                try:
+            place = server.listen or server.address
+            ip = addresses.host_of(place)
+            try:
+                with socket.socket(addresses.family(place)) as one:
                     one.bind((ip, 0))
-                except OSError as error:
-                    raise RequestError(
-                        f"{ip}, the address of {server}, is not an address of this machine "
-                        f"({error.strerror}); run this on the host {host}"
-                    ) from None
+            except OSError as error:
+                raise RequestError(
+                    f"{ip}, the address of {server}, is not an address of this machine "
+                    f"({error.strerror}); run this on the host {host}"
+                ) from None
 
 
 def _drain(config: ClusterConfig, workers: list[str]) -> None:

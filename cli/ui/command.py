@@ -9,7 +9,7 @@ from dynamo import ending
 from dynamo.cli.options import config_option, ready_option, say_ready
 from dynamo.config import ClusterConfig
 from dynamo.config.keys import address as checked
-from dynamo.config.keys import check_reach
+from dynamo.config.keys import check_open, check_reach, public_url
 from dynamo.errors import RequestError
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, write_atomically
 
@@ -19,14 +19,19 @@ PACKAGES = ("jinja2", "starlette", "uvicorn")
 
 @click.command()
 @click.argument("address", required=False)
+@click.option(
+    "--url",
+    metavar="URL",
+    help="Where browsers reach it through a proxy; default: `ui_url` in cluster.ini.",
+)
 @ready_option
 @config_option
-def ui(address: str | None, ready_fd: int | None, config: ClusterConfig) -> None:
+def ui(address: str | None, url: str | None, ready_fd: int | None, config: ClusterConfig) -> None:
     """Show the cluster, its jobs and its data in a browser, until Ctrl-C.
 
     ADDRESS is the host:port where the browser reaches it, by default that in cluster.ini, or
-    127.0.0.1:7480. The command prints a link to open. If the cluster has keys, a link works once,
-    in one browser, and then the next one is printed. The pages can do what your key permits.
+    127.0.0.1:7480. The command prints a link to open. With keys or a proxy, a link works once, in
+    one browser, and then the next one is printed. The pages can do what your key permits.
 
     With `ui = 127.0.0.1:7480` in the section [cluster], `mapreduce up` starts the dashboard in the
     background. Then this command only prints a link.
@@ -35,8 +40,9 @@ def ui(address: str | None, ready_fd: int | None, config: ClusterConfig) -> None
     Examples:
       mapreduce ui
       mapreduce ui 127.0.0.1:8000
+      mapreduce ui --url https://example.org/mapreduce
     """
-    address = _checked(address or config.ui or ADDRESS, config)
+    address, url = _checked(address or config.ui or ADDRESS, url or config.ui_url or "", config)
     file = link_file(config, address)
     if ready_fd is None and (link := running_link(config, address)):
         click.echo(f"the dashboard is running: {link}")
@@ -47,12 +53,12 @@ def ui(address: str | None, ready_fd: int | None, config: ClusterConfig) -> None
 
     ending.prepare_server()
     if ready_fd is None:
-        server.serve(config, address, lambda link: click.echo(f"the dashboard is at {link}"))
+        server.serve(config, address, url, lambda link: click.echo(f"the dashboard is at {link}"))
         return
     ready = say_ready(f"the dashboard answers on {address}", ready_fd)
     try:
         server.serve(
-            config, address, lambda link: write_atomically(file, link.encode(), 0o600), ready
+            config, address, url, lambda link: write_atomically(file, link.encode(), 0o600), ready
         )
     finally:
         file.unlink(missing_ok=True)
@@ -63,14 +69,15 @@ def is_installed() -> bool:
     return all(map(importlib.util.find_spec, PACKAGES))
 
 
-def _checked(text: str, config: ClusterConfig) -> str:
+def _checked(text: str, url: str, config: ClusterConfig) -> tuple[str, str]:
     """Refuse an address that other machines reach if nobody has to log in."""
     try:
         address = checked(text)
-        check_reach(address, config.keys is not None)
+        check = check_open if url else check_reach
+        check(address, config.keys is not None)
+        return address, url and public_url(url)
     except ValueError as error:
         raise RequestError(str(error)) from None
-    return address
 
 
 # Started by `mapreduce up` -----------------------------------------------------------------------

@@ -5,12 +5,15 @@
 - With a login, a browser must have opened a link with a token. A link works once.
 - Requests that change something must come from a page of the dashboard: the browser says so
   (Origin), and they contain the token of its session.
+
+Behind a proxy, its public URL is one more address. The guard removes the path of that URL from
+requests and adds it to redirects. It believes no header that a proxy may add.
 """
 
 import hmac
 import secrets
 from collections.abc import Callable, Collection
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 from starlette.datastructures import URL, MutableHeaders
 from starlette.requests import Request
@@ -44,10 +47,11 @@ class Sessions:
         self._secret = secrets.token_bytes()
         self._link_token = secrets.token_urlsafe()
 
-    def link(self, address: str) -> str:
-        """The address to open in a browser; if there is a login, it works once."""
+    def link(self, address: str, url: str = "") -> str:
+        """What to open in a browser, at the public `url` if there is one. If there is a login, it
+        works once."""
         token = f"?{urlencode({'token': self._link_token})}" if self.has_login else ""
-        return f"http://{address}/{token}"
+        return f"{url or f'http://{address}'}/{token}"
 
     def open(self, link_token: str | None) -> str | None:
         """A new session for the `token` of a link; None if that is not valid."""
@@ -79,13 +83,16 @@ class Guard:
         sessions: Sessions,
         address: str,
         changed_link: Callable[[], object] = lambda: None,
+        url: str = "",
     ) -> None:
-        """`address` is the dashboard's host:port. `changed_link` is called when a link was used."""
+        """`address` is the dashboard's host:port, `url` its public URL or "". `changed_link` is
+        called when a link was used."""
         self._app = app
         self._sessions = sessions
         self._changed_link = changed_link
         host, _, port = address.rpartition(":")
-        self._hosts: Collection[str] = {host, *LOOPBACK}
+        self._public = urlsplit(url)
+        self._hosts: Collection[str] = {host, *LOOPBACK, _name(self._public.netloc) or host}
         self._cookie = f"mapreduce-ui-{port}"  # browsers have one set of cookies for all ports
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -93,11 +100,19 @@ class Guard:
             await self._app(scope, receive, send)
             return
 
+        base = self._public.path
+
         async def send_protected(message: Message) -> None:
             if message["type"] == "http.response.start":
-                MutableHeaders(scope=message).update(HEADERS)
+                headers = MutableHeaders(scope=message)
+                headers.update(HEADERS)
+                if "location" in headers:  # only a path: the browser knows the scheme and the host
+                    target = urlsplit(headers["location"])._replace(scheme="", netloc="")
+                    headers["location"] = base + target.geturl()
             await send(message)
 
+        if base and f"{scope['path']}/".startswith(f"{base}/"):
+            scope = {**scope, "path": scope["path"].removeprefix(base) or "/"}
         request = Request(scope)
         answer = self._refusal(request) or self._login(request) or self._app
         await answer(scope, receive, send_protected)
@@ -105,11 +120,11 @@ class Guard:
     def _refusal(self, request: Request) -> Response | None:
         """The reply to a request of another site; None if it is none."""
         host = request.headers.get("host", "")
-        name = host if host.endswith("]") else host.rpartition(":")[0] or host
-        if name not in self._hosts:
+        if _name(host) not in self._hosts:
             only = f"only at {', '.join(sorted(self._hosts))}"
             return PlainTextResponse(f"The dashboard does not answer at {host!r}, {only}.\n", 421)
-        if request.method not in READ_ONLY and request.headers.get("origin") != f"http://{host}":
+        origin = f"{self._public.scheme or 'http'}://{self._public.netloc or host}"
+        if request.method not in READ_ONLY and request.headers.get("origin") != origin:
             return PlainTextResponse("Only pages of the dashboard can send this.\n", 403)
         return None
 
@@ -125,10 +140,22 @@ class Guard:
         if new is None:
             return PlainTextResponse(LINK_USED, 403)
         reply = _without_token(request)
-        reply.set_cookie(self._cookie, new, httponly=True, samesite="lax")
+        reply.set_cookie(
+            self._cookie,
+            new,
+            path=self._public.path or "/",
+            secure=self._public.scheme == "https",
+            httponly=True,
+            samesite="lax",
+        )
         if self._sessions.has_login:
             self._changed_link()
         return reply
+
+
+def _name(host: str) -> str:
+    """The header Host without its port."""
+    return host if host.endswith("]") else host.rpartition(":")[0] or host
 
 
 def _without_token(request: Request) -> Response:

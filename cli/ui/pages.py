@@ -36,7 +36,8 @@ STATES = ("running", "paused", "new", "succeeded", "failed", "killed")
 class Pages:
     """Answers requests with pages about one cluster."""
 
-    def __init__(self, questions: Questions) -> None:
+    def __init__(self, questions: Questions, base: str = "") -> None:
+        """`base` is the path that precedes all links, behind a proxy."""
         self._ask = questions
         self._key = keyfiles.chosen()
         self._templates = jinja2.Environment(
@@ -46,6 +47,7 @@ class Pages:
             lstrip_blocks=True,
             undefined=jinja2.StrictUndefined,
         )
+        self._templates.globals["base"] = base
         self._templates.filters |= {
             "size": show.size,
             "duration": show.duration,

@@ -4,9 +4,11 @@ import contextlib
 import os
 import socket
 from collections.abc import Callable, Iterator
+from urllib.parse import urlsplit
 
 import uvicorn
 
+from dynamo import addresses
 from dynamo.cli.ui.guard import Guard, Sessions
 from dynamo.cli.ui.pages import Pages
 from dynamo.cli.ui.questions import Questions
@@ -20,18 +22,20 @@ STOP_S = 1
 def serve(
     config: ClusterConfig,
     address: str,
+    url: str,
     changed_link: Callable[[str], None],
     ready: Callable[[], None] = lambda: None,
 ) -> None:
     """Show the cluster at `address`, host:port, until SIGTERM or SIGINT. `changed_link` is called
-    with the link for the next browser, first before `ready`, which is called once it works."""
-    sessions = Sessions(has_login=config.keys is not None)
+    with the link for the next browser, first before `ready`, which is called once it works.
+    `url` is where browsers reach it through a proxy, or ""."""
+    sessions = Sessions(has_login=config.keys is not None or bool(url))
 
     def tell() -> None:
-        changed_link(sessions.link(address))
+        changed_link(sessions.link(address, url))
 
     with contextlib.closing(Questions(config)) as questions, _listening(address) as listener:
-        app = Guard(Pages(questions).app(), sessions, address, tell)
+        app = Guard(Pages(questions, urlsplit(url).path).app(), sessions, address, tell, url)
         settings = uvicorn.Config(
             app,
             log_config=None,
@@ -50,9 +54,8 @@ def serve(
 
 @contextlib.contextmanager
 def _listening(address: str) -> Iterator[socket.socket]:
-    host, _, port = address.rpartition(":")
     try:
-        listener = socket.create_server((host, int(port)))
+        listener = socket.create_server(addresses.split(address), family=addresses.family(address))
     except OSError as error:
         reason = os.strerror(error.errno) if error.errno else str(error)  # its own text is long
         raise NodeFailed(

@@ -161,7 +161,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     access = access_control(shared(), lambda: _people(loop, config.timeout_s))
     service = NodeService(loop, config.timeout_s)
     rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
-    _with_retries(lambda: _listen(rpc, name, node.address))
+    _with_retries(lambda: _listen(rpc, name, node.listen or node.address))
     _set_identity(config, loop)
     calls = gevent.spawn(rpc.run)
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -169,7 +169,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     # Reference counting frees nearly all objects of a request. Looking for cycles after each 700
     # new objects, as by default, would cost an eighth of the put rate.
     gc.set_threshold(100_000, 20, 20)
-    log.info("node %s listens on %s", name, node.address)
+    log.info("node %s listens on %s", name, node.listen or node.address)
     announcement = gevent.spawn(_announce, config, loop, ready)
     try:
         loop.run()

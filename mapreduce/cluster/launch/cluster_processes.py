@@ -20,7 +20,7 @@ from pathlib import Path
 
 import msgspec
 
-from dynamo import ending
+from dynamo import addresses, ending
 from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE, DynamoError
 from mapreduce.cluster.launch import processes
@@ -49,6 +49,8 @@ class Server(msgspec.Struct, frozen=True):
     name: str
     host: str
     address: str = ""
+    listen: str = ""
+    """Where it listens, if not at `address`."""
 
     def __str__(self) -> str:
         return f"{self.kind} {self.name}"
@@ -70,8 +72,8 @@ class Record(Process, frozen=True):
 def servers(config: ClusterConfig) -> list[Server]:
     """Everything in cluster.ini, in the order in which it has to start."""
     return [
-        *(Server("node", node.name, node.host, node.address) for node in config.nodes),
-        *(Server("master", master.name, master.host, master.address) for master in config.masters),
+        *(Server("node", node.name, node.host, node.address, node.listen) for node in config.nodes),
+        *(Server("master", m.name, m.host, m.address, m.listen) for m in config.masters),
         *(Server("worker", worker.name, worker.host) for worker in config.workers),
         *([_dashboard(config, config.ui)] if config.ui else ()),
     ]
@@ -80,7 +82,7 @@ def servers(config: ClusterConfig) -> list[Server]:
 def _dashboard(config: ClusterConfig, address: str) -> Server:
     """The dashboard, on the host of its address, or on the first one."""
     hosts = [host.name for host in config.hosts]
-    host = address.rpartition(":")[0]
+    host = addresses.host_of(address)
     return Server("ui", address, host if host in hosts else hosts[0])
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from dynamo import addresses
 from dynamo.config import ClusterConfig, load
 from dynamo.config.keys import check_reach, name_of
 from dynamo.errors import RequestError
@@ -49,7 +50,7 @@ WORKERS = "\n# Workers run the tasks, each next to a store node.\n"
 
 
 class Host(NamedTuple):
-    """A machine, and the IPv4 address on which its servers listen."""
+    """A machine, and the IP address on which its servers listen."""
 
     name: str
     ip: str
@@ -106,14 +107,14 @@ def text(nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEY
 
 
 def _server(title: str, host: Host, ports: Iterator[int], has_election: bool = False) -> str:
-    lines = [f"[{title}]", f"address = {host.ip}:{next(ports)}"]
-    lines += [f"election = {host.ip}:{next(ports)}"] if has_election else []
+    lines = [f"[{title}]", f"address = {addresses.join(host.ip, next(ports))}"]
+    lines += [f"election = {addresses.join(host.ip, next(ports))}"] if has_election else []
     lines += [f"host = {host.name}"] if host.name != host.ip else []
     return "\n".join([*lines, ""])
 
 
 def find_hosts(names: Iterable[str]) -> list[Host]:
-    """The hosts with these names or IPv4 addresses. Raises `RequestError` if one can't be used."""
+    """The hosts with these names or IP addresses. Raises `RequestError` if one can't be used."""
     hosts = [Host(name, _ip_of(name)) for name in names]
     for number, host in enumerate(hosts):
         if same := [other.name for other in hosts[:number] if other.ip == host.ip]:
@@ -128,13 +129,13 @@ def find_hosts(names: Iterable[str]) -> list[Host]:
 
 
 def is_loopback(host: Host) -> bool:
-    return ipaddress.IPv4Address(host.ip).is_loopback
+    return ipaddress.ip_address(host.ip).is_loopback
 
 
 def _ip_of(name: str) -> str:
     try:
-        ip = socket.gethostbyname(name_of(name))
-        check_reach(f"{ip}:{FIRST_PORT}", anywhere=True)
+        ip = name if addresses.ip_of(name) else socket.gethostbyname(name_of(name))
+        check_reach(addresses.join(ip, FIRST_PORT), anywhere=True)
     except OSError as error:
         raise RequestError(
             f"host {name!r} has no address here ({error.strerror}); write its IPv4 address"

@@ -3,6 +3,7 @@
 import re
 import socket
 import stat
+from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -83,6 +84,38 @@ def test_the_cluster_runs_if_the_port_of_its_dashboard_is_in_use(tmp_path: Path)
             assert f"the dashboard is at http://{address}/" in up.output
         finally:
             processes.down(lambda line: None)
+
+
+@pytest.mark.slow
+def test_behind_a_proxy_every_link_leads_to_a_page_below_the_public_url(tmp_path: Path) -> None:
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    settings = f"ui = {address}\nui_url = https://example.org/mr"
+    config = write_config(tmp_path, nodes=1, workers=0, settings=settings)
+    headers = {"Host": "example.org"}
+
+    def links_of(path: str) -> set[str]:
+        with closing(HTTPConnection(address, timeout=DEADLINE_S)) as connection:
+            connection.request("GET", path, headers=headers)
+            reply = connection.getresponse()
+            assert reply.status < 400, path
+            if cookie := reply.getheader("set-cookie"):
+                headers["Cookie"] = cookie.partition(";")[0]
+            links = re.findall(r'(?:href|src|action)="(/[^"]*)"', reply.read().decode())
+            return {*links, *filter(None, [reply.getheader("location")])}
+
+    with running(config):
+        assert get(f"http://{address}/mr/jobs") == 403
+        seen, found = set(), {ui(config).output.split()[-1].removeprefix("https://example.org")}
+        while new := found - seen:
+            assert all(link.startswith("/mr/") for link in new)
+            seen |= new
+            found = found.union(*map(links_of, new))
+    assert {"/mr/cluster", "/mr/data", "/mr/static/style.css"} <= seen
+
+
+def test_no_template_has_a_link_that_leaves_the_public_url() -> None:
+    for template in Path(ui_command.__file__).with_name("templates").iterdir():
+        assert not re.search(r'(href|src|action)="/', template.read_text()), template
 
 
 def get(link: str) -> int:

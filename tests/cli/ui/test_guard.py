@@ -100,3 +100,22 @@ def test_pages_run_no_foreign_code(guard: Guard) -> None:
     policy = ask(guard, "/", host=ADDRESS).headers["content-security-policy"]
     assert policy.startswith("default-src 'none'; script-src 'self'; style-src 'self'")
     assert "unsafe" not in policy
+
+
+@pytest.mark.parametrize("host", ["example.org", ADDRESS])
+def test_behind_a_proxy_all_stays_below_the_public_url(sessions: Sessions, host: str) -> None:
+    url = "https://example.org/mr"
+    guard = Guard(shows_form_token, sessions, ADDRESS, url=url)
+    link = sessions.link(ADDRESS, url)
+    assert link.startswith(f"{url}/?token=")
+    assert ask(guard, "/mr/jobs", host=host).status == 403
+    first = ask(guard, link.removeprefix("https://example.org"), host=host)
+    assert first.headers["location"] == "/mr/"
+    assert {"Secure", "Path=/mr"} <= set(first.headers["set-cookie"].split("; "))
+
+    def posted(origin: str) -> int:
+        return ask(guard, "/mr/x", method="POST", host=host, cookie=first.cookie, origin=origin)[0]
+
+    assert posted("https://example.org") == 200
+    assert posted("http://example.org") == posted("https://other.example") == 403
+    assert ask(guard, "/mr/jobs", host="other.example", cookie=first.cookie).status == 421
