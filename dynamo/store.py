@@ -57,6 +57,7 @@ class Store:
 
     An implementation has `_read`, `_write`, `_list` and `locate`. They get valid arguments. A call
     with many keys makes one call for each, unless `_read_many` and `_write_many` do better.
+    Only backups need `_read_versions`.
     """
 
     def get(
@@ -151,6 +152,16 @@ class Store:
         readings = self._read_many(keys, ReadOptions(n, r, timeout_s))
         return {key: resolved(reading, resolver) for key, reading in readings.items()}
 
+    def multi_get_versions(
+        self, keys: Iterable[str], *, r: int | None = None, timeout_s: float | None = None
+    ) -> dict[str, Siblings]:
+        """Like `multi_get`, with the time at which each value was written and expires. Deleted and
+        expired versions have the value None."""
+        keys = list(dict.fromkeys(keys))
+        for key in keys:
+            check_key(key)
+        return self._read_versions(keys, ReadOptions(None, r, timeout_s))
+
     def multi_put(
         self,
         items: Mapping[str, bytes],
@@ -223,6 +234,9 @@ class Store:
     def _read_many(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Reading]:
         return {key: self.get(key) for key in keys}
 
+    def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
+        raise NotImplementedError
+
     def _write_many(
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
@@ -290,10 +304,13 @@ class MemoryStore(Store):
         return ("memory",)
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
+        copy = self._read_versions([key], options)[key]
+        return Reading(copy.values, copy.context, ("memory",))
+
+    def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
         with self._lock:
             now = self._clock()
-            copy = versions.as_of(self._copy(key, now), now)
-        return Reading(copy.values, copy.context, ("memory",))
+            return {key: versions.as_of(self._copy(key, now), now) for key in keys}
 
     def _list(self, prefix: str, after: str, options: ReadOptions) -> Iterator[str]:
         with self._lock:
