@@ -84,7 +84,7 @@ def upload(store: Store, copies: Sequence[Copy]) -> None:
         file_transfer.upload(store, uploaded)
     changed = [one for one in uploaded if _version(one.source) != one.version]
     for one in changed:
-        files.remove(store, one.path)
+        files.remove(store, one.path, purge=True)
     if changed:
         raise RequestError(f"{changed[0].source} changed while it was uploaded; submit it again")
     if copies:
@@ -111,7 +111,7 @@ def delete_unused(store: Store, inputs: Iterable[str]) -> int:
         if not any(may_read(path, folder) for path in inputs)
         for path in paths
     ]
-    file_transfer.for_each(lambda path: files.remove(store, path), unused)
+    file_transfer.for_each(lambda path: files.remove(store, path, purge=True), unused)
     return len(unused)
 
 
