@@ -5,7 +5,6 @@ import resource
 import sys
 import time
 from functools import cache
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from gevent.hub import get_hub
@@ -43,9 +42,9 @@ class Resources:
         return {
             "pid": os.getpid(),
             "version": _version(),
-            "memory_bytes": memory and sum(memory),
-            "anonymous_bytes": memory and memory.anonymous_bytes,
-            "mapped_bytes": memory and memory.mapped_bytes,
+            "memory_bytes": sum(memory),
+            "anonymous_bytes": memory.anonymous_bytes,
+            "mapped_bytes": memory.mapped_bytes,
             "peak_memory_bytes": used.ru_maxrss * (1 if sys.platform == "darwin" else 1024),
             "processor_s": used.ru_utime + used.ru_stime,
         }
@@ -60,14 +59,13 @@ class Memory(NamedTuple):
     """Pages of files, such as programs and LevelDB's; the system can reclaim them at any time."""
 
 
-def memory_now(statm: Path = Path("/proc/self/statm")) -> Memory | None:
-    """The current memory of this process; None on systems without /proc."""
-    try:
-        resident, mapped = map(int, statm.read_text().split()[1:3])
-    except OSError:
-        return None
-    page_bytes = os.sysconf("SC_PAGE_SIZE")
-    return Memory((resident - mapped) * page_bytes, mapped * page_bytes)
+def memory_now() -> Memory:
+    """The current memory of this process. Only Linux tells mapped pages from the others."""
+    import psutil  # imported late: takes 10 ms
+
+    memory = psutil.Process().memory_info()
+    mapped_bytes = getattr(memory, "shared", 0)
+    return Memory(memory.rss - mapped_bytes, mapped_bytes)
 
 
 @cache
