@@ -49,7 +49,7 @@ from dynamo.protocol.messages import (
 )
 from dynamo.store import Reading, Store, Written, check_key, check_value
 from dynamo.values.ring import Ring
-from dynamo.values.versions import Context
+from dynamo.values.versions import Context, Siblings
 
 PAGE_KEYS = 1000
 """Keys in one page of a listing."""
@@ -200,8 +200,15 @@ class Client(Store):
                 return
 
     def _read_many(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Reading]:
-        tally = _Tally("get", _readings)
+        return self._get_all(_Tally("get", _readings), keys, options)
 
+    def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
+        tally = _Tally("get", lambda reply: cast(GetReply, reply).siblings)
+        return self._get_all(tally, keys, options)
+
+    def _get_all(
+        self, tally: "_Tally[Result]", keys: Sequence[str], options: ReadOptions
+    ) -> dict[str, Result]:
         def request(batch: Batch) -> ClientRequest:
             return self._get_request(batch, options)
 
