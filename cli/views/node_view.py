@@ -21,7 +21,7 @@ SKEW_S = 1.0
 """A node's clock that differs by more than this from this machine's gets a warning."""
 
 CELLS: show.Cells = {
-    "state": lambda status: "up" if status["ring"].get("is_member", True) else "no member",
+    "state": lambda status: _state(status),
     "share": lambda status: f"{100 * status['ring']['owned'] / status['ring']['partitions']:.1f} %",
     "disk": lambda status: show.size(status["disk"]["used_bytes"]),
     "puts/s": lambda status: rate(status["requests"]["put"]["per_s_10s"]),
@@ -59,6 +59,14 @@ def silent(found: Mapping[str, Any]) -> list[str]:
 def table(found: Mapping[str, Any], config: ClusterConfig) -> show.Table:
     """A row for each node of cluster.ini; in `found` some have a text instead of a status."""
     return show.Table(COLUMNS, [_row(node, found[node.name]) for node in config.nodes])
+
+
+def _state(status: Mapping[str, Any]) -> str:
+    if not status["ring"].get("is_member", True):
+        return "no member"
+    if status["disk"].get("space") == "full":
+        return "full"
+    return "read-only" if status.get("read_only") else "up"
 
 
 def _row(node: NodeConfig, status: Any) -> tuple[Any, ...]:
@@ -228,8 +236,14 @@ def _ring_lines(name: str, ring: Mapping[str, Any]) -> Iterator[str]:
         yield f"{name} is not a member and forwards requests; `dynamo join {name}` adds it"
 
 
+def _disk_lines(name: str, disk: Mapping[str, Any]) -> Iterator[str]:
+    if disk.get("upgrading"):
+        yield f"{name} is upgrading the format of its data; its partitions may seem too small"
+
+
 SECTIONS: Mapping[str, Callable[[str, Any], Iterator[str]]] = {
     "ring": _ring_lines,
+    "disk": _disk_lines,
     "hints": _hint_lines,
     "corrupt_reads": _corrupt_lines,
     "damaged": _damage_lines,
@@ -298,6 +312,8 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name}: {status}"
     for name, status in statuses.items():
         yield from (f"{name}: {reason}" for reason in status.get("incompatible", {}).values())
+    for name, status in statuses.items():
+        yield from _space_lines(name, status)
     yield from _down_lines(statuses)
     for change in sorted({status["ring"].get("change", "") for status in statuses.values()} - {""}):
         yield f"membership change in progress ({change}); see `dynamo transfers`"
@@ -309,6 +325,22 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
             yield f"{name}: {skew}; values expire by the nodes' clocks, so synchronize them (NTP)"
     yield from _differing("the nodes have different ring epochs", "ring", "epoch", statuses)
     yield from _differing("the nodes run different versions", "process", "version", statuses)
+
+
+def _space_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
+    """
+    >>> print(*_space_lines("n1", {"disk": {"space": "low", "free_bytes": 3 << 30}}))
+    n1: its disk is nearly full, 3.0 GiB are free; delete files or keys, make room, or add a node
+    """
+    space = status["disk"].get("space", "ok")  # older nodes don't report it
+    if status.get("read_only"):
+        yield status["read_only"]
+    elif space != "ok":
+        state = "full" if space == "full" else "nearly full"
+        yield (
+            f"{name}: its disk is {state}, {show.size(status['disk']['free_bytes'])} are free; "
+            "delete files or keys, make room, or add a node"
+        )
 
 
 def clock_skew(status: Mapping[str, Any]) -> str:

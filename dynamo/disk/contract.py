@@ -17,18 +17,25 @@ So the copies of a partition are adjacent and in key order, and so are the hints
 the index entries of one segment of a partition's hash tree. Expiries are in the order in which the
 copies may be dropped (`when` is a big-endian double, in seconds since 1970).
 
-The small entries that are scanned often, "w" and "x", sort after the copies. To find a key or its
-successor LevelDB reads a whole block of each sorted file, and a copy of 1 MiB is one block. If they
-sorted before the copies, these scans would often read such a block.
+Copies and hints are *records*. A disk in a folder keeps the large ones in files, and has further
+keys for itself: see `dynamo.disk.ledger`.
 """
 
 import struct
 from bisect import bisect_left, insort
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple, Protocol
+from typing import Literal, NamedTuple, Protocol
 
+from dynamo.disk import record
 from dynamo.errors import CorruptData, ReadOnly
+
+LARGE_BYTES = 128 << 10
+"""A record of this size or more is large. For smaller ones a file with its own fsync takes longer
+than an engine's rewrites."""
+
+Space = Literal["ok", "low", "full"]
 
 
 class Write(NamedTuple):
@@ -44,12 +51,16 @@ class Usage(NamedTuple):
     used_bytes: int
     free_bytes: int | None
     """None for a disk in memory."""
+    space: Space = "ok"
+    upgrading: bool = False
+    """True while data of an older format is converted, and partitions seem too small."""
 
 
 class Disk(Protocol):
     """An ordered map from bytes to bytes. Only one thread at a time may call `commit`.
 
-    `get` and scans raise `CorruptData` if they find corrupt data.
+    `get` and scans raise `CorruptData` if they find corrupt data. A large record that is lost,
+    or was replaced after its scan began, is returned as b"", which `record.decode` rejects.
     """
 
     engine: str
@@ -61,19 +72,35 @@ class Disk(Protocol):
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Keys and values with start <= key < stop, in byte order of the keys."""
 
-    def size(self, start: bytes, stop: bytes) -> int:
-        """Estimated size of the keys with start <= key < stop and their values; cheap."""
+    def outline(self, key: bytes) -> bytes | None:
+        """As `get`, but of a large record only its outline is read (`dynamo.disk.record`)."""
+
+    def outlines(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """As `scan`, but of large records only their outlines are read."""
+
+    def partition_bytes(self) -> Mapping[int, int]:
+        """Partition -> size of its copies with their keys. Empty partitions may be missing."""
 
     def usage(self) -> Usage:
-        """Used and free space. Reads the size of every file: call it rarely, and not in a hub."""
+        """Used and free space. Reads the sizes of many files: call it rarely, and not in a hub."""
 
-    def commit(self, writes: Sequence[Write], *, sync: bool) -> None:
+    def commit(self, writes: Sequence[Write], *, sync: bool, use_reserve: bool = False) -> None:
         """Apply all of `writes` or none. With `sync`, return only when these and all earlier
-        commits would survive a power failure. Raises `ReadOnly` if the disk is full or rejects
-        writes; after a restart or `recover` the writes may turn out to be applied."""
+        commits would survive a power failure. Raises `ReadOnly` if the disk rejects writes, or is
+        full: only its reserve is left, or with `use_reserve` not even that. After a restart or
+        `recover` the writes may turn out to be applied."""
+
+    def accepts_deletes(self) -> bool:
+        """After `ReadOnly`: True if small commits with `use_reserve` are still accepted."""
 
     def recover(self) -> None:
         """Accept writes again after `ReadOnly`, or raise it again with the current reason."""
+
+    def tidy(self) -> bool:
+        """Do one slice of the disk's own work, such as freeing space; True if there is more.
+
+        Call it every few seconds, from one thread; another may commit meanwhile.
+        """
 
     def close(self) -> None:
         """Close the disk; no other method may be called afterwards."""
@@ -211,6 +238,8 @@ def bootstrap_key(partition: int) -> bytes:
 
 COPIES = (b"v", b"w")
 """Start and stop of a scan over all copies."""
+RECORD_KEYS = (HINTS[0], COPIES[0])
+"""What the disk keys of records begin with."""
 SCRUBBED = (b"mscrubbed", b"mscrubbee")
 """Start and stop of a scan over the times of the last scrubs."""
 BOOTSTRAPS = (b"p", b"q")
@@ -235,6 +264,7 @@ class MemoryDisk:
     """
 
     engine = "memory"
+    large_bytes = LARGE_BYTES
 
     def __init__(self) -> None:
         self._now: dict[bytes, bytes] = {}
@@ -244,6 +274,8 @@ class MemoryDisk:
         """All keys, in order."""
         self.refuses = ""
         """Why the disk rejects writes; "" if it accepts them."""
+        self.full = ""
+        """Why it accepts only writes that may use the reserve; "" if it has room."""
 
     def get(self, key: bytes) -> bytes | None:
         return self._now.get(key)
@@ -253,14 +285,30 @@ class MemoryDisk:
         keys = self._keys[first : bisect_left(self._keys, stop, first)]
         return zip(keys, [self._now[key] for key in keys])
 
-    def size(self, start: bytes, stop: bytes) -> int:
-        return sum(len(key) + len(value) for key, value in self.scan(start, stop))
+    def outline(self, key: bytes) -> bytes | None:
+        value = self.get(key)
+        return value and self._outline(key, value)
+
+    def outlines(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return ((key, self._outline(key, value)) for key, value in self.scan(start, stop))
+
+    def _outline(self, key: bytes, value: bytes) -> bytes:
+        is_large = len(value) >= self.large_bytes and key.startswith(RECORD_KEYS)
+        return record.outline(value) if is_large else value
+
+    def partition_bytes(self) -> Mapping[int, int]:
+        sizes: Counter[int] = Counter()
+        for key, value in self.scan(*COPIES):
+            sizes[partition_of(key)] += len(key) + len(value)
+        return sizes
 
     def usage(self) -> Usage:
-        return Usage(sum(len(key) + len(value) for key, value in self._now.items()), None)
+        used_bytes = sum(len(key) + len(value) for key, value in self._now.items())
+        return Usage(used_bytes, None, "full" if self.full else "ok")
 
-    def commit(self, writes: Sequence[Write], *, sync: bool) -> None:
-        self.recover()
+    def commit(self, writes: Sequence[Write], *, sync: bool, use_reserve: bool = False) -> None:
+        if self.refuses or not use_reserve:
+            self.recover()
         for key, value in writes:
             self._before_sync.setdefault(key, self._now.get(key))
             self._set(key, value)
@@ -268,8 +316,14 @@ class MemoryDisk:
             self._before_sync.clear()
 
     def recover(self) -> None:
-        if self.refuses:
-            raise ReadOnly(self.refuses)
+        if self.refuses or self.full:
+            raise ReadOnly(self.refuses or self.full)
+
+    def accepts_deletes(self) -> bool:
+        return bool(self.full) and not self.refuses
+
+    def tidy(self) -> bool:
+        return False
 
     def crash(self) -> None:
         """Lose every commit since the last one with `sync`."""

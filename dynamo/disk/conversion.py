@@ -14,7 +14,7 @@ import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from dynamo.disk.contract import Disk, Write
+from dynamo.disk.contract import RECORD_KEYS, Disk, Write
 from dynamo.disk.engines import (
     CONVERTING,
     REPLACED,
@@ -56,8 +56,8 @@ def convert(folder: Path, engine: str, copied: Callable[[int], object]) -> bool:
 
 
 def stored_bytes(folder: Path) -> int:
-    """Total size of the files in `folder`; 0 if it does not exist."""
-    return sum(path.stat().st_size for path in folder.glob("*"))
+    """Total size of the files below `folder`; 0 if it does not exist."""
+    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
 
 
 def _copy_folder(
@@ -93,6 +93,8 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
     writes: list[Write] = []
     size_bytes = 0
     for key, value in old.scan(*ALL):
+        if not value and key.startswith(RECORD_KEYS):
+            raise CorruptData(f"the file of a large value is missing or damaged (key {key!r})")
         writes.append(Write(key, value))
         size_bytes += len(key) + len(value)
         if size_bytes >= BATCH_BYTES:

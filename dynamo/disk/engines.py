@@ -1,10 +1,10 @@
 """Chooses the storage engine of a node, and detects the one that wrote its folder."""
 
 import importlib.util
-import os
 from pathlib import Path
 
 from dynamo.disk.local import LocalDisk
+from dynamo.disk.value_files import sync_folder as sync_folder
 from dynamo.errors import NodeFailed
 
 LIBRARIES = {"leveldb": "plyvel", "rocksdb": "rocksdict"}
@@ -59,15 +59,6 @@ def finish_conversion(folder: Path) -> None:
     if not folder.exists() and beside(folder, REPLACED).exists():
         beside(folder, CONVERTING).rename(folder)
         sync_folder(folder.parent)
-
-
-def sync_folder(folder: Path) -> None:
-    """Sync `folder`, so that renames in it survive a power failure."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def open_disk(

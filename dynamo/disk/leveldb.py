@@ -16,21 +16,21 @@ OPTIONS: dict[str, Any] = {
 """No compression: each rewrite of a sorted file would decompress and compress it again, which for
 text takes three times as long as everything else that LevelDB does. Pieces of jobs are compressed
 already. Bloom filters: each write looks for an earlier copy, and mostly there is none. Without a
-filter, this reads a block of each sorted file, with up to 1 MiB."""
+filter, this reads a block of each sorted file."""
 
 
 class LevelDisk(LocalDisk):
     engine = "leveldb"
     title = "LevelDB"
 
-    def get(self, key: bytes) -> bytes | None:
+    def _get(self, key: bytes) -> bytes | None:
         try:
             value: bytes | None = self._db.get(key, verify_checksums=True)
         except plyvel.Error as error:
             raise self._unreadable(_reason(error)) from error
         return value
 
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def _scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
         try:
             for item in self._db.iterator(start=start, verify_checksums=True):
                 if item[0] >= stop:
@@ -51,9 +51,15 @@ class LevelDisk(LocalDisk):
         if next(last, None) is None and self._db.approximate_size(b"", b"\xff"):
             raise plyvel.CorruptionError(b"none of its keys can be read")
 
-    def _stored_bytes(self, start: bytes, stop: bytes) -> int:
-        size_bytes: int = self._db.approximate_size(start, stop)
-        return size_bytes
+    def _compact(self, start: bytes, stop: bytes) -> None:
+        """LevelDB rewrites a file of its last level only to merge a newer file into it. So this
+        writes out the log, and then makes a newer file that spans the range."""
+        try:
+            self._db.compact_range(start=stop, stop=stop)
+            self._write([Write(start, None), Write(stop, None)], sync=False)
+            self._db.compact_range(start=start, stop=stop)
+        except plyvel.Error as error:
+            raise EngineError(_reason(error)) from error
 
     def _write(self, writes: Sequence[Write], *, sync: bool) -> None:
         try:

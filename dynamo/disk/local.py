@@ -1,10 +1,13 @@
 """A `Disk` in a local folder: the parts that do not depend on the storage engine.
 
-Faults of a disk, and how it handles them:
+Large records are in files beside the database (`value_files`), which stays the one point of commit
+(`ledger`). Faults of a disk, and how it handles them:
 
-    full, or read-only     `commit` raises `ReadOnly`, if possible before the engine fails: after a
+    only the reserve left  `commit` raises `ReadOnly`, unless it may use the reserve
+    no space, or read-only `commit` raises `ReadOnly`, if possible before the engine fails: after a
                            failed write an engine rejects all writes until it is opened again, and
                            opening needs space to write out its log
+    a corrupt or lost file its record fails its checksum
     a corrupt block        `get` raises `CorruptData`; a scan does so after it has returned the data
                            before the block
     a corrupt log          the engine drops the unreadable records; `records_lost`, and a warning
@@ -13,16 +16,20 @@ Faults of a disk, and how it handles them:
 """
 
 import contextlib
+import errno
 import logging
 import os
 import shutil
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
 
-from dynamo.disk.contract import Usage, Write
+from dynamo.disk.compaction import Compaction
+from dynamo.disk.contract import RECORD_KEYS, Space, Usage, Write
+from dynamo.disk.ledger import FORMAT, FORMAT_KEY, OWN_KEYS, Change, Ledger
+from dynamo.disk.value_files import Reference, ValueFiles, reference_in
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
 
 log = logging.getLogger("dynamo.disk")
@@ -31,6 +38,10 @@ WRITE_BUFFER_BYTES = 16 << 20
 """Size of an engine's write buffer, which becomes one sorted file; larger means fewer rewrites."""
 REOPENING_BYTES = 2 * WRITE_BUFFER_BYTES
 """How much an engine may write while it is opened: its logs, as sorted files."""
+LAST_BYTES = 1 << 20
+"""With less free space even deletes are rejected, unless the reserve is smaller."""
+LOW_SHARE, LOW_BYTES = 0.05, (2 * REOPENING_BYTES, 5 << 30)
+"""Space is low with less than this share of the disk above the reserve, within these limits."""
 PROBE_BYTES = 4096
 
 
@@ -47,8 +58,8 @@ class LocalDisk(ABC):
 
     With `fsync=False` commits do not wait for the disk. This is faster, but a power failure can
     lose acknowledged writes; a killed process loses nothing. With less than `reserve_bytes` free,
-    writes are rejected, so that the engine can always be opened again. With `strict` a damaged
-    database is neither opened nor changed.
+    writes are rejected, so that there is room to delete, and to open the engine again. With
+    `strict` a damaged database is neither opened nor changed.
     """
 
     engine: str
@@ -68,14 +79,21 @@ class LocalDisk(ABC):
         self._reserve_bytes = reserve_bytes
         self._broken = ""
         """Why the engine rejects all writes until it is opened again; "" if it accepts them."""
-        self._opening = Lock()
-        """Another thread may call `size` while the engine is opened again."""
+        self._files = ValueFiles(folder, fsync=fsync)
+        self._compaction = Compaction()
+        self._is_closed = False
+        self._tidying = Lock()
+        """Keeps the database open during `tidy`. Taken before `_writing`."""
+        self._writing = Lock()
+        """Held from the making of a `Change` until it is applied."""
         try:
             folder.mkdir(parents=True, exist_ok=True)
             if strict:
                 self._open_database(create=False, strict=True)
             else:
                 self._open_or_replace()
+            self._check_format()
+            self._open_ledger(recount=self.records_lost)
         except (EngineError, OSError) as error:
             raise NodeFailed(
                 f"{self.title} in {folder} can't be opened: {error}; "
@@ -85,10 +103,10 @@ class LocalDisk(ABC):
     # Implemented by each engine ------------------------------------------------------------------
 
     @abstractmethod
-    def get(self, key: bytes) -> bytes | None: ...
+    def _get(self, key: bytes) -> bytes | None: ...
 
     @abstractmethod
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]: ...
+    def _scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]: ...
 
     @abstractmethod
     def _open_database(self, *, create: bool, strict: bool) -> None:
@@ -104,56 +122,141 @@ class LocalDisk(ABC):
         """Apply all or none; raises `EngineError`."""
 
     @abstractmethod
-    def _stored_bytes(self, start: bytes, stop: bytes) -> int:
-        """Size of a range in the sorted files."""
+    def _compact(self, start: bytes, stop: bytes) -> None:
+        """Free the space of what was replaced or deleted between two keys that are not in use.
+        Another thread may write meanwhile. Raises `EngineError`."""
 
-    # Common to all engines -----------------------------------------------------------------------
+    # Reading -------------------------------------------------------------------------------------
 
-    def size(self, start: bytes, stop: bytes) -> int:
-        """Size in the sorted files. They lack the latest writes, up to `WRITE_BUFFER_BYTES`."""
-        with self._opening:
-            return self._stored_bytes(start, stop)
+    def get(self, key: bytes) -> bytes | None:
+        stored = self._get(key)
+        return stored and _resolved(key, stored, self._files.read)
+
+    def outline(self, key: bytes) -> bytes | None:
+        stored = self._get(key)
+        return stored and _resolved(key, stored, _outline_of)
+
+    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self._resolved_scan(start, stop, self._files.read)
+
+    def outlines(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self._resolved_scan(start, stop, _outline_of)
+
+    def _resolved_scan(
+        self, start: bytes, stop: bytes, read: Callable[[Reference], bytes]
+    ) -> Iterator[tuple[bytes, bytes]]:
+        for key, stored in self._scan(start, min(stop, OWN_KEYS)):
+            if key != FORMAT_KEY:
+                yield key, _resolved(key, stored, read)
+
+    def partition_bytes(self) -> Mapping[int, int]:
+        return self._ledger.sizes.copy()
 
     def usage(self) -> Usage:
-        used_bytes = 0
-        for path in self._folder.iterdir():
-            with contextlib.suppress(FileNotFoundError):  # the engine has just deleted it
-                used_bytes += path.stat().st_size
-        return Usage(used_bytes, shutil.disk_usage(self._folder).free)
+        used_bytes = self._database_bytes() + self._ledger.totals.file_bytes
+        return Usage(used_bytes, self._free_bytes(), self._space(), self._ledger.is_upgrading)
 
-    def commit(self, writes: Sequence[Write], *, sync: bool) -> None:
-        self._check_room(self._reserve_bytes)
+    # Writing -------------------------------------------------------------------------------------
+
+    def commit(self, writes: Sequence[Write], *, sync: bool, use_reserve: bool = False) -> None:
+        with self._writing:
+            self._apply(self._ledger.change(writes), sync=sync, use_reserve=use_reserve)
+
+    def _apply(self, change: Change, *, sync: bool = False, use_reserve: bool = False) -> None:
+        """The three steps of a commit: see `dynamo.disk.ledger`."""
+        new_bytes = sum(map(len, change.files.values()))
+        self._check_room(0 if use_reserve else self._reserve_bytes + new_bytes)
         try:
-            self._write(writes, sync=sync and self._fsync)
-        except EngineError as error:
+            if self._broken:  # the failed batch may name the files that this one would write
+                raise EngineError(self._broken)
+            if change.files:
+                self._write_files(change.files, use_reserve)
+            self._write(change.batch(), sync=self._fsync and (sync or change.touches_files))
+        except (EngineError, OSError) as error:
             self._broken = str(error)
             raise ReadOnly(
-                f"{self.title} in {self._folder} can't write {len(writes):,} changes: "
-                f"{self._broken}; {_mib(shutil.disk_usage(self._folder).free)} are free there"
+                f"{self.title} in {self._folder} can't write {len(change.writes):,} changes: "
+                f"{self._broken}; {_mib(self._free_bytes())} are free there"
             ) from error
+        self._ledger.accept(change)
+        self._ledger.delete_released()
+
+    def _write_files(self, records: Mapping[int, bytes], use_reserve: bool) -> None:
+        try:
+            self._files.write(records)
+        except OSError as error:
+            self._files.delete(records)
+            if error.errno != errno.ENOSPC or use_reserve:
+                raise
+            raise ReadOnly(f"the disk of {self._folder} is full; {MAKE_ROOM}") from error
+
+    def accepts_deletes(self) -> bool:
+        try:
+            self._check_room(0)
+        except ReadOnly:
+            return False
+        return not self._broken
 
     def recover(self) -> None:
+        if self._broken:
+            self._check_room(0)
+            self._reopen()
         self._check_room(self._reserve_bytes + REOPENING_BYTES)
-        if not self._broken:
-            return
+
+    def _reopen(self) -> None:
         if self._broken.startswith("Corruption"):  # it would open, and soon fail again
             raise ReadOnly(
                 f"{self.title} in {self._folder} is damaged ({self._broken}): stop the node, move "
                 "the folder away and start the node; it copies its data from the other nodes"
             )
+        if self._free_bytes() < REOPENING_BYTES:
+            raise ReadOnly(f"{self._lacks(REOPENING_BYTES)}; make room there")
         self._probe()
-        with self._opening:
+        with self._tidying:
             self._close_database()
             try:
                 self._open()
-            except EngineError as error:
+                self._open_ledger(recount=self.records_lost)
+            except (EngineError, OSError) as error:
                 raise NodeFailed(
                     f"{self.title} in {self._folder} can't be opened again: {error}"
                 ) from error
             self._broken = ""
 
+    def tidy(self) -> bool:
+        """Upgrade a slice of old data, or compact one."""
+        with self._tidying, contextlib.suppress(ReadOnly, EngineError):  # commits report these
+            if not (self._is_closed or self._broken):
+                return self._upgrade() if self._ledger.is_upgrading else self._free_dead_space()
+        return False
+
+    def _upgrade(self) -> bool:
+        with self._writing:
+            # A record that has moved takes its space twice, until the next compaction.
+            self._apply(self._ledger.upgrade(move=self._space() == "ok"), use_reserve=True)
+        if not self._ledger.is_upgrading:
+            log.info("the data in %s has been upgraded", self._folder)
+        return True
+
+    def _free_dead_space(self) -> bool:
+        compaction, dead_bytes = self._compaction, self._ledger.totals.dead_bytes
+        if self._free_bytes() < REOPENING_BYTES:  # it writes new files before it deletes old ones
+            return False
+        keys = compaction.next_slice(dead_bytes, self._database_bytes(), self.partition_bytes())
+        if keys is None:
+            return False
+        self._compact(*keys)
+        if compaction.has_ended:
+            with self._writing:
+                change = self._ledger.change([])
+                change.totals.dead_bytes -= compaction.dead_bytes
+                self._apply(change, use_reserve=True)
+        return not compaction.has_ended
+
     def close(self) -> None:
-        self._close_database()
+        with self._tidying:
+            self._is_closed = True
+            self._close_database()
 
     def _unreadable(self, reason: str) -> CorruptData:
         return CorruptData(f"{self.title} in {self._folder} can't read its data: {reason}")
@@ -161,17 +264,40 @@ class LocalDisk(ABC):
     # Disk space ----------------------------------------------------------------------------------
 
     def _check_room(self, needed_bytes: int) -> None:
-        """Raise `ReadOnly` if less is free. Takes a few microseconds, much less than a commit."""
+        """Raise `ReadOnly` if less is free, or too little even for a delete. Takes
+        a few microseconds, much less than a commit."""
         room = os.statvfs(self._folder)
         if room.f_flag & os.ST_RDONLY:
             raise ReadOnly(f"the disk of {self._folder} is read-only")
         free_bytes = room.f_bavail * room.f_frsize
+        if free_bytes < min(LAST_BYTES, self._reserve_bytes):
+            lacks = self._lacks(max(needed_bytes, LAST_BYTES))
+            raise ReadOnly(f"{lacks}; even deletes need more: make room there")
         if free_bytes < needed_bytes:
-            raise ReadOnly(
-                f"the disk of {self._folder} is full: {_mib(free_bytes)} are free, "
-                f"{_mib(needed_bytes)} are needed (reserve_mb = {self._reserve_bytes >> 20}); "
-                "make room there"
-            )
+            raise ReadOnly(f"{self._lacks(needed_bytes)}; {MAKE_ROOM}")
+
+    def _lacks(self, needed_bytes: int) -> str:
+        return (
+            f"the disk of {self._folder} is full: {_mib(self._free_bytes())} are free, "
+            f"{_mib(needed_bytes)} are needed (reserve_mb = {self._reserve_bytes >> 20})"
+        )
+
+    def _free_bytes(self) -> int:
+        return shutil.disk_usage(self._folder).free
+
+    def _space(self) -> Space:
+        total_bytes, _, free_bytes = shutil.disk_usage(self._folder)
+        if free_bytes < self._reserve_bytes:
+            return "full"
+        low_bytes = min(max(LOW_SHARE * total_bytes, LOW_BYTES[0]), LOW_BYTES[1])
+        return "low" if free_bytes < self._reserve_bytes + low_bytes else "ok"
+
+    def _database_bytes(self) -> int:
+        size_bytes = 0
+        for path in self._folder.iterdir():
+            with contextlib.suppress(FileNotFoundError):  # the engine has just deleted it
+                size_bytes += path.stat().st_size
+        return size_bytes
 
     def _probe(self) -> None:
         """Check that files can be written, before the engine closes the ones that it has open."""
@@ -186,6 +312,18 @@ class LocalDisk(ABC):
             raise ReadOnly(f"the disk of {self._folder} rejects writes: {error}") from error
 
     # Opening -------------------------------------------------------------------------------------
+
+    def _check_format(self) -> None:
+        with contextlib.suppress(CorruptData):
+            if (found := self._get(FORMAT_KEY)) not in (None, FORMAT):
+                self._close_database()
+                raise NodeFailed(f"{self._folder} can't be opened: {found.decode()}")
+
+    def _open_ledger(self, *, recount: bool) -> None:
+        """Read the accounts, and delete the files that a crash has left."""
+        self._ledger = Ledger(self._get, self._scan, self._files, recount=recount)
+        self._compaction = Compaction()
+        self._ledger.delete_released()
 
     def _open_or_replace(self) -> None:
         try:
@@ -236,6 +374,17 @@ class LocalDisk(ABC):
 
 DATA_SUFFIXES = (".ldb", ".sst", ".log")
 """Suffixes of an engine's sorted files and logs."""
+MAKE_ROOM = "delete files or keys, or make room there"
+
+
+def _resolved(key: bytes, stored: bytes, read: Callable[[Reference], bytes]) -> bytes:
+    """A value of the database, with `read` applied if it is a reference."""
+    reference = reference_in(stored) if key.startswith(RECORD_KEYS) else None
+    return read(reference) if reference else stored
+
+
+def _outline_of(reference: Reference) -> bytes:
+    return reference.outline
 
 
 def _mib(size_bytes: int) -> str:

@@ -3,6 +3,9 @@
 record := CRC-32 of body, 4 bytes big-endian | body
 body   := msgpack array [actor, [context, [version, ...]]]
 version := msgpack array [[actor, counter], value, written_at, expires_at]
+
+The *outline* of a record is the same with b"" for each value. A disk keeps the outlines of large
+records in its database, for readers that need only the versions.
 """
 
 import zlib
@@ -10,7 +13,7 @@ import zlib
 import msgspec
 
 from dynamo.errors import UNDECODABLE, CorruptData
-from dynamo.values.versions import Siblings
+from dynamo.values.versions import Siblings, Version
 
 
 class Copy(msgspec.Struct, frozen=True, array_like=True):
@@ -49,6 +52,24 @@ def siblings_in(record: bytes) -> Siblings | None:
         return decode(record).siblings
     except CorruptData:
         return None
+
+
+def outline(record: bytes) -> bytes:
+    """The outline of `record`; b"", which is corrupt too, if the record is corrupt."""
+    try:
+        copy = decode(record)
+    except CorruptData:
+        return b""
+    return encode(Copy(copy.actor, without_values(copy.siblings)))
+
+
+def without_values(siblings: Siblings) -> Siblings:
+    """`siblings` with b"" for each value; tombstones stay tombstones."""
+    blanked = [
+        Version(dot, None if value is None else b"", written_at, expires_at)
+        for dot, value, written_at, expires_at in siblings.versions
+    ]
+    return Siblings(siblings.context, tuple(blanked))
 
 
 def seal(body: bytes) -> bytes:

@@ -8,7 +8,6 @@ other thread continues to serve.
 import contextlib
 import time
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from weakref import WeakSet
 
 import rocksdict
@@ -16,27 +15,24 @@ from rocksdict import DBRecoveryMode, Rdict, WriteBatch
 
 from dynamo.disk.contract import Write
 from dynamo.disk.local import WRITE_BUFFER_BYTES, EngineCorrupt, EngineError, LocalDisk
-from dynamo.disk.sorted_file_index import SortedFileIndex, read_index
 
 RETRY_S = 0.002
 """Interval between attempts to write while RocksDB rejects writes because it must compact first."""
 STALL_TIMEOUT_S = 60.0
-FILES_S = 1.0
-"""Maximum age of the list of sorted files from which sizes are estimated."""
 
 
 class RocksDisk(LocalDisk):
     engine = "rocksdb"
     title = "RocksDB"
 
-    def get(self, key: bytes) -> bytes | None:
+    def _get(self, key: bytes) -> bytes | None:
         try:
             value: bytes | None = self._db.get(key)
         except Exception as error:  # rocksdict has no class of its own for RocksDB's errors
             raise self._unreadable(str(error)) from error
         return value
 
-    def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def _scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
         scan = _Scan(self._db, start, stop)
         self._scans.add(scan)
         while (item := scan.next_item()) is not None:
@@ -44,8 +40,13 @@ class RocksDisk(LocalDisk):
         if scan.error:
             raise self._unreadable(scan.error)
 
-    def _stored_bytes(self, start: bytes, stop: bytes) -> int:
-        return self._sorted_files.size(start, stop)
+    def _compact(self, start: bytes, stop: bytes) -> None:
+        options = rocksdict.CompactOptions()
+        options.set_exclusive_manual_compaction(False)  # or writes would soon wait for it
+        try:
+            self._db.compact_range(start, stop, options)
+        except Exception as error:
+            raise EngineError(str(error)) from error
 
     def _write(self, writes: Sequence[Write], *, sync: bool) -> None:
         if writes:
@@ -86,7 +87,6 @@ class RocksDisk(LocalDisk):
         self._write_options = rocksdict.WriteOptions()
         self._write_options.no_slowdown = True
         self._scans: WeakSet[_Scan] = WeakSet()
-        self._sorted_files = _SortedFiles(self._db, self._folder)
 
     def _close_database(self) -> None:
         for scan in list(self._scans):  # an open scan keeps the database open and locked
@@ -95,27 +95,6 @@ class RocksDisk(LocalDisk):
         self._db.cancel_all_background(True)
         with contextlib.suppress(Exception):  # it reports that the log was not written out
             self._db.close()
-
-
-class _SortedFiles:
-    """The indexes of all sorted files. A file never changes, so each is read once."""
-
-    def __init__(self, db: Rdict, folder: Path) -> None:
-        self._db = db
-        self._folder = folder
-        self._indexes: dict[str, SortedFileIndex] = {}
-        self._list_at = 0.0
-
-    def size(self, start: bytes, stop: bytes) -> int:
-        """Estimated size of the keys with start <= key < stop and their values."""
-        if time.monotonic() >= self._list_at:
-            self._list_at = time.monotonic() + FILES_S
-            names = [file["name"].lstrip("/") for file in self._db.live_files()]
-            known = self._indexes
-            self._indexes = {
-                name: known.get(name) or read_index(self._folder / name) for name in names
-            }
-        return sum(index.size(start, stop) for index in self._indexes.values())
 
 
 class _Scan:
@@ -167,7 +146,6 @@ def _options(*, create: bool, strict: bool) -> rocksdict.Options:
     """The same options as in `dynamo.disk.leveldb`, for the same reasons."""
     table = rocksdict.BlockBasedOptions()
     table.set_bloom_filter(10, False)
-    table.set_format_version(2)  # the newest whose index `sorted_file_index` can read
     options = rocksdict.Options(raw_mode=True)
     options.create_if_missing(create)
     options.set_block_based_table_factory(table)

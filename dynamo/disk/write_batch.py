@@ -1,5 +1,7 @@
 """The writes of one step of the node, for one commit. Reads of the same step see them."""
 
+from collections.abc import Callable
+
 from dynamo.disk.contract import Disk, Write
 
 
@@ -8,21 +10,31 @@ class WriteBatch:
 
     `get` returns staged values. Scans read only the disk, which is enough for listings: no staged
     write has been acknowledged yet. With `read_only` all writes are dropped; callers check it
-    before they acknowledge one.
+    before they acknowledge one. If the disk is `full`, writes go to its reserve; callers then add
+    no values.
     """
 
-    def __init__(self, disk: Disk, *, read_only: bool = False) -> None:
+    def __init__(self, disk: Disk, *, read_only: bool = False, full: str = "") -> None:
         self.disk = disk
         self.read_only = read_only
+        self.full = full
+        """Why the disk accepts only deletes; "" if it has room."""
         self.read_bytes = 0
-        """Number of bytes that `get` has read from the disk."""
+        """Number of bytes read from the disk."""
         self._staged: dict[bytes, bytes | None] = {}
         self._sync = False
 
     def get(self, key: bytes) -> bytes | None:
+        return self._read(key, self.disk.get)
+
+    def outline(self, key: bytes) -> bytes | None:
+        """As `get`, but a large record may lack its values: see `Disk.outline`."""
+        return self._read(key, self.disk.outline)
+
+    def _read(self, key: bytes, read: Callable[[bytes], bytes | None]) -> bytes | None:
         if key in self._staged:
             return self._staged[key]
-        value = self.disk.get(key)
+        value = read(key)
         if value is not None:
             self.read_bytes += len(value)
         return value

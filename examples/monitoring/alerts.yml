@@ -8,17 +8,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           action: "`mapreduce up` on its host starts it again; its log says why it ended."
+      - alert: DiskFull
+        expr: dynamo_disk_space{state="full"} == 1
+        annotations:
+          summary: "The disk of the node at {{ $labels.instance }} is full: it accepts only deletes"
+          action: "Delete files or keys, or make room there. It accepts writes again by itself."
       - alert: NodeReadOnly
-        expr: dynamo_read_only == 1
+        expr: dynamo_read_only == 1 unless ignoring (state) dynamo_disk_space{state="full"} == 1
         annotations:
           summary: "The node at {{ $labels.instance }} rejects writes"
           action: "`dynamo status` has the reason. It accepts writes again as soon as its disk does."
       - alert: DiskNearlyFull
-        expr: dynamo_disk_free_bytes < 5e9
+        expr: dynamo_disk_free_bytes < 5e9 or dynamo_disk_free_bytes and ignoring (state) dynamo_disk_space{state="low"} == 1
         for: 5m
         annotations:
           summary: "The node at {{ $labels.instance }} has {{ $value | humanize1024 }}B of free space"
-          action: "Free some, or add a node with `dynamo join`."
+          action: "Delete files or keys, make room there, or add a node with `dynamo join`."
       - alert: HintsUndelivered
         expr: dynamo_hint_age_seconds > 600
         annotations:

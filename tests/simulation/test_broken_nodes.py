@@ -299,9 +299,9 @@ class Resurrects(BrokenReplicaNode):
 class TrustingReplica(Replica):
     """Ignores checksums."""
 
-    def _load(self, key: str) -> Copy:
+    def _load(self, key: str, blind_count: int = 0) -> Copy:
         try:
-            return super()._load(key)
+            return super()._load(key, blind_count)
         except CorruptData:
             stored = self._staging.get(copy_key(self._view.partition_of(key), key)) or b""
             right = zlib.crc32(stored[4:]).to_bytes(4, "big")

@@ -8,6 +8,7 @@ next step (group commit).
 If a commit fails, the memory of the node is ahead of its disk, but nothing of that has been
 acknowledged. The driver replaces the `Node`, not the process: it loads a read-only one from the
 disk and gives it all unanswered requests. It does the same when the disk accepts writes again.
+If the disk is only full, the read-only node still deletes, and its commits use the disk's reserve.
 """
 
 import logging
@@ -15,6 +16,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import count
 from typing import Any, TypeVar
 
@@ -67,6 +69,10 @@ OWN = "own-"
 """The senders of this server's own requests begin with this: no client's metrics count them."""
 POLL_S = 2.0
 """How often a read-only disk is checked for accepting writes again."""
+TIDY_S = 2.0
+"""How often the disk is asked whether it has work of its own."""
+TIDY_PAUSE_S = 0.02
+"""Pause between two slices of that work, for commits."""
 
 Result = TypeVar("Result")
 
@@ -143,19 +149,30 @@ class NodeLoop:
 
         Raises `NodeFailed` if the disk can't be read, or if the cluster is not the configured one.
         """
-        while not self._stopping:
-            self._inbox.wait(self._until_wake())
-            if time.monotonic() >= self._poll_at:
-                self._poll_disk()
-            step = self.node.step(self._next_envelopes(), time.monotonic(), time.time())
-            self._send(step.before_commit)
-            if self._committed(step):
-                self._send(step.after_commit)
-            if self.node.gossip.incompatible:
-                raise NodeFailed(self.node.gossip.incompatible)
-            if not self._settled.ready() and self.node.gossip.settled:
-                self._settled.set(None)
-            self._state_log.check(self.node, self.metrics.refused, time.monotonic())
+        tidying = gevent.spawn(self._tidy_disk)
+        try:
+            while not self._stopping:
+                self._step()
+        finally:
+            tidying.kill()
+
+    def _step(self) -> None:
+        self._inbox.wait(self._until_wake())
+        if time.monotonic() >= self._poll_at:
+            self._poll_disk()
+        step = self.node.step(self._next_envelopes(), time.monotonic(), time.time())
+        self._send(step.before_commit)
+        if self._committed(step):
+            self._send(step.after_commit)
+        if self.node.gossip.incompatible:
+            raise NodeFailed(self.node.gossip.incompatible)
+        if not self._settled.ready() and self.node.gossip.settled:
+            self._settled.set(None)
+        self._state_log.check(self.node, self.metrics.refused, time.monotonic())
+
+    def _tidy_disk(self) -> None:
+        while True:
+            gevent.sleep(TIDY_PAUSE_S if _in_thread(self._disk.tidy) else TIDY_S)
 
     def _next_envelopes(self) -> Iterator[Envelope]:
         """Envelopes from the inbox, up to the limits of one step."""
@@ -192,7 +209,8 @@ class NodeLoop:
         try:
             if step.writes:
                 began = time.monotonic()
-                _in_thread(lambda: self._disk.commit(step.writes, sync=step.sync))
+                commit = partial(self._disk.commit, use_reserve=bool(self.node.read_only))
+                _in_thread(lambda: commit(step.writes, sync=step.sync))
                 self.metrics.committed(len(step.writes), began)
         except ReadOnly as error:
             log.warning("node %s is read-only: %s", self.node.name, error)
@@ -202,12 +220,14 @@ class NodeLoop:
         return True
 
     def _poll_disk(self) -> None:
-        """Replace the node if its disk accepts writes again."""
+        """Replace the node if its disk accepts writes again, or at least deletes."""
         try:
             _in_thread(self._disk.recover)
         except ReadOnly as error:
             log.debug("node %s is still read-only: %s", self.node.name, error)
             self._poll_at = time.monotonic() + POLL_S
+            if not self.node.read_only and self._disk.accepts_deletes():
+                self._replace_node(f"{self.node.name} is read-only: {error}")
         else:
             log.warning("node %s accepts writes again", self.node.name)
             self._poll_at = math.inf
@@ -229,7 +249,7 @@ class NodeLoop:
             **own,
             **self._state_log.status(now),
             **self.metrics.status(now),
-            **self._resources.status(own["ring"]["partitions"]),
+            **self._resources.status(own["ring"]["partitions"], bool(self.node.read_only)),
             "queues": self._queues(),
             "handled": dict(self.handled),
             "protocol": wire.VERSION[0],

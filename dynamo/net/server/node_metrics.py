@@ -3,8 +3,9 @@ the durations, which are counted from the start of the node and not for the last
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any
+from typing import Any, get_args
 
+from dynamo.disk.contract import Space
 from dynamo.net.server.exporter import Metric
 from dynamo.net.server.loop import NodeLoop
 from dynamo.net.server.metrics import REQUESTS
@@ -82,6 +83,12 @@ METRICS = (
         "dynamo_disk_free_bytes",
         "Free space on the disk of the node's data.",
         lambda s: s["disk"]["free_bytes"],
+    ),
+    _gauge(
+        "dynamo_disk_space",
+        "1 for the state of that disk: ok, low, or full, when the node accepts only deletes.",
+        lambda s: {state: s["disk"]["space"] == state for state in get_args(Space)},
+        "state",
     ),
     # The cluster, as this node sees it
     _gauge(

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from gevent.hub import get_hub
 
-from dynamo.disk.contract import Disk, copy_range
+from dynamo.disk.contract import Disk
 
 REFRESH_S = 5.0
 """Maximum age of the disk's figures: computing them reads the size of each of its files."""
@@ -23,18 +23,22 @@ class Resources:
         self._disk_status: dict[str, Any] = {}
         self._refresh_at = 0.0
 
-    def status(self, partitions: int) -> dict[str, Any]:
-        """The figures in plain values. Blocks its greenlet while it measures the disk."""
+    def status(self, partitions: int, is_full: bool) -> dict[str, Any]:
+        """The figures in plain values. Blocks its greenlet while it measures the disk.
+
+        A disk that has become full stays so until some more than its reserve is free: `is_full`.
+        """
         if time.monotonic() >= self._refresh_at:
             self._refresh_at = time.monotonic() + REFRESH_S
             usage = get_hub().threadpool.apply(self._disk.usage)
-            sizes = [self._disk.size(*copy_range(p, "", "")) for p in range(partitions)]
+            sizes = self._disk.partition_bytes()
             self._disk_status = {
                 "engine": self._disk.engine,
                 **usage._asdict(),
-                "partition_bytes": sizes,
+                "partition_bytes": [sizes.get(partition, 0) for partition in range(partitions)],
             }
-        return {"disk": self._disk_status, "process": self._process()}
+        disk = {**self._disk_status, "space": "full"} if is_full else self._disk_status
+        return {"disk": disk, "process": self._process()}
 
     def _process(self) -> dict[str, Any]:
         used = resource.getrusage(resource.RUSAGE_SELF)

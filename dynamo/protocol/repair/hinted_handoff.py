@@ -43,7 +43,7 @@ class HintedHandoff(Requester):
         """Owner -> number of hints that it has acknowledged since this node started."""
         self.refusals: dict[str, str] = {}
         """Owner -> why it refused the last hint that was sent to it."""
-        for disk_key, stored in until_corrupt(node.staging.disk.scan(*HINTS)):
+        for disk_key, stored in until_corrupt(node.staging.disk.outlines(*HINTS)):
             self._count(owner_and_key_of_hint(disk_key)[0], record.siblings_in(stored))
         self._sent: dict[int, tuple[str, bytes, bytes]] = {}
         """Unacknowledged deliveries: request id -> owner, disk key and record of the hint."""

@@ -203,7 +203,7 @@ class OwnershipHandoff(Requester):
         if first == stop:
             return None
         try:
-            copies = self._staging.disk.scan(*copies_range(first, stop))
+            copies = self._staging.disk.outlines(*copies_range(first, stop))
             return next((partition_of(disk_key) for disk_key, _ in copies), None)
         except CorruptData:  # a scan of each partition gets past the corrupt data
             return next((p for p in range(first, stop) if next(self._copies(p), None)), None)
@@ -242,14 +242,18 @@ class OwnershipHandoff(Requester):
         the hash trees do not include them."""
         sent: list[Envelope] = []
         empty = True
-        for disk_key, stored in islice(self._copies(partition), DROP_BATCH):
+        for disk_key, outline in islice(self._copies(partition), DROP_BATCH):
             empty = False
-            siblings = record.siblings_in(stored)
-            if self._is_member and siblings is not None and versions.is_ephemeral(siblings):
+            if self._staging.changes(disk_key):  # the next slice has it as it is now
+                continue
+            siblings = record.siblings_in(outline)
+            is_sent = self._is_member and siblings is not None and versions.is_ephemeral(siblings)
+            stored = (self._staging.get(disk_key) or b"") if is_sent else b""
+            if is_sent and (siblings := record.siblings_in(stored)) is not None:
                 sent += self._send_copy(disk_key, stored, key_of_copy(disk_key), siblings)
                 if len(sent) >= self._settings.handoff_batch:
                     break
-            elif self._staging.get(disk_key) == stored:
+            else:
                 self._drop_copy(disk_key)
         if empty:
             self._dropping = None
@@ -266,8 +270,8 @@ class OwnershipHandoff(Requester):
         self.dropped += 1
 
     def _copies(self, partition: int) -> Iterator[tuple[bytes, bytes]]:
-        """The disk keys and records of a partition, up to the first corrupt data."""
-        return until_corrupt(self._staging.disk.scan(*copy_range(partition, "", "")))
+        """The disk keys and outlines of a partition, up to the first corrupt data."""
+        return until_corrupt(self._staging.disk.outlines(*copy_range(partition, "", "")))
 
     # Undeliverable hints -------------------------------------------------------------------------
 

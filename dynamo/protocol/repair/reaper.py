@@ -189,7 +189,7 @@ class Reaper(Requester):
         """Add a key to `check` if it is due for a check, or to `reap` if it can be reaped."""
         if not self._has_expired(entry.deleted_at):
             return
-        copy = self._replica.read(key)
+        copy = self._replica.read_outline(key)
         if copy is None:
             return
         digest = digest_of(copy)
@@ -201,7 +201,7 @@ class Reaper(Requester):
     def _begin_check(self, partition: int, items: dict[str, bytes], now: float) -> list[Envelope]:
         """Ask all members, including this node, whether these keys can be reaped."""
         id, me = self._next_id(), self._view.me
-        copies = {key: self._replica.read(key) or EMPTY for key in items}
+        copies = {key: self._replica.read_outline(key) or EMPTY for key in items}
         expire_at = {key: at for key, copy in copies.items() if (at := expires_at(copy))}
         request = CheckTombstones(
             id, self._view.table.ring_version, partition, tuple(items.items()), expire_at
@@ -233,7 +233,7 @@ class Reaper(Requester):
     def _record_check(self, partition: int, key: str, digest: bytes, now: float) -> None:
         """Store that a check of `key` by all members has succeeded."""
         entry = self._tombstones.look_up(partition, key)
-        copy = self._replica.read(key)
+        copy = self._replica.read_outline(key)
         if entry is None or copy is None or digest_of(copy) != digest:
             return
         again = entry.incarnation == self._incarnation and entry.digest == digest
@@ -279,7 +279,7 @@ class Reaper(Requester):
         return not at or at + self._settings.clock_slack_s <= self._wall()
 
     def _can_reap(self, key: str, digest: bytes, is_owner: bool) -> bool:
-        copy = self._replica.read(key)
+        copy = self._replica.read_outline(key)
         if copy is None or self._hints.has_hint(key):
             return False
         return digest_of(copy) == digest if is_owner else not copy.context
@@ -296,7 +296,7 @@ class Reaper(Requester):
             return 0
         dropped = 0
         for key, digest in request.items:
-            copy = self._replica.read(key)
+            copy = self._replica.read_outline(key)
             if copy is not None and copy.context and digest_of(copy) == digest:
                 self._replica.drop(key)
                 dropped += 1

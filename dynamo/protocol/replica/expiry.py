@@ -87,7 +87,7 @@ class Expiry:
 
     def _drop_if_due(self, disk_key: bytes, due_by: float) -> None:
         try:
-            stored = self._staging.get(disk_key)
+            stored = self._staging.outline(disk_key)
             siblings = record.decode(stored).siblings if stored is not None else versions.EMPTY
         except CorruptData:
             return  # the next read or scrub finds it and starts its repair

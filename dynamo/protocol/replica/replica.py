@@ -45,7 +45,8 @@ from dynamo.protocol.replica.expiry import Expiry
 from dynamo.protocol.replica.tombstones import Tombstones
 from dynamo.protocol.replica.trees import Trees
 from dynamo.values import versions
-from dynamo.values.versions import Siblings, Version
+from dynamo.values.contexts import BLIND, clock_count, newest_blind
+from dynamo.values.versions import Siblings
 
 NO_COPY = Copy("", versions.EMPTY)
 BATCH_BYTES = 4 << 20
@@ -112,6 +113,13 @@ class Replica:
         except CorruptData:
             return None
 
+    def read_outline(self, key: str) -> Siblings | None:
+        """As `read`, but large values may be b"", and are not read."""
+        try:
+            return self._decoded(key, self._staging.outline).siblings
+        except CorruptData:
+            return None
+
     def read_first(self, keys: Iterable[str]) -> tuple[Siblings, ...] | None:
         """The copies of the first of `keys`: as many as fit one reply, and none from a corrupt copy
         on. None if the first copy is corrupt."""
@@ -136,7 +144,7 @@ class Replica:
         large to send. Then nothing has changed.
         """
         items = {item.key: item for item in put.items}.values()
-        before = [self._load(item.key) for item in items]
+        before = [self._load(item.key, _blind_count(item, put)) for item in items]
         overtakers = [self._overtakers(copy, item, put) for copy, item in zip(before, items)]
         after = [
             copy if newer and put.first_try else self._updated(copy, item, put)
@@ -189,15 +197,15 @@ class Replica:
         """Merge another replica's copy into the local one. `stored` is its record, if it was sent.
 
         Does nothing if the copy is ephemeral and expired, so that this node may have dropped it, or
-        if this node is not a member. Returns the local copy that it was merged with, if any. Raises
-        `CorruptData` if the local copy is corrupt.
+        if this node is not a member. Returns the local copy that it was merged with, if any,
+        perhaps without its values. Raises `CorruptData` if the local copy is corrupt.
         """
         if (
             versions.droppable_at(siblings) <= self._wall()
             or self._view.me not in self._view.members
         ):
             return None
-        copy, received = self._load(key), siblings
+        copy, received = self._load(key, newest_blind(siblings.context)), siblings
         if copy is NO_COPY:
             self._stage(key, Copy("", received), durable, stored=stored)
             return None
@@ -206,6 +214,13 @@ class Replica:
         if durable or siblings != copy.siblings:
             self._stage(key, Copy(copy.actor, siblings), durable, copy.siblings)
         return copy.siblings
+
+    def has_room_for(self, key: str, siblings: Siblings) -> bool:
+        """False if the disk is full, and merging `siblings` would add a value to it."""
+        if not self._staging.full:
+            return True
+        context = (self.read_outline(key) or versions.EMPTY).context
+        return all(v.value is None or versions.knows(context, v) for v in siblings.versions)
 
     def replace_corrupt(self, key: str, siblings: Siblings) -> None:
         """Replace a corrupt copy by `siblings`, the merged copy of the other replicas."""
@@ -241,14 +256,17 @@ class Replica:
         return ListCopiesReply(0, tuple(copies[:limit]), more, epoch, filling=gaps)
 
     def on_store(self, envelope: Envelope) -> Iterable[Envelope]:
-        """Handle `StoreCopies` without a hint. A corrupt local copy does not keep the others from
-        being merged."""
+        """Handle `StoreCopies` without a hint. A copy that is refused, because the local one is
+        corrupt or the disk is full, does not keep the others from being merged."""
         request: StoreCopies = envelope.message  # type: ignore[assignment]
         overtakers: list[Overtaker] = []
-        corrupt = False
+        corrupt = full = False
         for key, stored in request.copies:
             try:
                 siblings = record.decode(stored).siblings
+                if not self.has_room_for(key, siblings):
+                    full = True
+                    continue
                 local = self.merge(key, siblings, request.durable, stored)
             except CorruptData:
                 corrupt = True
@@ -259,6 +277,8 @@ class Replica:
                 )
                 if newer:
                     overtakers += self._arrivals.report(key, newer, request.written_at)
+        if full:
+            return envelope.refuse(ErrorReason.READ_ONLY, self._staging.full)
         if corrupt:
             return envelope.refuse(ErrorReason.CORRUPT)
         return [envelope.reply(StoreCopiesReply(request.id, overtakers=tuple(overtakers)))]
@@ -282,7 +302,7 @@ class Replica:
     def _scan(self, prefix: str, after: str) -> Iterator[CopySummary]:
         disk = self._staging.disk
         partitions = [
-            disk.scan(*copy_range(partition, prefix, after))
+            disk.outlines(*copy_range(partition, prefix, after))
             for partition in range(self._view.partitions)
             if self._bootstrap.is_complete(partition)
         ]
@@ -294,11 +314,20 @@ class Replica:
                 self._gaps.add(self._view.partition_of(key))
                 self._report_corrupt(key)
                 continue
-            yield CopySummary(key_of_copy(disk_key), _without_values(siblings))
+            yield CopySummary(key_of_copy(disk_key), record.without_values(siblings))
 
-    def _load(self, key: str) -> Copy:
+    def _load(self, key: str, blind_count: int = 0) -> Copy:
+        """The copy of `key`. If a blind write with `blind_count` is about to replace all of it, its
+        large values are not read: to delete a file takes no reading of it."""
+        if blind_count:
+            copy = self._decoded(key, self._staging.outline)
+            if copy is NO_COPY or _needs_no_values(copy.siblings, blind_count):
+                return copy
+        return self._decoded(key, self._staging.get)
+
+    def _decoded(self, key: str, read: Callable[[bytes], bytes | None]) -> Copy:
         try:
-            stored = self._staging.get(copy_key(self._view.partition_of(key), key))
+            stored = read(copy_key(self._view.partition_of(key), key))
             return NO_COPY if stored is None else record.decode(stored)
         except CorruptData:
             self._report_corrupt(key)
@@ -351,9 +380,15 @@ def _deletes_only_ephemeral(siblings: Siblings, item: Item) -> bool:
     return versions.join([siblings.context, item.context or {}]) == siblings.context
 
 
-def _without_values(siblings: Siblings) -> Siblings:
-    blanked = [
-        Version(dot, None if value is None else b"", written_at, expires_at)
-        for dot, value, written_at, expires_at in siblings.versions
-    ]
-    return Siblings(siblings.context, tuple(blanked))
+def _blind_count(item: Item, put: Put) -> int:
+    """The `clock_count` of a blind write; 0 for one with a context."""
+    return clock_count(item.value, put.written_at) if item.context is None else 0
+
+
+def _needs_no_values(outline: Siblings, blind_count: int) -> bool:
+    """True if `outline` lacks no value that is needed to apply a blind write. Other versions than
+    blind ones are recognized by their values."""
+    if all(version.value != b"" for version in outline.versions):
+        return True
+    is_blind = all(version.dot.actor.startswith(BLIND) for version in outline.versions)
+    return is_blind and newest_blind(outline.context) < blind_count

@@ -9,17 +9,21 @@ from random import Random
 
 import pytest
 
+from dynamo.disk import record
 from dynamo.disk.contract import (
+    LARGE_BYTES,
     Disk,
     MemoryDisk,
     Write,
     copy_key,
     copy_range,
+    hint_key,
     key_of_copy,
 )
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed
 from tests.dynamo.disk.engines import ENGINES, engine_named
+from tests.dynamo.disk.records import record_of
 from tests.waiting import DEADLINE_S
 
 Reopen = Callable[[], Disk]
@@ -80,16 +84,36 @@ def test_the_last_write_of_a_key_in_a_batch_counts(disk: Disk) -> None:
     assert everything(disk) == [(b"b", b"2")]
 
 
-def test_the_size_of_a_range_is_about_what_it_holds(reopen: Reopen) -> None:
-    disk = reopen()
-    chance = Random(1)  # nothing that could be compressed
-    small = [Write(b"a%03d" % number, chance.randbytes(1_000)) for number in range(100)]
-    large = [Write(b"b%03d" % number, chance.randbytes(10_000)) for number in range(100)]
-    disk.commit(small + large, sync=True)
-    disk = reopen()  # LevelDB moves its log into a sorted file
-    assert disk.size(b"a", b"b") == pytest.approx(100_000, rel=0.2)
-    assert disk.size(b"b", b"c") == pytest.approx(1_000_000, rel=0.1)
-    assert disk.size(b"c", b"d") == 0
+def test_sizes_and_contents_are_those_of_a_dict_after_any_commits(reopen: Reopen) -> None:
+    disk, chance, expected = reopen(), Random(1), {}
+    keys = [copy_key(partition, name) for partition in (0, 3, 300) for name in "ab"]
+    for number in range(60):
+        writes = [
+            Write(key, None if size < 0 else chance.randbytes(size))
+            for key in chance.choices([*keys, hint_key("n2", "a")], k=3)
+            for size in [chance.choice([-1, -1, 0, 100, LARGE_BYTES - 1, LARGE_BYTES])]
+        ]
+        disk.commit(writes, sync=False)
+        expected = {k: v for k, v in {**expected, **dict(writes)}.items() if v is not None}
+        if number % 20 == 19:
+            disk = reopen()
+        assert dict(everything(disk)) == expected
+        for partition in (0, 3, 300):
+            mine = [key for key in expected if key.startswith(copy_key(partition, ""))]
+            size_bytes = sum(len(key) + len(expected[key]) for key in mine)
+            assert disk.partition_bytes().get(partition, 0) == size_bytes
+
+
+def test_outlines_have_the_versions_of_large_records_without_their_values(disk: Disk) -> None:
+    large, small = record_of(bytes(LARGE_BYTES)), record_of(b"small")
+    disk.commit([Write(copy_key(1, "a"), large), Write(copy_key(1, "b"), small)], sync=True)
+    outline = disk.outline(copy_key(1, "a"))
+    siblings = record.decode(large).siblings
+    assert record.decode(outline).siblings == siblings._replace(
+        versions=(siblings.versions[0]._replace(value=b""),)
+    )
+    assert [value for _, value in disk.outlines(*copy_range(1, "", ""))] == [outline, small]
+    assert (disk.get(copy_key(1, "a")), disk.outline(copy_key(1, "c"))) == (large, None)
 
 
 def test_usage_grows_with_what_is_kept(disk: Disk) -> None:

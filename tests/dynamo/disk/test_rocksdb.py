@@ -60,15 +60,3 @@ def test_a_scan_that_has_not_ended_keeps_no_disk_open(tmp_path: Path) -> None:
     rocksdb.RocksDisk(tmp_path / "n1").close()
     with pytest.raises(CorruptData, match="closed"):
         next(scan)
-
-
-def test_the_size_of_a_range_is_right_in_a_file_of_which_only_a_part_of_the_index_is_kept(
-    tmp_path: Path,
-) -> None:
-    disk = rocksdb.RocksDisk(tmp_path / "n1")
-    disk.commit([Write(b"%06d" % number, bytes(1000)) for number in range(5000)], sync=True)
-    disk.close()
-    disk = rocksdb.RocksDisk(tmp_path / "n1")  # writes the log out
-    assert disk.size(b"001000", b"002000") == pytest.approx(1_000_000, rel=0.1)
-    assert disk.size(b"", b"\xff") == pytest.approx(5_000_000, rel=0.1)
-    disk.close()

@@ -39,8 +39,8 @@ class WatchedDisk(MemoryDisk):
         super().commit([Write(INDEXED, b"0.0")], sync=True)  # a node has been on it before
         self.commits: list[tuple[int, bool]] = []
 
-    def commit(self, writes: Sequence[Write], *, sync: bool) -> None:
-        super().commit(writes, sync=sync)
+    def commit(self, writes: Sequence[Write], *, sync: bool, use_reserve: bool = False) -> None:
+        super().commit(writes, sync=sync, use_reserve=use_reserve)
         self.commits.append((len(writes), sync))
 
 
@@ -108,7 +108,7 @@ def test_copies_leave_before_the_commit_and_the_reply_after_it(
         copies = [Envelope("n1", "n2", StoreCopies(9, ()))] if done.writes else []
         return done._replace(envelopes=[*done.envelopes, *copies])
 
-    def committed(writes: Sequence[Write], *, sync: bool) -> None:
+    def committed(writes: Sequence[Write], *, sync: bool, use_reserve: bool) -> None:
         events.append("commit")
         commit(writes, sync=sync)
 

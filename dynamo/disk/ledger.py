@@ -1,0 +1,259 @@
+"""The accounts of a disk: which files its database names, and how large each partition is.
+
+They are in the database, and change in the same batch as the records. Scans don't return them.
+
+    0xff | b"totals"                 `Totals`, with a checksum
+    0xff | b"size" | partition       bytes of the partition's copies, 8 bytes big-endian
+    b"mscrubbed" | 0xff 0xff 0xff    `FORMAT`
+
+A commit has three steps. After a crash between any two, the totals say which files to delete:
+
+    1. write and sync the new files      left over: the numbers from `next_file` on
+    2. write and sync the batch          this is the commit
+    3. delete the files it has released  left over: those in `released`
+
+A database without totals is *upgraded* while it is in use: a walk over its records counts them, and
+moves the large ones to files.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from itertools import chain
+
+import msgspec
+
+from dynamo.disk import record
+from dynamo.disk.contract import COPIES, HINTS, LARGE_BYTES, RECORD_KEYS, Write, partition_of
+from dynamo.disk.value_files import MARK, Reference, ValueFiles, reference_in
+from dynamo.errors import UNDECODABLE, CorruptData
+
+OWN_KEYS = b"\xff"
+TOTALS = OWN_KEYS + b"totals"
+SIZE = OWN_KEYS + b"size"
+FORMAT_KEY = b"mscrubbed\xff\xff\xff"
+FORMAT = b"this data has format 2, which needs a newer release of dynamo-mapreduce: upgrade it"
+"""Releases that know no files would take each reference for a corrupt copy. They check no format,
+but read a number from this key before they write anything, and so end with this text."""
+
+ENTRIES_BYTES = 64
+"""About what the engine and the index store for a record, besides its key and its value."""
+SLICE_RECORDS = 1024
+SLICE_BYTES = 2 << 20
+"""One slice of an upgrade ends after this many records or bytes."""
+
+Get = Callable[[bytes], bytes | None]
+Scan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
+
+
+class Totals(msgspec.Struct, array_like=True):
+    next_file: int = 0
+    """No reference has this number or a higher one."""
+    file_bytes: int = 0
+    """Size of all files that are named."""
+    released: tuple[int, ...] = ()
+    """Files that are no longer named, and may still exist."""
+    dead_bytes: int = 0
+    """What was replaced or deleted in the database since `Compaction` last ran."""
+    counted_to: bytes = b""
+    """The sizes include the records before this key; `OWN_KEYS` unless it is being upgraded."""
+
+
+class Ledger:
+    """The accounts as of the last commit. `get` and `scan` read the database as it is.
+
+    With `recount`, or if they are missing or corrupt, the accounts begin anew.
+    """
+
+    def __init__(self, get: Get, scan: Scan, files: ValueFiles, *, recount: bool) -> None:
+        self.get = get
+        self.files = files
+        self._scan = scan
+        self.totals = Totals()
+        self.sizes: dict[int, int] = {}
+        """Partition -> size of its copies, with their keys."""
+        self.is_stored = not recount and self._load()
+        """False until the first commit of new accounts."""
+        if self.is_stored:
+            uncommitted = sorted(files.numbers(self.totals.next_file))
+            self.totals.released += tuple(uncommitted)
+            if uncommitted:
+                self.totals.next_file = uncommitted[-1] + 1
+        else:
+            self._begin_anew()
+
+    def _load(self) -> bool:
+        try:
+            sealed = self.get(TOTALS)
+            if sealed is None:
+                return False
+            totals = msgspec.msgpack.decode(record.unseal(sealed), type=Totals)
+            self.totals, self.sizes = totals, dict(self._stored_sizes())
+        except (CorruptData, *UNDECODABLE):
+            return False
+        return True
+
+    def _stored_sizes(self) -> Iterator[tuple[int, int]]:
+        for key, size in self._scan(SIZE, TOTALS):
+            yield int.from_bytes(key[len(SIZE) :], "big"), int.from_bytes(size, "big")
+
+    def _begin_anew(self) -> None:
+        """Compare the files with the references. If some can't be read, all files stay."""
+        existing = set(self.files.numbers())
+        self.totals.next_file = max(existing, default=-1) + 1
+        with suppress(CorruptData):
+            self.sizes = {partition: 0 for partition, _ in self._stored_sizes()}
+        with suppress(CorruptData):
+            if next(self._records(b""), None) is None:
+                self.totals.counted_to = OWN_KEYS
+            if existing:
+                for reference in filter(None, (reference_in(v) for _, v in self._records(b""))):
+                    existing.discard(reference.number)
+                    self.totals.file_bytes += reference.size_bytes
+                    self.totals.next_file = max(self.totals.next_file, reference.number + 1)
+                self.totals.released = tuple(existing)
+
+    def _records(self, first: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """The hints and copies from the key `first` on, as the database has them."""
+        ranges = (HINTS, COPIES)
+        return chain.from_iterable(self._scan(max(start, first), stop) for start, stop in ranges)
+
+    @property
+    def is_upgrading(self) -> bool:
+        return self.totals.counted_to != OWN_KEYS
+
+    def change(self, writes: Iterable[Write]) -> "Change":
+        """The change that applies `writes`."""
+        change = Change(self)
+        for key, value in dict(writes).items():
+            if key.startswith(RECORD_KEYS):
+                change.replace(key, value)
+            else:
+                change.writes.append(Write(key, value))
+        return change
+
+    def upgrade(self, *, move: bool) -> "Change":
+        """The change that counts the next slice of records. With `move` it also moves the large
+        ones to files; else they stay in the database, where they can be read as well."""
+        change, size_bytes = Change(self), 0
+        totals = change.totals
+        try:
+            for number, (key, stored) in enumerate(self._records(totals.counted_to)):
+                if number == SLICE_RECORDS or size_bytes >= SLICE_BYTES:
+                    return change
+                if move and len(stored) >= LARGE_BYTES and not reference_in(stored):
+                    change.replace(key, stored)
+                totals.counted_to = key + b"\x00"
+                change.count(key, _size(key, stored))
+                size_bytes += len(stored)
+        except CorruptData:
+            totals.counted_to = _next_partition(totals.counted_to)
+        else:
+            totals.counted_to = OWN_KEYS
+        return change
+
+    def accept(self, change: "Change") -> None:
+        """The batch of `change` has been committed."""
+        self.is_stored |= change.is_accounted
+        self.totals = change.totals
+        self.sizes.update(change.sizes)
+
+    def delete_released(self) -> None:
+        """The third step of a commit. If it fails, the next commit tries again."""
+        if self.totals.released:
+            with suppress(OSError):
+                self.files.delete(self.totals.released)
+                self.totals.released = ()
+
+
+class Change:
+    """One commit, divided between the files and the database. Making it changes nothing."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+        self.writes: list[Write] = []
+        self.files: dict[int, bytes] = {}
+        """The new files by number."""
+        self.totals = msgspec.structs.replace(ledger.totals)
+        self.sizes: dict[int, int] = {}
+        """The new sizes of the partitions that change."""
+
+    @property
+    def touches_files(self) -> bool:
+        """True if the batch must be synced: a file must not be deleted before its reference."""
+        return bool(self.files or self.totals.released)
+
+    @property
+    def is_accounted(self) -> bool:
+        """True if the accounts change."""
+        return bool(self.sizes) or self.totals != self._ledger.totals
+
+    def batch(self) -> list[Write]:
+        """What to write to the database."""
+        if not self.is_accounted:
+            return self.writes
+        accounts = [Write(TOTALS, record.seal(msgspec.msgpack.encode(self.totals)))]
+        sizes: Mapping[int, int] = self.sizes
+        if not self._ledger.is_stored:
+            accounts.append(Write(FORMAT_KEY, FORMAT))
+            sizes = self._ledger.sizes | self.sizes
+        for partition, size_bytes in sizes.items():
+            accounts.append(
+                Write(SIZE + partition.to_bytes(2, "big"), size_bytes.to_bytes(8, "big"))
+            )
+        return self.writes + accounts
+
+    def replace(self, key: bytes, value: bytes | None) -> None:
+        """Give `key` another record, or none."""
+        try:
+            old = self._ledger.get(key)
+        except CorruptData:
+            old = None
+        if old is not None:
+            reference = reference_in(old)
+            if reference and self._has(reference, value):
+                return  # a copy that was sent again
+            self._release(key, old, reference)
+        if value is not None:
+            self.count(key, len(key) + len(value))
+            if len(value) >= LARGE_BYTES or value.startswith(MARK):
+                value = self._new_file(value).encode()
+        self.writes.append(Write(key, value))
+
+    def count(self, key: bytes, size_bytes: int) -> None:
+        """Add to the size of a copy's partition, unless an upgrade will count that copy."""
+        if key < self.totals.counted_to and key.startswith(COPIES[0]):
+            partition = partition_of(key)
+            before = self.sizes.get(partition, self._ledger.sizes.get(partition, 0))
+            self.sizes[partition] = max(before + size_bytes, 0)
+
+    def _has(self, reference: Reference, value: bytes | None) -> bool:
+        if value is None or not value.startswith(reference.checksum):
+            return False
+        return self._ledger.files.read(reference) == value
+
+    def _release(self, key: bytes, old: bytes, reference: Reference | None) -> None:
+        self.count(key, -_size(key, old))
+        self.totals.dead_bytes += 2 * len(key) + len(old) + ENTRIES_BYTES
+        if reference:
+            self.totals.released += (reference.number,)
+            self.totals.file_bytes = max(self.totals.file_bytes - reference.size_bytes, 0)
+
+    def _new_file(self, value: bytes) -> Reference:
+        number = self.totals.next_file
+        self.files[number] = value
+        self.totals.next_file += 1
+        self.totals.file_bytes += len(value)
+        return Reference(number, len(value), value[:4], record.outline(value))
+
+
+def _size(key: bytes, stored: bytes) -> int:
+    reference = reference_in(stored)
+    return len(key) + (reference.size_bytes if reference else len(stored))
+
+
+def _next_partition(key: bytes) -> bytes:
+    """Where a walk continues that can't read what follows `key`."""
+    if key < COPIES[0]:
+        return COPIES[0]
+    following = partition_of(key.ljust(3, b"\x00")) + 1
+    return COPIES[0] + following.to_bytes(2, "big") if following < 1 << 16 else OWN_KEYS

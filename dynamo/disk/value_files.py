@@ -1,0 +1,145 @@
+"""Large records, each in a file of its own beside the database.
+
+An engine writes each value to its log, then to a sorted file, and again with every compaction. A
+file is written once, and its space is free as soon as it is deleted.
+
+    values/3/3075        file number 3075: the record, unchanged; 1,024 files share a folder
+
+    reference := MARK | number, 8 bytes | size, 8 bytes | first 4 bytes of the record | outline
+
+The database has the reference in place of the record. The first bytes of a record are its checksum,
+so a reference does not match another record's file. For outlines see `dynamo.disk.record`.
+
+Source: Lu and others, "WiscKey: Separating Keys from Values in SSD-conscious Storage" (2016). One
+file for each value, as in Garage, needs no garbage collection within files.
+"""
+
+import errno
+import os
+import struct
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+FOLDER = "values"
+FILES_PER_FOLDER = 1024
+OPEN_FILES = 64
+"""Files that are written before the first of them is synced."""
+MARK = b"\x00value file\x00"
+"""No record begins with this: the fifth byte of each is the start of a msgpack array."""
+
+_HEAD = struct.Struct(f">{len(MARK)}sQQ4s")
+
+
+class Reference(NamedTuple):
+    """What the database has of a record that is in a file."""
+
+    number: int
+    size_bytes: int
+    checksum: bytes
+    outline: bytes
+
+    def encode(self) -> bytes:
+        return _HEAD.pack(MARK, self.number, self.size_bytes, self.checksum) + self.outline
+
+
+def reference_in(stored: bytes) -> Reference | None:
+    """The reference in a value of the database; None if the value is the record itself.
+
+    >>> reference_in(Reference(7, 1 << 20, b"1234", b"").encode()).number, reference_in(b"small")
+    (7, None)
+    """
+    if not stored.startswith(MARK) or len(stored) < _HEAD.size:
+        return None
+    _, number, size_bytes, checksum = _HEAD.unpack_from(stored)
+    return Reference(number, size_bytes, checksum, stored[_HEAD.size :])
+
+
+class ValueFiles:
+    """The files of the database in `folder`. Without `fsync` nothing waits for the disk."""
+
+    def __init__(self, folder: Path, *, fsync: bool) -> None:
+        self._root = folder / FOLDER
+        self._fsync = fsync
+
+    def read(self, reference: Reference) -> bytes:
+        """The record; b"", which is a corrupt one, if its file is missing, unreadable or another.
+
+        An error would end a scan, although the records after this one can be read.
+        """
+        try:
+            with self._path(reference.number).open("rb", buffering=0) as file:
+                data = file.readall()
+        except OSError:
+            return b""
+        matches = len(data) == reference.size_bytes and data.startswith(reference.checksum)
+        return data if matches else b""
+
+    def write(self, records: Mapping[int, bytes]) -> None:
+        """Store records under their numbers, durably. Raises `OSError`, and may leave some."""
+        numbers = list(records)
+        folders = self._folders_of(numbers)
+        for folder in (self._root, *folders):
+            if not folder.is_dir():
+                folder.mkdir()
+                self._sync(folder.parent)
+        for start in range(0, len(numbers), OPEN_FILES):
+            self._write_together({n: records[n] for n in numbers[start : start + OPEN_FILES]})
+        for folder in folders:
+            self._sync(folder)
+
+    def _write_together(self, records: Mapping[int, bytes]) -> None:
+        with ExitStack() as stack:
+            files = [stack.enter_context(self._path(number).open("wb")) for number in records]
+            for file, record in zip(files, records.values()):
+                file.write(record)
+                file.flush()
+            if self._fsync:
+                for file in files:
+                    os.fsync(file.fileno())
+
+    def delete(self, numbers: Collection[int]) -> None:
+        """Delete files durably, and folders that become empty; missing ones are no error."""
+        for number in numbers:
+            self._path(number).unlink(missing_ok=True)
+        for folder in self._folders_of(numbers):
+            try:
+                folder.rmdir()
+            except OSError as error:
+                if error.errno != errno.ENOENT:
+                    self._sync(folder)
+            else:
+                self._sync(self._root)
+
+    def numbers(self, first: int = 0) -> Iterator[int]:
+        """The files on the disk from `first` on. Reads only the folders that can have them."""
+        for folder in _numbered(self._root):
+            if folder >= first // FILES_PER_FOLDER:
+                yield from (n for n in _numbered(self._root / str(folder)) if n >= first)
+
+    def _path(self, number: int) -> Path:
+        return self._root / f"{number // FILES_PER_FOLDER}/{number}"
+
+    def _folders_of(self, numbers: Collection[int]) -> list[Path]:
+        return [self._root / str(n) for n in sorted({n // FILES_PER_FOLDER for n in numbers})]
+
+    def _sync(self, folder: Path) -> None:
+        if self._fsync:
+            sync_folder(folder)
+
+
+def sync_folder(folder: Path) -> None:
+    """Sync `folder`, so that new, renamed and deleted files in it survive a power failure."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _numbered(folder: Path) -> list[int]:
+    """The names in `folder` that are numbers."""
+    with suppress(FileNotFoundError, NotADirectoryError):
+        return [int(path.name) for path in folder.iterdir() if path.name.isdecimal()]
+    return []

@@ -1,0 +1,235 @@
+"""Large records in files beside the database: their space, their faults, and older data."""
+
+import shutil
+from contextlib import closing
+from random import Random
+
+import pytest
+
+from dynamo.disk import compaction, conversion, ledger, record, value_files
+from dynamo.disk.contract import SCRUBBED, Write, copy_key, hint_key
+from dynamo.errors import NodeFailed, ReadOnly
+from tests.dynamo.disk import records
+from tests.dynamo.disk.engines import ENGINES, engine_named
+from tests.dynamo.disk.records import folder_bytes, in_files, large, record_of
+
+A, B, C = (copy_key(1, name) for name in "abc")
+MIB = 1 << 20
+
+
+@pytest.fixture
+def folder(tmp_path):
+    return tmp_path / "n1"
+
+
+@pytest.fixture
+def disk(engine, folder):
+    with closing(engine(folder)) as disk:
+        yield disk
+
+
+def everything(disk):
+    return dict(disk.scan(b"", b"\xff"))
+
+
+def tidy(disk):
+    """As a node does for a few seconds."""
+    for _ in range(3):
+        while disk.tidy():
+            pass
+
+
+def test_a_large_record_is_on_the_disk_once_and_only_while_it_is_named(disk, folder):
+    hint = hint_key("n2", "a")
+    disk.commit([Write(A, large("a")), Write(B, large("b")), Write(hint, large("h"))], sync=True)
+    assert in_files(folder) == sorted(map(large, "abh"))
+    assert folder_bytes(folder) < 3.9 * len(large("a"))
+    assert disk.usage().used_bytes == pytest.approx(folder_bytes(folder), rel=0.05)
+    disk.commit([Write(A, large("c")), Write(B, b"small"), Write(hint, None)], sync=False)
+    assert in_files(folder) == [large("c")]
+    disk.commit([Write(A, None)], sync=False)
+    assert list((folder / "values").iterdir()) == []
+
+
+def test_a_record_that_arrives_again_is_written_again_only_if_its_file_is_damaged(disk, folder):
+    disk.commit([Write(A, large("a"))], sync=True)
+    [path] = records.value_files(folder)
+    disk.commit([Write(A, large("a"))], sync=True)
+    assert records.value_files(folder) == [path]
+    path.write_bytes(large("a")[:-1] + b"x")
+    disk.commit([Write(A, large("a"))], sync=True)
+    assert in_files(folder) == [large("a")]
+
+
+def test_a_small_value_that_looks_like_a_reference_is_not_taken_for_one(disk):
+    lookalike = value_files.Reference(0, len(large("a")), large("a")[:4], b"").encode()
+    disk.commit([Write(A, large("a")), Write(B, lookalike), Write(b"c", lookalike)], sync=True)
+    assert everything(disk) == {b"c": lookalike, A: large("a"), B: lookalike}
+    disk.commit([Write(B, None), Write(b"c", None)], sync=True)
+    assert everything(disk) == {A: large("a")}
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        pytest.param(lambda path: path.unlink(), id="missing"),
+        pytest.param(lambda path: path.write_bytes(large("a")[:1000]), id="cut"),
+        pytest.param(lambda path: path.write_bytes(large("a")[:-99] + bytes(99)), id="garbled"),
+        pytest.param(lambda path: path.write_bytes(large("b")), id="another record"),
+    ],
+)
+def test_a_damaged_file_is_a_corrupt_record_and_hides_no_other(disk, folder, damage):
+    disk.commit([Write(A, large("a")), Write(B, large("b"))], sync=True)
+    damage(records.value_files(folder)[0])
+    assert record.siblings_in(disk.get(A)) is None
+    assert [record.siblings_in(v) is None for v in everything(disk).values()] == [True, False]
+    assert disk.outline(A) == record.outline(large("a"))
+    disk.commit([Write(A, None)], sync=True)
+    assert in_files(folder) == [large("b")]
+
+
+def test_files_of_records_that_a_damaged_log_has_lost_are_deleted(engine, folder, tmp_path):
+    with closing(engine(tmp_path / "before")) as disk:
+        for key, letter in (A, "a"), (B, "b"), (C, "c"):
+            disk.commit(
+                [Write(key, large(letter)), Write(b"z", letter.encode() * 99_000)], sync=True
+            )
+        shutil.copytree(tmp_path / "before", folder)
+    [log] = folder.glob("*.log")
+    log.write_bytes(log.read_bytes().replace(b"b" * 30_000, b"x" * 30_000, 1))
+    with closing(engine(folder)) as disk:
+        assert disk.records_lost
+        assert everything(disk).keys() == {A, C, b"z"}
+        assert in_files(folder) == sorted(map(large, "ac"))
+        tidy(disk)
+        assert disk.partition_bytes() == {1: 2 * len(A + large("a"))}
+
+
+def test_a_start_reads_no_record_and_only_the_newest_folder(engine, folder, monkeypatch):
+    monkeypatch.setattr(value_files, "FILES_PER_FOLDER", 2)
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(copy_key(1, name), large(name)) for name in "abcde"], sync=True)
+    listed, numbered = [], value_files._numbered
+    monkeypatch.setattr(value_files, "_numbered", lambda at: listed.append(at.name) or numbered(at))
+    monkeypatch.delattr(ledger.Ledger, "_records")
+    engine(folder).close()
+    assert listed == ["values", "2"]
+
+
+def test_a_full_disk_accepts_only_commits_that_may_use_the_reserve(engine, folder):
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(A, large("a"))], sync=True)
+    with closing(engine(folder, reserve_bytes=1 << 60)) as disk:
+        with pytest.raises(ReadOnly, match=r"is full: .* delete files or keys"):
+            disk.commit([Write(B, large("b"))], sync=True)
+        assert (disk.accepts_deletes(), disk.usage().space) == (True, "full")
+        disk.commit([Write(A, b"tombstone")], sync=True, use_reserve=True)
+        assert (everything(disk), in_files(folder)) == ({A: b"tombstone"}, [])
+
+
+@pytest.mark.parametrize("slice_bytes", [MIB, 64 * MIB])
+def test_the_space_of_small_records_comes_back_without_further_writes(
+    engine, folder, monkeypatch, slice_bytes
+):
+    monkeypatch.setattr(compaction, "SLICE_BYTES", slice_bytes)
+    chance = Random(1)
+    keys = [copy_key(number % 8, str(number)) for number in range(600)]
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(key, chance.randbytes(10_000)) for key in keys], sync=True)
+        disk.commit([Write(key, None) for key in keys[10:]], sync=True)
+        assert folder_bytes(folder) > 5 * MIB
+    with closing(engine(folder)) as disk:  # a restart does not forget it
+        tidy(disk)
+        assert folder_bytes(folder) < MIB / 2
+        assert everything(disk).keys() == set(keys[:10])
+        monkeypatch.delattr(engine, "_compact")  # once is enough
+        tidy(disk)
+
+
+# Data of earlier releases -------------------------------------------------------------------------
+
+OLD = {
+    b"c": b"cluster",
+    hint_key("n2", "a"): large("h"),
+    **{copy_key(number % 3, f"small {number}"): record_of(b"%d" % number) for number in range(20)},
+    **{copy_key(number, "large"): large(str(number)) for number in range(4)},
+}
+
+
+@pytest.fixture
+def old_folder(engine, folder, monkeypatch):
+    """All records are in the database, and it has no accounts."""
+    monkeypatch.setattr(ledger, "SLICE_RECORDS", 3)
+    with closing(engine(folder)) as disk:
+        disk._write([Write(*item) for item in OLD.items()], sync=True)
+    return folder
+
+
+def sizes_of(contents):
+    sizes = dict.fromkeys(range(4), 0)
+    for key, value in contents.items():
+        if key.startswith(b"v"):
+            sizes[key[2]] += len(key) + len(value)
+    return sizes
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_old_data_moves_over_between_commits_and_restarts(engine, old_folder, seed):
+    chance, expected = Random(seed), dict(OLD)
+    disk = engine(old_folder)
+    assert disk.usage().upgrading
+    while disk.usage().upgrading:
+        assert everything(disk) == expected
+        key = chance.choice(sorted(OLD)[1:])
+        value = chance.choice([None, large("n"), record_of(b"new")])
+        disk.commit([Write(key, value)], sync=False)
+        expected = {k: v for k, v in {**expected, key: value}.items() if v is not None}
+        disk.tidy()
+        if chance.random() < 0.3:
+            disk.close()
+            disk = engine(old_folder)
+    assert everything(disk) == expected
+    assert dict.fromkeys(range(4), 0) | disk.partition_bytes() == sizes_of(expected)
+    assert in_files(old_folder) == sorted(v for v in expected.values() if len(v) > 1000)
+    disk.close()
+
+
+def test_without_room_old_data_is_counted_and_stays_where_it_is(engine, old_folder):
+    with closing(engine(old_folder, reserve_bytes=1 << 60)) as disk:
+        tidy(disk)
+        assert (everything(disk), in_files(old_folder)) == (OLD, [])
+        assert disk.partition_bytes() == sizes_of(OLD)
+
+
+def test_earlier_releases_stumble_on_a_text_that_names_the_remedy(disk):
+    disk.commit([Write(A, large("a"))], sync=True)
+    with pytest.raises(ValueError, match="needs a newer release of dynamo-mapreduce"):
+        [float(value) for _, value in disk._scan(*SCRUBBED)]  # as they do when a node starts
+    assert list(disk.scan(*SCRUBBED)) == []
+
+
+def test_a_later_format_is_refused(engine, folder):
+    with closing(engine(folder)) as disk:
+        disk._write([Write(ledger.FORMAT_KEY, ledger.FORMAT.replace(b"2", b"3"))], sync=True)
+    with pytest.raises(NodeFailed, match="has format 3, which needs a newer release"):
+        engine(folder)
+
+
+def other_engine(engine):
+    return engine_named(next(name for name in ENGINES if name != engine.engine))
+
+
+def test_a_conversion_takes_large_records_along_from_both_formats(engine, old_folder):
+    for target in other_engine(engine), engine:
+        assert conversion.convert(old_folder, target.engine, lambda size_bytes: None)
+        with closing(target(old_folder)) as disk:
+            assert (everything(disk), disk.partition_bytes()) == (OLD, sizes_of(OLD))
+        assert in_files(old_folder) == sorted(map(large, "h0123"))
+
+
+def test_a_conversion_refuses_a_folder_that_lacks_a_file(engine, folder):
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(A, large("a"))], sync=True)
+    records.value_files(folder)[0].unlink()
+    with pytest.raises(NodeFailed, match=r"missing or damaged.*start the node"):
+        conversion.convert(folder, other_engine(engine).engine, lambda size_bytes: None)
