@@ -83,7 +83,7 @@ def uploaded(spec: JobSpec, store: Store) -> JobSpec:
     except BaseException:
         with contextlib.suppress(DynamoError):  # it would hide the first error
             for path in files.paths_under(store, folder):
-                files.remove(store, path)
+                files.remove(store, path, purge=True)
         raise
 
 
@@ -100,7 +100,7 @@ def remove(store: Store, spec: JobSpec) -> None:
     """Delete the side files of a job from the store, as far as they are there."""
     for side in spec.files + spec.modules:
         with contextlib.suppress(FileMissing):
-            files.remove(store, side.path)
+            files.remove(store, side.path, purge=True)
 
 
 # Where tasks run ---------------------------------------------------------------------------------
