@@ -137,7 +137,11 @@ class Node:
     number below 2**38 at every start of the node.
 
     `read_only` is the reason why the disk is read-only, or "". A read-only node answers writes with
-    `ErrorReason.READ_ONLY`, and its steps return no writes. After a failed commit the driver must
+    `ErrorReason.READ_ONLY`, and its steps return no writes. But if its disk is only full, it is
+    `deletes_only`: it stores tombstones and does all work that frees space, and the driver commits
+    with `use_reserve`.
+
+    After a failed commit the driver must
     replace the node by a new one that reads the disk, because the old one's memory is ahead of it.
     `lost_records` means that the disk has lost acknowledged data: the node then bootstraps all its
     partitions from the other replicas before it serves reads.
@@ -174,7 +178,9 @@ class Node:
         """The monotonic clock at the last step. A driver that gives a step envelopes which arrived
         after its start sets this again before it does so."""
         ids = _id_ranges(incarnation)
-        self._staging = staging = WriteBatch(disk, read_only=bool(read_only))
+        self.deletes_only = bool(read_only) and disk.accepts_deletes()
+        full, failed = (read_only, False) if self.deletes_only else ("", bool(read_only))
+        self._staging = staging = WriteBatch(disk, read_only=failed, full=full)
         self.view = view = View(name, load(staging) or initial)
         self.members = members = FailureDetector(name, view.members, settings, next(ids))
         node = NodeContext(
@@ -204,7 +210,7 @@ class Node:
             begin_fill=antientropy.start_bootstrap,
             filling=lambda: bootstrap.pending,
             has_old_copies=lambda: self.ownership.has_old_copies,
-            silent=bool(read_only),
+            silent=failed,
         )
         self.ownership = OwnershipHandoff(node, antientropy.local, hints, self.gossip.depart)
         self._requesters: tuple[FailureDetector | Requester, ...] = (
@@ -229,7 +235,9 @@ class Node:
         """The components with periodic or delayed work, in the order in which a step runs them."""
         writing: tuple[Ticker, ...] = (self.hints, self.expiry, self.antientropy, self.scrub)
         writing += (self.ownership, self.corruption, self.reaper)
-        if self.read_only:
+        if self.deletes_only:  # anti-entropy would fetch the values that this node has refused
+            writing = tuple(ticker for ticker in writing if ticker is not self.antientropy)
+        elif self.read_only:
             writing = ()
         # Trees come last: they need all writes that the others have staged.
         return (self.coordinator, self.members, self.gossip, *writing, self.trees)
@@ -352,7 +360,8 @@ class Node:
     def _on_store(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         """Store copies: as this node's own, or as hints for an owner that is down."""
         message: StoreCopies = envelope.message  # type: ignore[assignment]
-        if self.read_only or self.name not in self.view.members:  # no read would find it here
+        refuses = self.read_only and (message.hint_for or not self.deletes_only)
+        if refuses or self.name not in self.view.members:  # no read would find it here
             detail = self.read_only or f"{self.name} is not a member of the cluster"
             return envelope.refuse(ErrorReason.READ_ONLY, detail)
         if message.hint_for:

@@ -152,7 +152,7 @@ class Coordinator(Requester):
         if refusal:
             return envelope.refuse(*refusal)
         ctx = self._request_context(envelope, request.timeout_s, now)
-        if self._read_only and isinstance(request, Put) and ctx.me in owners:
+        if self._read_only and self._cannot_store(request) and ctx.me in owners:
             return self._forward(ctx, owners, ErrorReason.READ_ONLY, self._read_only, now)
         complete = all(map(self._replica.has_complete, request.keys))
         if ctx.me in owners and complete:
@@ -164,6 +164,12 @@ class Coordinator(Requester):
         if not others or (not complete and envelope.sender in self._view.members):
             return envelope.refuse(ErrorReason.BOOTSTRAPPING)
         return self._begin(ctx, PendingForward(ctx, self._up_first(others)), now)
+
+    def _cannot_store(self, request: KeyRequest) -> bool:
+        """True if a read-only node must leave `request` to others; a full one still deletes."""
+        if not isinstance(request, Put):
+            return False
+        return not self._staging.full or any(item.value is not None for item in request.items)
 
     def _forward(
         self, ctx: RequestContext, owners: Iterable[str], why: ErrorReason, detail: str, now: float

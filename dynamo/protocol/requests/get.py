@@ -138,5 +138,6 @@ class PendingGet(PendingRead):
                 continue
             for key, siblings in copies:
                 with suppress(CorruptData):  # corrupt since it was read; corruption repair follows
-                    self._replica.merge(key, siblings, durable)
+                    if self._replica.has_room_for(key, siblings):
+                        self._replica.merge(key, siblings, durable)
         return sent
