@@ -279,6 +279,7 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data.formats.column_casts",
         "mapreduce.data.formats.column_types",
         "mapreduce.data.formats.json_tables",
+        "mapreduce.data.formats.table_frames",
         "mapreduce.data.shuffle.folding_tables",
         "mapreduce.data.shuffle.spilled_tables",
         "mapreduce.data.shuffle.table_blocks",
