@@ -229,6 +229,8 @@ STORE_DOOR = (
     "dynamo.store",
     "dynamo.paths",
     "dynamo.files",
+    "dynamo.manifest",
+    "dynamo.catalog",
     "dynamo.values.versions",
 )
 """All that mapreduce sees of the store."""
