@@ -4,7 +4,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from mapreduce.api import Input, Mapper, PartitionReducer, Reducer, Step
+    from mapreduce.api import JOB_INPUTS, Input, Mapper, PartitionReducer, Reducer, Step
     from mapreduce.data.portable_hash import partition_of
     from mapreduce.job import Job
     from mapreduce.runners.cluster.client import Cluster
@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from mapreduce.usercode.executables.streaming import Executable
 
 __all__ = [
+    "JOB_INPUTS",
     "Cluster",
     "Executable",
     "Input",
@@ -26,6 +27,7 @@ __all__ = [
 
 _MODULES = {
     **dict.fromkeys(["Input", "Mapper", "PartitionReducer", "Reducer", "Step"], "api"),
+    "JOB_INPUTS": "api",
     "Cluster": "runners.cluster.client",
     "Executable": "usercode.executables.streaming",
     "Job": "job",

@@ -1,15 +1,17 @@
 """What users write: mappers, reducers and steps; and `Context`, which tells them of their task."""
 
+import enum
 import inspect
 import itertools
 import operator
+import os
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol, TypeAlias, runtime_checkable
 
 import mapreduce.aggregates as aggregates
 from mapreduce.errors import JobError, ParameterMissing, place_of, raised_by
@@ -287,7 +289,11 @@ def check_methods(user: Any, base: type[Mapper] | type[Reducer]) -> str:
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
-    """One map and one reduce. In a job of several steps, each reads the output of the one before.
+    """One map and one reduce.
+
+    `inputs` are what it reads: earlier steps of its job, `JOB_INPUTS`, paths, results of other
+    jobs, or `Input`s of any of these. Without them it reads the step before, or as the first step
+    the job's inputs.
 
     `mapper` and `reducer` are classes, or functions that return objects with the methods of
     `Mapper` and `Reducer`, or a `PartitionReducer`. The reducer may also be "sum", "count",
@@ -326,8 +332,14 @@ class Step:
     sort_values: bool | Callable[[Any], Any] = False
     descending: bool = False
     total_order: bool = False
+    # A repr or a hash with the inputs would visit each path through the graph.
+    inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
 
     def __post_init__(self) -> None:
+        if self.inputs is not None:
+            object.__setattr__(self, "inputs", inputs_in(self.inputs))
+            if not self.inputs:
+                raise JobError("the inputs of a step are empty: name one, or leave `inputs` out")
         if self.reducers < 0:
             raise JobError(f"a step needs 0 or more reduce tasks, not {self.reducers}")
         reducer, combiner = _named(self.reducer, self.combiner)
@@ -440,25 +452,73 @@ def _check_callable(name: str, value: Any) -> None:
         )
 
 
+class JobInputs(enum.Enum):
+    """The type of `JOB_INPUTS`."""
+
+    JOB_INPUTS = "JOB_INPUTS"
+
+    def __repr__(self) -> str:
+        return self.name
+
+
+JOB_INPUTS = JobInputs.JOB_INPUTS
+"""As an input of a step: the inputs that its job is given, whichever these are."""
+
+
+@runtime_checkable
+class Result(Protocol):
+    """The result of a finished job: see `mapreduce.runners.result.RunResult`."""
+
+    output: str
+    output_format: str
+    parts: tuple[str, ...]
+
+
+Origin: TypeAlias = str | Path | Result | Step | JobInputs
+"""Where records come from."""
+
+
 @dataclass(frozen=True)
 class Input:
     """An input with its own format or mapper; use several of them for a join.
+
+    `path` names files, or is the result of another job. Among the inputs of a step it may also be
+    an earlier step or `JOB_INPUTS`.
 
     >>> Input("users.csv", format="csv:header=yes").path
     'users.csv'
     """
 
-    path: str | Path
+    path: Origin
     format: str | None = None
-    """None: the job's `input_format`."""
+    """None: the job's `input_format`; for a result, the format that it was written in."""
     mapper: Callable[[], Any] | None = None
-    """None: the mapper of the job's first step."""
+    """None: the mapper of the step that reads it."""
 
     def __post_init__(self) -> None:
         _check_callable("mapper", self.mapper)
+        if not _is_origin(self.path):
+            raise JobError(
+                f"an input is a path, the result of a job, a Step or JOB_INPUTS, not {self.path!r}"
+            )
+        if isinstance(self.path, Step) and self.format is not None:
+            raise JobError(f"the output of a step has no format: leave out {self.format!r}")
 
 
-def mappers_of(steps: Sequence[Step], inputs: Sequence[Input]) -> tuple[Any, ...]:
-    """All mappers that read the job's inputs: the first step's, then those of single inputs."""
-    own = dict.fromkeys(each.mapper for each in inputs if each.mapper is not None)
-    return (steps[0].mapper, *own)
+Given: TypeAlias = Origin | Input
+"""An input, as jobs and steps accept it."""
+
+
+def inputs_in(given: Iterable[Given] | Given | None) -> tuple[Input, ...]:
+    """No, one or several inputs, each as an `Input`."""
+    if given is None:
+        return ()
+    # A text and a result are iterable too.
+    several: Iterable[Any] = (
+        given if isinstance(given, Iterable) and not _is_origin(given) else [given]
+    )
+    return tuple(one if isinstance(one, Input) else Input(one) for one in several)
+
+
+def _is_origin(given: object) -> bool:
+    return isinstance(given, (str, os.PathLike, Step, JobInputs, Result))

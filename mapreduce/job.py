@@ -1,6 +1,7 @@
 """`Job`: steps, inputs and outputs as a value, and three ways to run it. The top of the house: it
 knows the runners, and no task process imports them."""
 
+import dataclasses
 import glob
 import os
 import tempfile
@@ -11,19 +12,21 @@ from typing import Any, Literal, get_args
 import msgspec
 
 from mapreduce.api import (
+    Given,
     Input,
     Mapper,
     Reducer,
+    Result,
     Step,
     check_partition_reducer,
+    inputs_in,
     is_partition_reducer,
-    mappers_of,
 )
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks
-from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec
+from mapreduce.jobs import checks, graph
+from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
 from mapreduce.runners import bars
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.usercode import calling
@@ -31,8 +34,6 @@ from mapreduce.usercode.executables import streaming
 from mapreduce.usercode.shipping import loading, pickling, sidefiles
 
 Runner = Literal["local", "inline", "cluster", "spark"]
-Given = str | Path | Input | RunResult
-"""An input: a path, one with a format or mapper of its own, or what another job gave."""
 
 _ONE_STEP = frozenset(Step.__dataclass_fields__)
 _SAME = (
@@ -47,10 +48,10 @@ class Job:
     """A job as a value: it can be run any number of times.
 
     A job has one step, whose parts are given as for `mapreduce.Step` (`mapper`, `reducer`,
-    `combiner`, `reducers`, ...), or several `steps`, each of which reads what the one before has
-    made. Further:
+    `combiner`, `reducers`, ...), or several `steps`, each of which reads the one before, or the
+    inputs that it names. The last step writes the output. Further:
 
-    `inputs`            what it reads, if `run` is not told: paths or `Input`s
+    `inputs`            what it reads, if `run` is not told: paths, results or `Input`s
     `input_format`      how inputs are read, `output_format` how the output is written: see
                         docs/formats.md
     `outputs`           names and formats of further outputs, for `context.emit(..., to=name)`
@@ -88,7 +89,7 @@ class Job:
         name: str,
         *,
         steps: Sequence[Step] | None = None,
-        inputs: Iterable[Given] = (),
+        inputs: Iterable[Given] | Given = (),
         input_format: str = "text",
         output_format: str = "text",
         outputs: Mapping[str, str] | None = None,
@@ -113,7 +114,7 @@ class Job:
     ) -> None:
         self.name = name
         self.steps = _steps(steps, one_step)
-        self.inputs = tuple(_as_input(given) for given in inputs)
+        self.inputs = inputs_in(inputs)
         _check_classes(self.steps, self.inputs, skip_bad_records)
         self.input_format = input_format
         self.output_format = output_format
@@ -135,7 +136,7 @@ class Job:
         self.max_running = max_running
         self.slow_start = slow_start
         self.backups = backups
-        checks.check(self._described(Code(), self.inputs, "", output_format))
+        checks.check(self._described(Code(), self.inputs, "", input_format, output_format))
 
     def run(
         self,
@@ -183,69 +184,118 @@ class Job:
             result.remove_with_me(kept)
         return result
 
-    def spec(self, code: Code, inputs: Iterable[Given], output: str) -> JobSpec:
-        """What the job is, for a runner: over `inputs`, or its own if there are none given."""
-        given = tuple(map(_as_input, inputs)) or self.inputs
-        return self._with_files(self._described(code, given, output, self.output_format), given)
+    def spec(
+        self, code: Code, inputs: Iterable[Given], output: str, input_format: str | None = None
+    ) -> JobSpec:
+        """What the job is, for a runner: over `inputs`, or its own if there are none given. An
+        `input_format` replaces the job's, and the formats of these inputs."""
+        given = self._inputs(inputs)
+        if input_format is not None:
+            given = tuple(dataclasses.replace(one, format=input_format) for one in given)
+        names = input_format or self.input_format, self.output_format
+        return self._with_files(self._described(code, given, output, *names), given)
 
     def pickled(
         self, *inputs: Given, output: str, as_objects: bool, same_machine: bool = False
     ) -> tuple[JobSpec, bytes]:
         """The same with its classes as they are in this program, and these as bytes. `as_objects`:
         the output is pickled pairs, whatever the job's own format."""
-        given = tuple(map(_as_input, inputs)) or self.inputs
+        given = self._inputs(inputs)
         files = {Path(path).name.partition(".")[0] for path in self.modules}
         code, data = pickling.pickle_program(
             self._program(inputs), same_machine=same_machine, sent_as_files=files
         )
-        output_format = "pickle" if as_objects else self.output_format
-        return self._with_files(self._described(code, given, output, output_format), given), data
+        names = self.input_format, "pickle" if as_objects else self.output_format
+        return self._with_files(self._described(code, given, output, *names), given), data
+
+    def _inputs(self, inputs: Iterable[Given]) -> tuple[Input, ...]:
+        """The job's inputs in a run that is given `inputs`."""
+        given = inputs_in(inputs) or self.inputs
+        # Else the files that steps name would hide from a runner that these are missing.
+        if not given and _is_graph(self.steps) and graph.reads_job_inputs(self.steps):
+            raise JobError("a job needs an input: name a file or a folder")
+        return given
 
     def _program(self, inputs: Iterable[Given]) -> loading.Program:
-        given = tuple(map(_as_input, inputs)) or self.inputs
-        return loading.Program(mappers_of(self.steps, given), self.steps)
+        return loading.program_of(self.steps, self._inputs(inputs))
 
     def _with_files(self, spec: JobSpec, inputs: Sequence[Input]) -> JobSpec:
         # Not before the job is run: a source file that makes it is loaded where it is not described
         # too, and there these files may be missing.
-        sent = [*self.files, *streaming.files_of(self.steps, (given.mapper for given in inputs))]
+        sent = [
+            *self.files,
+            *streaming.files_of(self.steps, graph.mappers_of(self.steps, inputs)[1:]),
+        ]
         return msgspec.structs.replace(
             spec, files=sidefiles.given(sent), modules=sidefiles.given(self.modules)
         )
 
     def _described(
-        self, code: Code, inputs: Sequence[Input], output: str, output_format: str
+        self,
+        code: Code,
+        inputs: Sequence[Input],
+        output: str,
+        input_format: str,
+        output_format: str,
     ) -> JobSpec:
-        mappers = mappers_of(self.steps, inputs)
         streaming.check_output(self.steps[-1], output_format)
-        self._check_tables(inputs)
-        read = tuple(
-            InputSpec(
-                str(given.path),
-                streaming.input_format(
-                    given.mapper or self.steps[0].mapper, given.format or self.input_format
-                ),
-                0 if given.mapper is None else mappers.index(given.mapper, 1),
-            )
-            for given in inputs
-        )
+        files, steps = _compiled(self.steps, inputs, input_format)
         return JobSpec(
-            inputs=read,
+            inputs=files,
             output=output,
             code=code,
-            steps=tuple(map(pickling.named, self.steps)),
+            steps=steps,
             output_format=output_format,
             python=loading.PYTHON,
             **{option: getattr(self, option) for option in _SAME},
         )
 
-    def _check_tables(self, inputs: Sequence[Input]) -> None:
-        """Raise `JobError` if a mapper has `map_table` and can't get its input as tables."""
-        read = [(given.mapper or self.steps[0].mapper, given.format) for given in inputs]
-        read += [(step.mapper, INTERMEDIATE_FORMAT) for step in self.steps[1:]]
-        for mapper, input_format in read:
-            if calling.maps_tables(mapper):
-                formats.table_reader(formats.reading(input_format or self.input_format))
+
+def _compiled(
+    steps: Sequence[Step], inputs: Sequence[Input], input_format: str
+) -> tuple[tuple[InputSpec, ...], tuple[StepSpec, ...]]:
+    """All files that the steps read, and the specifications of the steps, which refer to them."""
+    specs = [pickling.named(step) for step in steps]
+    edges = graph.edges_of(steps, inputs, lambda index: specs[index].label(index))
+    mappers = graph.mappers_of(steps, inputs)
+    files: dict[InputSpec, int] = {}
+
+    def read(step: Step, edge: graph.Edge) -> Read:
+        own = edge.input.mapper
+        mapper, number = (step.mapper, 0) if own is None else (own, mappers.index(own, 1))
+        if edge.step is not None:
+            _check_tables(mapper, INTERMEDIATE_FORMAT)
+            return Read(step=edge.step, mapper=number)
+        path, name = _path_and_format(edge.input, input_format)
+        _check_tables(mapper, name)
+        file = InputSpec(path, streaming.input_format(mapper, name), number)
+        return Read(input=files.setdefault(file, len(files)))
+
+    reads = [tuple(read(step, edge) for edge in own) for step, own in zip(steps, edges)]
+    if _is_graph(steps):
+        specs = [msgspec.structs.replace(spec, reads=own) for spec, own in zip(specs, reads)]
+    return tuple(files), tuple(specs)
+
+
+def _is_graph(steps: Sequence[Step]) -> bool:
+    """False for a plain chain, whose specification need not say what each step reads."""
+    return any(step.inputs for step in steps)
+
+
+def _path_and_format(given: Input, input_format: str) -> tuple[str, str]:
+    result = given.path
+    if not isinstance(result, Result):
+        return str(given.path), given.format or input_format
+    # Not the whole folder: named outputs are there too, in formats of their own.
+    name = result.parts[0] if len(result.parts) == 1 else "part-*"
+    path = f"{glob.escape(result.output)}/{name}"
+    return path, given.format or formats.reading_back(result.output_format)
+
+
+def _check_tables(mapper: Any, input_format: str) -> None:
+    """Raise `JobError` if a mapper has `map_table` and can't get its input as tables."""
+    if calling.maps_tables(mapper):
+        formats.table_reader(formats.reading(input_format))
 
 
 def _steps(steps: Sequence[Step] | None, one_step: Mapping[str, Any]) -> tuple[Step, ...]:
@@ -257,6 +307,8 @@ def _steps(steps: Sequence[Step] | None, one_step: Mapping[str, Any]) -> tuple[S
         raise JobError(f"give {', '.join(one_step)} to one of the steps, not beside `steps`")
     if not steps:
         raise JobError("a job has one step at least")
+    if wrong := [step for step in steps if not isinstance(step, Step)]:
+        raise JobError(f"`steps` has {wrong[0]!r}, which is not a Step: write Step(mapper=...)")
     return tuple(steps)
 
 
@@ -264,7 +316,7 @@ def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_reco
     """What a function will make can't be seen yet."""
     made: list[tuple[Any, type[Mapper] | type[Reducer]]] = [
         *((step.mapper, Mapper) for step in steps),
-        *((given.mapper, Mapper) for given in inputs),
+        *((mapper, Mapper) for mapper in graph.mappers_of(steps, inputs)[1:]),
         *((step.reducer, Reducer) for step in steps),
     ]
     for given, base in made:
@@ -273,14 +325,6 @@ def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_reco
     for step in steps:
         if is_partition_reducer(step.reducer):
             check_partition_reducer(step, skip_bad_records)
-
-
-def _as_input(given: Given) -> Input:
-    if not isinstance(given, RunResult):
-        return given if isinstance(given, Input) else Input(given)
-    # Not the whole folder: named outputs are there too, in formats of their own.
-    name = given.parts[0] if len(given.parts) == 1 else "part-*"
-    return Input(f"{glob.escape(given.output)}/{name}", formats.reading_back(given.output_format))
 
 
 def _run_here(

@@ -135,13 +135,13 @@ def describe(
     given = {option: value for option, value in options.items() if value not in (None, (), {})}
     if source is None:
         spec = executable_description.executables(inputs, output, given)
-        given.pop("input_format", None)
         return _changed(spec, name, given), b""
     executable_description.check_for_source(given)
     code, names = _read(source)
     if source_check.JOB in names and "mapper" not in given:
         code_spec = Code(filename=str(source), job=source_check.JOB)
-        spec = _complete_job(code, code_spec, given).spec(code_spec, inputs, output)
+        job = _complete_job(code, code_spec, given)
+        spec = job.spec(code_spec, inputs, output, given.get("input_format"))
     else:
         spec = _one_step(code, source, inputs, output, given)
     spec = _changed(spec, name, given)
@@ -216,8 +216,11 @@ def _one_step(
     own_inputs = given.get("own_inputs", ())
     mappers = tuple(dict.fromkeys(mapper for mapper, _ in own_inputs))
     code = Code(filename=str(path), mappers=mappers)
-    read = [InputSpec(path) for path in inputs]
-    read += [InputSpec(path, mapper=1 + mappers.index(mapper)) for mapper, path in own_inputs]
+    input_format = given.get("input_format", "text")
+    read = [InputSpec(path, input_format) for path in inputs]
+    read += [
+        InputSpec(path, input_format, 1 + mappers.index(mapper)) for mapper, path in own_inputs
+    ]
     options = {option: given[option] for option in StepSpec.__struct_fields__ if option in given}
     if mappers and not inputs:
         options.setdefault("mapper", mappers[0])
@@ -236,8 +239,4 @@ def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
     changes["params"] = spec.params | given.get("params", {})
     changes["files"] = sidefiles.joined(spec.files, sidefiles.given(given.get("files", ())))
     changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(given.get("modules", ())))
-    if "input_format" in given:
-        changes["inputs"] = tuple(
-            msgspec.structs.replace(read, format=given["input_format"]) for read in spec.inputs
-        )
     return msgspec.structs.replace(spec, **changes)

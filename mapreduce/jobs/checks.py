@@ -3,6 +3,7 @@
 from mapreduce.data import formats, outputs
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 
 REDUCERS_LIMIT = 10_000
@@ -21,8 +22,11 @@ def check(spec: JobSpec) -> None:
     _check_numbers(spec)
     for each in spec.inputs:
         formats.reading(each.format)
-        if each.mapper < 0:
-            raise JobError(f"mappers of inputs are numbered from 1, not {each.mapper}")
+    reads = (read for step in spec.steps for read in step.reads or ())
+    for mapper in (*(each.mapper for each in spec.inputs), *(read.mapper for read in reads)):
+        if mapper < 0:
+            raise JobError(f"mappers of inputs are numbered from 1, not {mapper}")
+    Plan(spec).check()
     _check_outputs(spec)
 
 

@@ -52,6 +52,16 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     """The mappers of single inputs. `InputSpec.mapper` is an index into them, from 1."""
 
 
+class Read(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One input of a step: the output of the step with the index `step`, or if that is None the
+    files `JobSpec.inputs[input]`."""
+
+    step: int | None = None
+    input: int = 0
+    mapper: int = 0
+    """For the output of a step, what `InputSpec.mapper` is for files."""
+
+
 class StepSpec(msgspec.Struct, frozen=True, kw_only=True):
     """One step like `mapreduce.api.Step`, with names instead of classes and functions.
 
@@ -69,6 +79,17 @@ class StepSpec(msgspec.Struct, frozen=True, kw_only=True):
     sort_values: bool | str = False
     descending: bool = False
     total_order: bool = False
+    reads: tuple[Read, ...] | None = None
+    """None: the step before; for the first step, all inputs of the job."""
+
+    def label(self, index: int) -> str:
+        """The step for messages, if it has that index in its job.
+
+        >>> StepSpec(mapper="Words", reducer="Sum").label(0), StepSpec().label(1)
+        ('step 1 (Words, Sum)', 'step 2')
+        """
+        names = ", ".join(filter(None, (self.mapper, self.reducer)))
+        return f"step {index + 1} ({names})" if names else f"step {index + 1}"
 
 
 class SideFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,6 +110,7 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     inputs: tuple[InputSpec, ...]
+    """All files that its steps read."""
     output: str
     code: Code = Code()
     steps: tuple[StepSpec, ...] = (StepSpec(),)
@@ -160,6 +182,10 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     @property
     def step_spec(self) -> StepSpec:
         return self.spec.steps[self.step]
+
+    @property
+    def is_last_step(self) -> bool:
+        return self.step == len(self.spec.steps) - 1
 
 
 class MapOutputUpdate(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -241,6 +267,8 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     skipped: tuple[Skipped, ...] = ()
     heavy_keys: tuple[HeavyKey, ...] = ()
     """Set by the task that computes the split points of a total order; heaviest first."""
+    shuffle_core: str = ""
+    """What the task's process has for the shuffle: "compiled" or "python"."""
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):

@@ -10,7 +10,7 @@ import msgspec
 from mapreduce.api import Pair
 from mapreduce.data import formats, outputs
 from mapreduce.data.digests import Hasher
-from mapreduce.data.formats.pickled import WritePickle
+from mapreduce.data.formats.pickled import StepEncoder, WritePickle
 from mapreduce.data.outputs import Output, Part, PartWriter
 from mapreduce.data.shuffle import LinePairs, Lines, Results
 from mapreduce.errors import BadPair, BadRecord, JobError
@@ -43,6 +43,8 @@ class AttemptOutput:
         format's own."""
         written = formats.writing(self._subjob.output_format)
         name = outputs.part_name(self._attempt.task.index, written.extension)
+        if not self._subjob.is_last_step:
+            make_encoder = StepEncoder
         stream = self._open(self._folder, "", name, written, make_encoder)
         if isinstance(pairs, LinePairs) and pairs.form.separator == written.line_separator:
             for lines in pairs.lines():
@@ -160,8 +162,7 @@ class _PartStream:
             bad_pair = BadPair(str(error)).late(self._refuser())
             bad_pair.output = self._output
             raise bad_pair from error
-        self._added += len(batch)
-        self._writer.write(data, len(batch))
+        self._write(data, len(batch))
 
     def add_all(self, pairs: Iterable[Pair]) -> None:
         pairs = _checked_first(iter(pairs))
@@ -169,23 +170,30 @@ class _PartStream:
             self.add(batch)
 
     def add_results(self, results: Results) -> None:
-        """Add what `map_table` returns. A format with columns gets tables with their types."""
+        """Add what `map_table` returns. A later step, and a format with columns, get tables with
+        their types."""
         from mapreduce.data.formats.tables import TablePairs  # it needs pyarrow
 
         add_batch = getattr(self._encoder, "add_batch", None)
-        if add_batch is None:
+        if add_batch is None and not isinstance(self._encoder, StepEncoder):
             self.add_all(results)
             return
         for result in results.results:
             if not isinstance(result, TablePairs):
                 self.add_all(result)
-                continue
-            for batch in filter(len, result.table.to_batches()):
-                if (data := add_batch(batch)) is None:
-                    self.add_all(TablePairs(batch))
-                else:
-                    self._added += len(batch)
-                    self._writer.write(data, len(batch))
+            elif isinstance(self._encoder, StepEncoder):
+                for data, rows in self._encoder.add_table(result.rows):
+                    self._write(data, rows)
+            elif add_batch is not None:
+                for batch in filter(len, result.table.to_batches()):
+                    if (data := add_batch(batch)) is None:
+                        self.add_all(TablePairs(batch))
+                    else:
+                        self._write(data, len(batch))
+
+    def _write(self, data: bytes, records: int) -> None:
+        self._added += records
+        self._writer.write(data, records)
 
     def add_lines(self, lines: Lines) -> None:
         assert isinstance(self._encoder, formats.BlockEncoder)

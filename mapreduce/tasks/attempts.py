@@ -68,6 +68,7 @@ def run(
         seconds=time.perf_counter() - started,
         records=task.selection.records,
         skipped=tuple(task.selection.skipped),
+        shuffle_core=shuffle.CORE,
     )
 
 
@@ -208,8 +209,17 @@ def reduced(task: AttemptContext) -> Iterator[Pair]:
         gather = functools.partial(shuffle.reduced_or_grouped, aggregate)
         groups = shuffle_io.gathered(task, gather)
         if isinstance(groups, shuffle.ReducedGroups):
-            return iter(groups.pairs)
+            return _reduced_in_columns(groups.pairs, task.subjob)
         return calling.reduce_pairs(reducer, groups, task.counters)
     # While pieces are on their way, `setup` can run, unless the reducer does nothing.
     read = shuffle_io.gathered if calling.returns_values(reducer) else shuffle_io.reduce_groups
     return calling.reduce_pairs(reducer, read(task, gather), task.counters)
+
+
+def _reduced_in_columns(pairs: Iterable[Pair], subjob: SubjobSpec) -> Iterator[Pair]:
+    """Pairs that are a table stay one for later steps."""
+    if subjob.is_last_step or not hasattr(pairs, "table"):
+        return iter(pairs)
+    from mapreduce.data.formats import table_frames  # it needs pyarrow
+
+    return shuffle.Results(iter([table_frames.with_plain_types(pairs.table)]))

@@ -8,7 +8,7 @@ for. The reduce task stores the split points.
 import math
 import pickle
 import reprlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
 from operator import itemgetter
 from typing import Any
@@ -101,13 +101,13 @@ class _Sample:
                 return
             for path, records in groupby(sampled, itemgetter(1)):
                 self._task.context.input = path
-                batch = self._joined([record for _, _, record in records])
-                self._mapped += batch.size
-                yield from self._task.selection.of_batch(batch, path)
+                for batch in self._joined([record for _, _, record in records]):
+                    self._mapped += batch.size
+                    yield from self._task.selection.of_batch(batch, path)
 
-    def _joined(self, records: list[Pair]) -> Batch:
+    def _joined(self, records: list[Pair]) -> Iterable[Batch]:
         if not self._maps_tables:
-            return Batch(records)
+            return [Batch(records)]
         from mapreduce.data.formats.tables import joined
 
         return joined(records)

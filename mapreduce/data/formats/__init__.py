@@ -99,8 +99,7 @@ def table_reader(read_format: ReadFormat) -> TableReader:
     if read is None:
         raise JobError(
             "map_table can't read this input: it gets tables of the formats text, csv, tsv, "
-            "jsonlines and parquet; define map or map_batch for others, and for the output of "
-            "another step"
+            "jsonlines, parquet and pickle; define map or map_batch for others"
         )
     if not getattr(read_format, "header", True):
         raise JobError(

@@ -3,7 +3,9 @@
     file   = *frame
     frame  = magic (8 bytes)  CRC-32 of the body (4, big-endian)  length of the body (8)  body
     magic  = mark 00
-    body   = a pickled list of pairs, protocol 5, in which each `mark` is replaced with `mark 01`
+    body   = pairs / table, in which each `mark` is replaced with `mark 01`
+    pairs  = a pickled list of pairs, protocol 5
+    table  = a stream of Arrow's IPC format, which begins with FF; only between two steps
 
 `mark` is seven bytes. In a body it is never followed by 00, so a body never contains the magic. A
 reader that starts inside a frame therefore finds the next one by its magic, even if the pairs
@@ -15,12 +17,19 @@ import struct
 import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from mapreduce.api import Pair
 from mapreduce.data import codecs
 from mapreduce.data.formats import plain_pickles
-from mapreduce.data.formats.contract import Batch, BlockFormat, ReadFormat, shown
+from mapreduce.data.formats.contract import (
+    Batch,
+    BlockEncoder,
+    BlockFormat,
+    ReadFormat,
+    TableBatch,
+    shown,
+)
 from mapreduce.data.formats.ranges import BlocksReader, bytes_from, stop_of, whole_file
 from mapreduce.data.formats.textfile import place
 from mapreduce.data.slices import Reader, Slice
@@ -30,6 +39,18 @@ MARK = b"\x93MRpair"  # no byte occurs twice, so it can't overlap with itself
 MAGIC = MARK + b"\0"
 ESCAPED = MARK + b"\1"
 _HEAD = struct.Struct(">8sIQ")
+_TABLE = b"\xff"
+TABLE_BYTES = 4 << 20
+"""A larger table is written as several frames, which several map tasks can read. Frames of pairs
+are joined to about this size before they become a table."""
+
+
+class Frame(NamedTuple):
+    """A frame at `position` in its file. It has a list of pairs, or a `pyarrow.Table`."""
+
+    position: int
+    size_bytes: int
+    content: Any
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,12 +62,30 @@ class ReadPickle(ReadFormat):
     except where `mapreduce.tasks.pickled_input` decides."""
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        for frame in self._frames(part, reader):
+            if isinstance(frame.content, list):
+                yield Batch(frame.content)
+            else:
+                from mapreduce.data.formats import table_frames  # it needs pyarrow
+
+                yield from table_frames.as_pairs(frame.content, place(part, frame.position))
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        """Tables as they were written, and pairs as the columns `key` and `value`."""
+        from mapreduce.data.formats import table_frames
+
+        for frame in _joined(self._frames(part, reader)):
+            yield table_frames.as_table(frame.content, place(part, frame.position))
+
+    def _frames(self, part: Slice, reader: Reader) -> Iterator[Frame]:
         window = _Window(part, reader)
         # `starts_record` applies to lines only.
         if part.start > 0 and not window.find(MAGIC, stop_of(part)):
             return
         while window.position < stop_of(part) and window.fill(1):
-            yield Batch(_pairs(window, part, self.trust is not False))
+            start = window.position
+            body = _body(window, part)
+            yield Frame(start, len(body), _loaded(body, part, start, self.trust is not False))
         # The next frame belongs to the next slice, which could not detect a corrupt magic.
         if window.fill(1) and (not window.fill(len(MAGIC)) or not window.begins(MAGIC)):
             raise _corrupt(part, window.position)
@@ -61,9 +100,7 @@ class WritePickle(BlockFormat):
             body = pickle.dumps(pairs, protocol=5)
         except Exception as error:
             raise _unpicklable(pairs, error) from None
-        if MARK in body:
-            body = body.replace(MARK, ESCAPED)
-        return _HEAD.pack(MAGIC, zlib.crc32(body), len(body)) + body
+        return _framed(body)
 
     def reads_back(self) -> ReadFormat:
         return ReadPickle()
@@ -75,8 +112,45 @@ class WritePickle(BlockFormat):
             yield from batch.pairs
 
 
-def _pairs(window: "_Window", part: Slice, trust: bool) -> list[Any]:
-    """The pairs of the frame at the beginning of the window. Moves the window past the frame."""
+class StepEncoder(BlockEncoder):
+    """Encodes the output of a step for other steps. It keeps tables as they are."""
+
+    def __init__(self) -> None:
+        super().__init__(WritePickle().write, b"", None)
+
+    def add_table(self, table: Any) -> Iterator[tuple[bytes, int]]:
+        """The frames for a `pyarrow.Table`, each with its number of rows."""
+        from mapreduce.data.formats import table_frames
+
+        for rows in table_frames.divided(table, TABLE_BYTES):
+            yield _framed(table_frames.encoded(rows)), rows.num_rows
+
+
+def _framed(body: bytes) -> bytes:
+    if MARK in body:
+        body = body.replace(MARK, ESCAPED)
+    return _HEAD.pack(MAGIC, zlib.crc32(body), len(body)) + body
+
+
+def _joined(frames: Iterator[Frame]) -> Iterator[Frame]:
+    """Adjacent frames of pairs as one, up to `TABLE_BYTES`: small tables are slow."""
+    held: Frame | None = None
+    for frame in frames:
+        if held and isinstance(frame.content, list) and held.size_bytes < TABLE_BYTES:
+            held.content.extend(frame.content)
+            held = held._replace(size_bytes=held.size_bytes + frame.size_bytes)
+            continue
+        if held:
+            yield held
+        held = frame if isinstance(frame.content, list) else None
+        if held is None:
+            yield frame
+    if held:
+        yield held
+
+
+def _body(window: "_Window", part: Slice) -> bytes:
+    """The body of the frame at the beginning of the window. Moves the window past the frame."""
     start = window.position
     if not window.fill(_HEAD.size):
         raise _corrupt(part, start)
@@ -86,9 +160,19 @@ def _pairs(window: "_Window", part: Slice, trust: bool) -> list[Any]:
     body = window.take(size)
     if zlib.crc32(body) != checksum:
         raise _corrupt(part, start)
-    loads = pickle.loads if trust else plain_pickles.loads
+    return body.replace(ESCAPED, MARK) if MARK in body else body
+
+
+def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:
+    """The list of pairs or the table in the body of the frame at `start`."""
     try:
-        pairs: list[Any] = loads(body.replace(ESCAPED, MARK) if MARK in body else body)
+        # Arrow trusts the offsets in a table, so one that may be forged is taken for a bad pickle.
+        if trust and body.startswith(_TABLE):
+            from mapreduce.data.formats import table_frames
+
+            return table_frames.decoded(body)
+        pairs = (pickle.loads if trust else plain_pickles.loads)(body)
+        return pairs if isinstance(pairs, list) else list(pairs)
     except plain_pickles.NotPlain as needed:
         raise BadRecord(
             f"{place(part, start)}: these pairs need {shown(str(needed))}, but pickles that may be "
@@ -100,7 +184,6 @@ def _pairs(window: "_Window", part: Slice, trust: bool) -> list[Any]:
             f"{place(part, start)}: these pickled pairs can't be loaded here: "
             f"{type(error).__name__}: {error}"
         ) from error
-    return pairs
 
 
 def _corrupt(part: Slice, position: int) -> BadRecord:

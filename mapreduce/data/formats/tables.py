@@ -2,7 +2,7 @@
 
 import csv
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import groupby, islice
 from typing import Any
 
 import pyarrow
@@ -106,32 +106,39 @@ def _split(data: bytes) -> Any:
     return lines[:-1] if has_end else lines  # nothing follows the last newline
 
 
-def joined(records: Sequence[Pair]) -> TableBatch:
-    """One table from some records, as `TableBatch.chosen` returns them."""
-    rows = pyarrow.concat_tables([row for _, row in records])
-    return TableBatch(rows.combine_chunks(), lambda: [key for key, _ in records])
+def joined(records: Sequence[Pair]) -> Iterator[TableBatch]:
+    """Tables from some records, as `TableBatch.chosen` returns them: one for each run of records
+    with the same columns."""
+    for _, alike in groupby(records, lambda record: record[1].schema):
+        keys, rows = zip(*alike)
+        yield TableBatch(pyarrow.concat_tables(rows).combine_chunks(), keys.__iter__)
 
 
 # Output ------------------------------------------------------------------------------------------
 
 
 class TablePairs(Iterable[Pair]):
-    """The rows of a table or data frame as pairs of Python objects. Raises `BadPair` if it does not
-    have two columns, or has a time that Python's types can't represent.
+    """The rows of a table or data frame as pairs of Python objects. Reading them raises `BadPair`
+    if it does not have two columns, or has a time that Python's types can't represent.
 
     >>> list(TablePairs(pyarrow.table({"word": ["to", "be"], "count": [2, None]})))
     [('to', 2), ('be', None)]
     """
 
     def __init__(self, table: Any) -> None:
-        if not isinstance(table, pyarrow.Table):
-            table = _table_of_frame(table)
-        if table.num_columns != 2:
+        self.rows = table if isinstance(table, pyarrow.Table) else _table_of_frame(table)
+        """The table, with any number of columns: another step can take it as it is."""
+
+    @property
+    def table(self) -> Any:
+        """The table, which has the keys and the values."""
+        if self.rows.num_columns != 2:
+            names = ", ".join(self.rows.column_names) or "(none)"
             raise BadPair(
-                f"the table has the columns {', '.join(table.column_names) or '(none)'}: return "
-                "two, the keys and the values; table.to_struct_array() makes one column of several"
+                f"the table has the columns {names}: return two, the keys and the values; "
+                "table.to_struct_array() makes one column of several"
             )
-        self.table = table
+        return self.rows
 
     def __iter__(self) -> Iterator[Pair]:
         for batch in self.table.to_batches(PAIRS):

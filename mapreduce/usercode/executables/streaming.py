@@ -199,11 +199,10 @@ class ExecutableTask:
         self._role: Role = "mapper"
 
     def mapped(
-        self, batches: Iterator[Batch], slices: Sequence[Slice], *, of_step: bool | None = None
+        self, batches: Iterator[Batch], slices: Sequence[Slice], *, of_step: bool = False
     ) -> LinePairs:
         """The output for the records of `slices`. The program runs once for each file. `of_step`
         is True if the records are the pairs of another step."""
-        of_step = self.context.step > 1 if of_step is None else of_step
         with_keys = of_step or self._executable.reads_keys
         return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 

@@ -1,5 +1,6 @@
 """Loads the user's code where a job runs, from a source file or a pickle."""
 
+import dataclasses
 import importlib.util
 import inspect
 import io
@@ -10,8 +11,9 @@ from collections.abc import Callable, Mapping, Sequence
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
-from mapreduce.api import Step, mappers_of
+from mapreduce.api import Input, Step
 from mapreduce.errors import NO_MODULE, JobError, SourceError
+from mapreduce.jobs.graph import mappers_of
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 from mapreduce.usercode.executables import streaming
 
@@ -20,10 +22,17 @@ PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 
 
 class Program(NamedTuple):
-    """All the code of a job. `InputSpec.mapper` is an index into `mappers`, for the first step."""
+    """All the code of a job. `InputSpec.mapper` is an index into `mappers`."""
 
     mappers: tuple[Callable[[], Any] | None, ...]
     steps: tuple[Step, ...]
+
+
+def program_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> Program:
+    """The code of a `Job`. Its steps lose their inputs, which tasks know from the specification,
+    and of which results can't be pickled."""
+    bare = (dataclasses.replace(step, inputs=None) if step.inputs else step for step in steps)
+    return Program(mappers_of(steps, job_inputs), tuple(bare))
 
 
 def module_name(run: str) -> str:
@@ -77,7 +86,7 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
     module = load_source(data, spec.code.filename, module_name(run))
     if spec.code.job is not None:
         job = job_in(module, spec.code, _accepted_params(module, spec))
-        return Program(mappers_of(job.steps, job.inputs), job.steps)
+        return program_of(job.steps, job.inputs)
     steps = tuple(_step(module, spec.code, step) for step in spec.steps)
     others = (_named(module, spec.code, name) for name in spec.code.mappers)
     return Program((steps[0].mapper, *others), steps)
@@ -202,7 +211,7 @@ def _step(module: ModuleType, code: Code, step: StepSpec) -> Step:
         is_text = isinstance(value, str) and field in ("reducer", "combiner")  # such as "sum"
         return value if is_text else _named(module, code, name)
 
-    return Step(**{field: part(field) for field in step.__struct_fields__})
+    return Step(**{field: part(field) for field in step.__struct_fields__ if field != "reads"})
 
 
 def _named(module: ModuleType, code: Code, name: str | None) -> Any:

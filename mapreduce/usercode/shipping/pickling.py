@@ -183,9 +183,10 @@ def _code_in(program: Program) -> list[Any]:
 
 
 def named(step: Step) -> StepSpec:
-    """The specification of a step, with names instead of code."""
+    """The specification of a step, with names instead of code, and without its inputs."""
     names = {field: _name(getattr(step, field)) for field in NAMED}
-    return StepSpec(**{**vars(step), **names, "mapper": names["mapper"] or ""})
+    options = {field: value for field, value in vars(step).items() if field != "inputs"}
+    return StepSpec(**{**options, **names, "mapper": names["mapper"] or ""})
 
 
 def _name(value: Any) -> Any:

@@ -9,7 +9,8 @@ import msgspec
 
 from mapreduce.api import MAP_METHODS, check_partition_reducer
 from mapreduce.data import formats
-from mapreduce.errors import SourceError
+from mapreduce.errors import JobError, SourceError
+from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 
 DEFAULTS = {
@@ -73,9 +74,19 @@ def check_classes(source: bytes, spec: JobSpec) -> None:
         if step.reducer in partition_reducers:
             check_partition_reducer(step, spec.skip_bad_records)
     if spec.code.job is None:  # `Job` itself has checked the mappers of a complete job
-        table_mappers = _table_mappers(classes)
-        mappers = spec.steps[0].mapper, *spec.code.mappers
-        for given in spec.inputs:
+        _check_mappers(spec, _table_mappers(classes))
+
+
+def _check_mappers(spec: JobSpec, table_mappers: set[str]) -> None:
+    Plan(spec).check()
+    for index, step in enumerate(spec.steps):
+        mappers = step.mapper, *spec.code.mappers
+        for given in Plan(spec).inputs(index, str):
+            if given.mapper >= len(mappers):
+                raise JobError(
+                    f"an input of {step.label(index)} has the mapper {given.mapper}, but the job's "
+                    f"code names {len(spec.code.mappers)} mappers"
+                )
             if mappers[given.mapper] in table_mappers:
                 formats.table_reader(formats.reading(given.format))
 

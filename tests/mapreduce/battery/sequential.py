@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 import pyarrow
 import pyarrow.parquet
 
-from mapreduce import Input, Job, PartitionReducer, Step
+from mapreduce import JOB_INPUTS, Input, Job, PartitionReducer, Step
 from mapreduce.api import Context, Mapper, Pair, is_partition_reducer
 from mapreduce.data.portable_hash import order, partition_of, written
 
@@ -32,6 +32,7 @@ class Given(NamedTuple):
 
     records: Mapping[str, Sequence[Pair]]
     mapper: Any = None
+    of_step: bool = False
 
 
 class Expected:
@@ -55,18 +56,42 @@ class Expected:
 def evaluate(job: Job, given: Sequence[Given]) -> Expected:
     """Run the job's steps over records in memory."""
     expected = Expected(job)
+    outputs: dict[int, list[Pair]] = {}
     with _importable(job.modules):
         for number, step in enumerate(job.steps, start=1):
             mapped = [
                 _mapped(job, number, read, expected)
-                for an_input in given
+                for an_input in _inputs(job, number, given, outputs)
                 for read in _tasks(job, step, an_input)
             ]
             expected.main = [[pair for pairs in mapped for pair in pairs]]
             if step.reducer is not None:
                 expected.main = _reduced(job, number, mapped, expected)
-            given = [Given({"": [pair for part in expected.main for pair in part]})]
+            outputs[id(step)] = [pair for part in expected.main for pair in part]
+    expected.main = [list(map(tuple, part)) for part in expected.main]
     return expected
+
+
+def _inputs(
+    job: Job, number: int, given: Sequence[Given], outputs: Mapping[int, list[Pair]]
+) -> Iterator[Given]:
+    """What a step reads. `outputs` are those of the steps so far, by their `id`."""
+    default = Input(job.steps[number - 2] if number > 1 else JOB_INPUTS)
+    for named in job.steps[number - 1].inputs or [default]:
+        if named.path is JOB_INPUTS:
+            yield from (Given(one.records, named.mapper or one.mapper) for one in given)
+        else:
+            yield Given({"": outputs[id(named.path)]}, named.mapper, of_step=True)
+
+
+class Row(tuple):
+    """A pair that is the first two columns of a row in a table, which a later step may get."""
+
+    @classmethod
+    def of(cls, table: Any, at: int) -> "Row":
+        row = cls((table[0][at].as_py(), table[1][at].as_py()))
+        row.table = table.slice(at, 1)
+        return row
 
 
 # Map ---------------------------------------------------------------------------------------------
@@ -75,7 +100,7 @@ def evaluate(job: Job, given: Sequence[Given]) -> Expected:
 def _tasks(job: Job, step: Step, given: Given) -> list[Given]:
     """What each map task reads, where that matters: a job where it does has a file for each."""
     if job.task_per_file or is_partition_reducer(step.reducer):
-        return [Given({path: records}, given.mapper) for path, records in given.records.items()]
+        return [given._replace(records={path: records}) for path, records in given.records.items()]
     return [given]
 
 
@@ -94,16 +119,21 @@ def _mapped(job: Job, number: int, given: Given, expected: Expected) -> list[Pai
             pairs += _given(context, mapper.map_batch(records))
         elif hasattr(mapper, "map_table"):
             if records:
-                returned = mapper.map_table(_table(records))
-                pairs += _given(context, [row.values() for row in returned.to_pylist()])
+                returned = mapper.map_table(_table(records, given.of_step))
+                pairs += _given(context, ())
+                pairs += (Row.of(returned, at) for at in range(len(returned)))
         else:
             for key, value in records:
                 pairs += _given(context, mapper.map(key, value))
     return pairs + _given(context, mapper.cleanup())
 
 
-def _table(records: Sequence[Pair]) -> Any:
-    """Records of text or of parquet."""
+def _table(records: Sequence[Pair], of_step: bool) -> Any:
+    """Records of text or of parquet, or those of a step."""
+    if isinstance(records[0], Row):
+        return pyarrow.concat_tables(row.table for row in records)
+    if of_step:
+        return pyarrow.Table.from_pylist([{"key": key, "value": value} for key, value in records])
     return pyarrow.Table.from_pylist(
         [
             value if isinstance(value, dict) else {"position": key, "line": value}

@@ -539,14 +539,14 @@ def test_input_without_tables_is_refused_before_anything_runs(mapper: str, tmp_p
 
     described("parquet")
     if mapper == "Records":
-        described("pickle")
+        described("pairs")
         return
     with pytest.raises(JobError, match="map_table can't read this input"):
-        described("pickle")
+        described("pairs")
     with pytest.raises(JobError, match="without names: add header=yes"):
         Job("wrong", mapper=TakesTables, inputs=[Input("in", format="csv")])
     with pytest.raises(JobError, match="map_table can't read this input"):
-        Job("wrong", steps=[Step(mapper=Words), Step(mapper=TakesTables)])
+        Job("wrong", steps=[Step(mapper=TakesTables, inputs=Input("in", "pairs"))])
 
 
 def test_without_pyarrow_map_table_is_refused_before_anything_runs(

@@ -8,12 +8,13 @@ beyond the others, out of `ON_CLUSTER`; but each still has a case for every thin
 
 from tests.mapreduce.battery.jobs.flows import FLOWS
 from tests.mapreduce.battery.jobs.formats import FORMATS
+from tests.mapreduce.battery.jobs.graphs import GRAPHS
 from tests.mapreduce.battery.jobs.keys import TYPES
 from tests.mapreduce.battery.jobs.orders import ORDERS
 from tests.mapreduce.battery.jobs.spills import SPILLS
 from tests.mapreduce.battery.jobs.words import WORDS
 
-BATTERY = [*WORDS, *TYPES, *SPILLS, *ORDERS, *FLOWS, *FORMATS]
+BATTERY = [*WORDS, *TYPES, *SPILLS, *ORDERS, *FLOWS, *FORMATS, *GRAPHS]
 
 _CLUSTER = {
     # A combining class, setup and cleanup, emitted pairs, status, counters; a glob.
@@ -40,6 +41,8 @@ _CLUSTER = {
     "rows in all formats",
     # `map_table`.
     "words of tables",
+    # Steps that fork and join.
+    *(case.name for case in GRAPHS),
 }
 _LOCAL = _CLUSTER | {
     "parameters in a combiner",

@@ -132,7 +132,7 @@ def test_parts_and_samples_of_tables_keep_their_keys() -> None:
     reservoir = Reservoir(10)
     reservoir.add("file", part)
     [records] = reservoir.rounds(10)
-    assert rows([joined([record for _, _, record in records])]) == [(5, "c"), (7, "d")]
+    assert rows([*joined([record for _, _, record in records])]) == [(5, "c"), (7, "d")]
 
 
 NANOSECOND = pyarrow.array([1], pyarrow.timestamp("ns"))
@@ -246,8 +246,7 @@ def test_a_block_without_quotes_is_parsed_by_pyarrow(monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize(
     ("name", "says"),
     [
-        ("pairs", "it gets tables of the formats text, csv, tsv, jsonlines and parquet"),
-        ("pickle", "it gets tables of the formats text, csv, tsv, jsonlines and parquet"),
+        ("pairs", "it gets tables of the formats text, csv, tsv, jsonlines, parquet and pickle"),
         ("csv", "add header=yes"),
     ],
 )
