@@ -294,7 +294,7 @@ class MemoryDisk:
 
     def _outline(self, key: bytes, value: bytes) -> bytes:
         is_large = len(value) >= self.large_bytes and key.startswith(RECORD_KEYS)
-        return record.outline(value) if is_large else value
+        return record.outline(value) if is_large and record.siblings_in(value) else value
 
     def partition_bytes(self) -> Mapping[int, int]:
         sizes: Counter[int] = Counter()

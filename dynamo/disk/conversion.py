@@ -14,7 +14,8 @@ import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from dynamo.disk.contract import RECORD_KEYS, Disk, Write
+from dynamo.disk import record
+from dynamo.disk.contract import LARGE_BYTES, RECORD_KEYS, Disk, Write
 from dynamo.disk.engines import (
     CONVERTING,
     REPLACED,
@@ -93,7 +94,7 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
     writes: list[Write] = []
     size_bytes = 0
     for key, value in old.scan(*ALL):
-        if not value and key.startswith(RECORD_KEYS):
+        if key.startswith(RECORD_KEYS) and _is_damaged_file(value):
             raise CorruptData(f"the file of a large value is missing or damaged (key {key!r})")
         writes.append(Write(key, value))
         size_bytes += len(key) + len(value)
@@ -103,6 +104,11 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
             writes, size_bytes = [], 0
     new.commit(writes, sync=True)
     copied(size_bytes)
+
+
+def _is_damaged_file(value: bytes) -> bool:
+    """The engines check their own blocks, but a file has only the checksum of its record."""
+    return not value or (len(value) >= LARGE_BYTES and record.siblings_in(value) is None)
 
 
 @contextlib.contextmanager

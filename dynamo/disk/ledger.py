@@ -132,15 +132,15 @@ class Ledger:
         return change
 
     def upgrade(self, *, move: bool) -> "Change":
-        """The change that counts the next slice of records. With `move` it also moves the large
-        ones to files; else they stay in the database, where they can be read as well."""
+        """The change that counts the next slice of records. With `move` it also moves the large,
+        intact ones to files; the others stay in the database, where they can be read as well."""
         change, size_bytes = Change(self), 0
         totals = change.totals
         try:
             for number, (key, stored) in enumerate(self._records(totals.counted_to)):
                 if number == SLICE_RECORDS or size_bytes >= SLICE_BYTES:
                     return change
-                if move and len(stored) >= LARGE_BYTES and not reference_in(stored):
+                if move and len(stored) >= LARGE_BYTES and record.siblings_in(stored):
                     change.replace(key, stored)
                 totals.counted_to = key + b"\x00"
                 change.count(key, _size(key, stored))

@@ -9,11 +9,12 @@ records in its database, for readers that need only the versions.
 """
 
 import zlib
+from typing import Any
 
 import msgspec
 
 from dynamo.errors import UNDECODABLE, CorruptData
-from dynamo.values.versions import Siblings, Version
+from dynamo.values.versions import Context, Dot, Siblings, Version
 
 
 class Copy(msgspec.Struct, frozen=True, array_like=True):
@@ -27,6 +28,9 @@ class Copy(msgspec.Struct, frozen=True, array_like=True):
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Copy)
+_viewer: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(
+    tuple[str, tuple[Context, list[tuple[Dot, memoryview | None, float, float]]]]
+)
 
 
 def encode(copy: Copy) -> bytes:
@@ -55,12 +59,14 @@ def siblings_in(record: bytes) -> Siblings | None:
 
 
 def outline(record: bytes) -> bytes:
-    """The outline of `record`; b"", which is corrupt too, if the record is corrupt."""
+    """The outline of an intact `record`. It neither copies the values nor checks their checksum.
+    b"", which is a corrupt record, if `record` has a wrong format."""
     try:
-        copy = decode(record)
-    except CorruptData:
+        actor, (context, versions) = _viewer.decode(memoryview(record)[4:])
+    except UNDECODABLE:
         return b""
-    return encode(Copy(copy.actor, without_values(copy.siblings)))
+    viewed = Siblings(context, tuple(Version(*version) for version in versions))
+    return encode(Copy(actor, without_values(viewed)))
 
 
 def without_values(siblings: Siblings) -> Siblings:

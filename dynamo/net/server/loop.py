@@ -209,7 +209,7 @@ class NodeLoop:
         try:
             if step.writes:
                 began = time.monotonic()
-                commit = partial(self._disk.commit, use_reserve=bool(self.node.read_only))
+                commit = partial(self._disk.commit, use_reserve=self.node.deletes_only)
                 _in_thread(lambda: commit(step.writes, sync=step.sync))
                 self.metrics.committed(len(step.writes), began)
         except ReadOnly as error:
@@ -226,7 +226,7 @@ class NodeLoop:
         except ReadOnly as error:
             log.debug("node %s is still read-only: %s", self.node.name, error)
             self._poll_at = time.monotonic() + POLL_S
-            if not self.node.read_only and self._disk.accepts_deletes():
+            if not self.node.deletes_only and self._disk.accepts_deletes():
                 self._replace_node(f"{self.node.name} is read-only: {error}")
         else:
             log.warning("node %s accepts writes again", self.node.name)
@@ -249,7 +249,7 @@ class NodeLoop:
             **own,
             **self._state_log.status(now),
             **self.metrics.status(now),
-            **self._resources.status(own["ring"]["partitions"], bool(self.node.read_only)),
+            **self._resources.status(own["ring"]["partitions"], self.node.deletes_only),
             "queues": self._queues(),
             "handled": dict(self.handled),
             "protocol": wire.VERSION[0],

@@ -126,6 +126,57 @@ def test_hints_wait_while_this_nodes_own_disk_is_full() -> None:
     assert bench.node.status(0.0, 2.0)["hints"]["n2"]["waits_for"] == "room on the disk of n1"
 
 
+# A disk of which the reserve is left -------------------------------------------------------------
+
+
+class ReserveBench(Bench):
+    """A node that has a copy of "colour", and then room only for deletes."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.hears(store_copies(1, (("colour", ONE),)), sender="n2")
+        self.disk.full = FULL
+        cluster = cluster_of(self.ring, self.settings.n)
+        self.node = Node(self.name, cluster, self.settings, self.disk, 99, FULL)
+        self.settle()
+
+    def step(self, *envelopes: Envelope) -> Step:
+        step = self.node.step(envelopes, self.now, self.now)
+        self.disk.commit(step.writes, sync=step.sync, use_reserve=True)
+        return step
+
+
+def test_a_full_node_coordinates_deletes_and_forwards_other_puts() -> None:
+    bench = ReserveBench()
+    [forwarded] = bench.hears(Put(7, (Item("colour", b"green"),), 2.0))
+    assert isinstance(forwarded.message, Put)
+    [store, _] = bench.hears(Put(8, (Item("colour", None),), 2.0))
+    [done] = bench.hears(StoreCopiesReply(store.message.id), sender="n2")
+    assert done.message == PutReply(8, ("n1", "n2"))
+    assert bench.node.replica.read("colour").values == ()
+
+
+def test_a_full_node_stores_the_copies_that_add_no_value_and_no_hints() -> None:
+    bench = ReserveBench()
+    beside = update(ONE, {}, "n3-1-1", None, 2.0)  # a delete that has not seen the value
+    [stored] = bench.hears(store_copies(2, (("colour", beside),)), sender="n2")
+    assert stored.message == StoreCopiesReply(2)
+    deleted = update(beside, beside.context, "n3-1-1", None, 3.0)
+    [mixed] = bench.hears(store_copies(3, (("new", ONE), ("colour", deleted))), sender="n2")
+    assert mixed.message == ErrorReply(3, ErrorReason.READ_ONLY, FULL)
+    assert (bench.node.replica.read("new"), bench.node.replica.read("colour")) == (EMPTY, deleted)
+    [hinted] = bench.hears(store_copies(4, (("colour", deleted),), hint_for="n3"), sender="n2")
+    assert hinted.message == ErrorReply(4, ErrorReason.READ_ONLY, FULL)
+
+
+def test_read_repair_adds_no_value_to_a_full_disk() -> None:
+    bench = ReserveBench()
+    [fetch, _] = bench.hears(Get(7, ("new",)))
+    for sender in "n2", "n3":
+        bench.hears(FetchCopiesReply(fetch.message.id, (ONE,)), sender=sender)
+    assert bench.node.replica.read("new") == EMPTY
+
+
 # A healthy coordinator, and owners that refuse --------------------------------------------------
 
 

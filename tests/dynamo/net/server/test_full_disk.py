@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from dynamo.cli.views import node_view
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import DynamoError, QuorumFailed, ReadOnly
 from dynamo.net.client import Client
@@ -209,6 +210,63 @@ def test_a_disk_that_is_full_to_the_last_byte_loses_nothing_acknowledged(
             found = client.multi_get(acknowledged)
             assert {key: reading.value for key, reading in found.items()} == acknowledged
             assert len(list(client.list("large"))) in (len(acknowledged), len(acknowledged) + 1)
+    finally:
+        ClusterProcesses(config).down(say=lambda line: None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("restarted", [False, True])
+def test_a_full_node_warns_deletes_and_then_accepts_writes_again(
+    tmp_path: Path, volume: Volume, restarted: bool
+) -> None:
+    config = only_node(tmp_path, "reserve_mb = 16")
+    up(config)
+    try:
+        with Client(addresses(config)) as client:
+            acknowledged = fill_with_puts(client)
+            assert 100 < len(acknowledged) <= 128 - 16
+            if restarted:
+                kill(config, "n2")
+                volume.fill(but_bytes=12 * MIB)
+                up(config)
+                wait_until(lambda: client.get("large 0").value, "n2 to read again")
+            assert not can_put(client)
+            found = node_view.statuses(client, config)
+            assert node_view.table(found, config).rows[0][2] == "full"
+            [warning] = node_view.warnings(found)
+            assert "is full: " in warning and "delete files or keys" in warning
+
+            client.multi_delete(list(acknowledged)[:50])
+            wait_until(lambda: can_put(client), "n2 to take writes again")
+            wait_until(
+                lambda: (
+                    "nearly full" in "".join(node_view.warnings(node_view.statuses(client, config)))
+                ),
+                "the warning that little is free",
+            )
+            client.multi_delete(acknowledged)
+            assert shutil.disk_usage(volume.folder).used < 30 * MIB  # RocksDB reserves its log
+    finally:
+        ClusterProcesses(config).down(say=lambda line: None)
+
+
+@pytest.mark.slow
+def test_a_node_without_any_space_deletes_as_soon_as_it_has_a_little(
+    tmp_path: Path, volume: Volume
+) -> None:
+    config = only_node(tmp_path, "reserve_mb = 64")
+    up(config)
+    try:
+        with Client(addresses(config)) as client:
+            client.put("key", b"value")
+            volume.fill(but_bytes=0)
+            with pytest.raises(ReadOnly, match="even deletes need more"):
+                client.delete("key")
+            volume.make_room()
+            volume.fill(but_bytes=4 * MIB)
+            wait_until(lambda: "delete files" in why_read_only(client, config, "n2"), "deletes")
+            client.delete("key")
+            assert client.get("key").value is None
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
 

@@ -1,0 +1,57 @@
+"""Real nodes with large values: lost files are repaired, and space comes back."""
+
+import os
+import shutil
+
+import pytest
+
+from dynamo.disk.contract import LARGE_BYTES
+from dynamo.net.client import Client
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from tests.dynamo.disk.records import value_files
+from tests.dynamo.net.conftest import addresses
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def config(tmp_path):
+    config = write_config(tmp_path, nodes=3, masters=0, workers=0)
+    ClusterProcesses(config).up(say=lambda line: None)
+    yield config
+    ClusterProcesses(config).down(say=lambda line: None)
+
+
+def test_lost_and_garbled_files_are_repaired_and_deleted_values_free_their_space(config):
+    values = {f"key {number}": os.urandom(LARGE_BYTES) for number in range(6)}
+    n1, n2, n3 = (node.data for node in config.nodes)
+    with Client(addresses(config)) as client:
+        client.multi_put(values, w=3)
+        shutil.rmtree(n1 / "values")
+        for path in value_files(n2):
+            path.write_bytes(path.read_bytes()[:-999] + bytes(999))
+        assert list(client.list("key", r=3)) == sorted(values)
+        assert all(status["damaged"]["found"] == 0 for status in client.status().values())
+
+        # With two of three copies damaged, a repair needs only the third.
+        assert {key: found.value for key, found in client.multi_get(values, r=3).items()} == values
+        assert sorted(s["damaged"]["healed"] for s in client.status().values()) == [0, 6, 6]
+        assert [len(value_files(folder)) for folder in (n1, n2, n3)] == [6, 6, 6]
+
+        client.multi_delete(values, w=3)
+        assert [value_files(folder) for folder in (n1, n2, n3)] == [[], [], []]
+
+
+def test_an_idle_node_frees_the_space_of_small_values(config):
+    values = {f"key {number}": os.urandom(10_000) for number in range(500)}
+
+    def used_bytes():
+        return max(status["disk"]["used_bytes"] for status in client.status().values())
+
+    with Client(addresses(config)) as client:
+        client.multi_put(values, w=3)
+        assert used_bytes() > 5_000_000
+        client.multi_delete(values, w=3)
+        wait_until(lambda: used_bytes() < 1_000_000, "the space to come back")
