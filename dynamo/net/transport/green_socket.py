@@ -82,6 +82,8 @@ class GreenSocket(Socket):  # type: ignore[misc]
 
     def _wake(self) -> None:
         """Continue one greenlet that can receive, and one that can send; runs in the hub."""
+        if not (self._receivers or self._senders or self.closed):
+            self.get(EVENTS)  # consumes the signal, or the hub would call this without a pause
         for event, waiting in (_IN, self._receivers), (_OUT, self._senders):
             if waiting and not self.closed and self.get(EVENTS) & event:
                 waiting.pop().switch(None)
