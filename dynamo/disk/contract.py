@@ -65,6 +65,8 @@ class Disk(Protocol):
 
     engine: str
     """The storage engine: `leveldb` or `rocksdb`, as in cluster.ini, or `memory`."""
+    lacks_files: bool
+    """Set by `tidy` if large records are lost; only reading all records shows which."""
 
     def get(self, key: bytes) -> bytes | None:
         """The value of `key`, or None."""
@@ -264,6 +266,7 @@ class MemoryDisk:
     """
 
     engine = "memory"
+    lacks_files = False
     large_bytes = LARGE_BYTES
 
     def __init__(self) -> None:

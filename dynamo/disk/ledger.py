@@ -71,6 +71,8 @@ class Ledger:
         self.totals = Totals()
         self.sizes: dict[int, int] = {}
         """Partition -> size of its copies, with their keys."""
+        self.released_bytes = 0
+        """Size of the files that were released since the database was opened."""
         self.is_stored = not recount and self._load()
         """False until the first commit of new accounts."""
         if self.is_stored:
@@ -154,6 +156,7 @@ class Ledger:
     def accept(self, change: "Change") -> None:
         """The batch of `change` has been committed."""
         self.is_stored |= change.is_accounted
+        self.released_bytes += change.released_bytes
         self.totals = change.totals
         self.sizes.update(change.sizes)
 
@@ -173,6 +176,7 @@ class Change:
         self.writes: list[Write] = []
         self.files: dict[int, bytes] = {}
         """The new files by number."""
+        self.released_bytes = 0
         self.totals = msgspec.structs.replace(ledger.totals)
         self.sizes: dict[int, int] = {}
         """The new sizes of the partitions that change."""
@@ -236,6 +240,7 @@ class Change:
         self.totals.dead_bytes += 2 * len(key) + len(old) + ENTRIES_BYTES
         if reference:
             self.totals.released += (reference.number,)
+            self.released_bytes += reference.size_bytes
             self.totals.file_bytes = max(self.totals.file_bytes - reference.size_bytes, 0)
 
     def _new_file(self, value: bytes) -> Reference:
@@ -244,6 +249,29 @@ class Change:
         self.totals.next_file += 1
         self.totals.file_bytes += len(value)
         return Reference(number, len(value), value[:4], record.outline(value))
+
+
+class Inventory:
+    """Compares the files that existed at a start with the totals, while commits continue.
+
+    Hash trees can't show that a file is lost, and the next scrub may be a week away.
+    """
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+        self._unseen_bytes = ledger.totals.file_bytes
+        self._folders = ledger.files.folder_bytes(ledger.totals.next_file)
+
+    def advance(self) -> bool:
+        """Look into the next folder; False if none is left."""
+        size_bytes = next(self._folders, None)
+        self._unseen_bytes -= size_bytes or 0
+        return size_bytes is not None
+
+    @property
+    def missing_bytes(self) -> int:
+        """At the end: at least this much is lost. Ask between two commits."""
+        return max(self._unseen_bytes - self._ledger.released_bytes, 0)
 
 
 def _size(key: bytes, stored: bytes) -> int:

@@ -19,7 +19,6 @@ import contextlib
 import errno
 import logging
 import os
-import shutil
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -27,8 +26,9 @@ from pathlib import Path
 from threading import Lock
 
 from dynamo.disk.compaction import Compaction
-from dynamo.disk.contract import RECORD_KEYS, Space, Usage, Write
-from dynamo.disk.ledger import FORMAT, FORMAT_KEY, OWN_KEYS, Change, Ledger
+from dynamo.disk.contract import RECORD_KEYS, Usage, Write
+from dynamo.disk.ledger import FORMAT, FORMAT_KEY, OWN_KEYS, Change, Inventory, Ledger
+from dynamo.disk.room import REMEDY, Room, mib
 from dynamo.disk.value_files import Reference, ValueFiles, reference_in
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
 
@@ -38,10 +38,6 @@ WRITE_BUFFER_BYTES = 16 << 20
 """Size of an engine's write buffer, which becomes one sorted file; larger means fewer rewrites."""
 REOPENING_BYTES = 2 * WRITE_BUFFER_BYTES
 """How much an engine may write while it is opened: its logs, as sorted files."""
-LAST_BYTES = 1 << 20
-"""With less free space even deletes are rejected, unless the reserve is smaller."""
-LOW_SHARE, LOW_BYTES = 0.05, (2 * REOPENING_BYTES, 5 << 30)
-"""Space is low with less than this share of the disk above the reserve, within these limits."""
 PROBE_BYTES = 4096
 
 
@@ -74,13 +70,15 @@ class LocalDisk(ABC):
         """The new path of a database that could not be opened; this disk is then a new one."""
         self.records_lost = False
         """True if the engine dropped corrupt records: acknowledged writes may be missing here."""
+        self.lacks_files = False
         self._folder = folder
         self._fsync = fsync
-        self._reserve_bytes = reserve_bytes
+        self._room = Room(folder, reserve_bytes)
+        self._inventory: Inventory | None = None
+        """None once it has ended."""
         self._broken = ""
         """Why the engine rejects all writes until it is opened again; "" if it accepts them."""
         self._files = ValueFiles(folder, fsync=fsync)
-        self._compaction = Compaction()
         self._is_closed = False
         self._tidying = Lock()
         """Keeps the database open during `tidy`. Taken before `_writing`."""
@@ -154,7 +152,7 @@ class LocalDisk(ABC):
 
     def usage(self) -> Usage:
         used_bytes = self._database_bytes() + self._ledger.totals.file_bytes
-        return Usage(used_bytes, self._free_bytes(), self._space(), self._ledger.is_upgrading)
+        return Usage(used_bytes, self._room.free_bytes, self._room.space, self._ledger.is_upgrading)
 
     # Writing -------------------------------------------------------------------------------------
 
@@ -165,7 +163,7 @@ class LocalDisk(ABC):
     def _apply(self, change: Change, *, sync: bool = False, use_reserve: bool = False) -> None:
         """The three steps of a commit: see `dynamo.disk.ledger`."""
         new_bytes = sum(map(len, change.files.values()))
-        self._check_room(0 if use_reserve else self._reserve_bytes + new_bytes)
+        self._room.check(0 if use_reserve else self._room.reserve_bytes + new_bytes)
         try:
             if self._broken:  # the failed batch may name the files that this one would write
                 raise EngineError(self._broken)
@@ -176,7 +174,7 @@ class LocalDisk(ABC):
             self._broken = str(error)
             raise ReadOnly(
                 f"{self.title} in {self._folder} can't write {len(change.writes):,} changes: "
-                f"{self._broken}; {_mib(self._free_bytes())} are free there"
+                f"{self._broken}; {mib(self._room.free_bytes)} are free there"
             ) from error
         self._ledger.accept(change)
         self._ledger.delete_released()
@@ -188,20 +186,19 @@ class LocalDisk(ABC):
             self._files.delete(records)
             if error.errno != errno.ENOSPC or use_reserve:
                 raise
-            raise ReadOnly(f"the disk of {self._folder} is full; {MAKE_ROOM}") from error
+            raise ReadOnly(f"the disk of {self._folder} is full; {REMEDY}") from error
 
     def accepts_deletes(self) -> bool:
         try:
-            self._check_room(0)
+            self._room.check(0)
         except ReadOnly:
             return False
         return not self._broken
 
     def recover(self) -> None:
         if self._broken:
-            self._check_room(0)
             self._reopen()
-        self._check_room(self._reserve_bytes + REOPENING_BYTES)
+        self._room.check(self._room.reserve_bytes + REOPENING_BYTES)
 
     def _reopen(self) -> None:
         if self._broken.startswith("Corruption"):  # it would open, and soon fail again
@@ -209,8 +206,7 @@ class LocalDisk(ABC):
                 f"{self.title} in {self._folder} is damaged ({self._broken}): stop the node, move "
                 "the folder away and start the node; it copies its data from the other nodes"
             )
-        if self._free_bytes() < REOPENING_BYTES:
-            raise ReadOnly(f"{self._lacks(REOPENING_BYTES)}; make room there")
+        self._room.check(REOPENING_BYTES, "make room there")
         self._probe()
         with self._tidying:
             self._close_database()
@@ -224,23 +220,44 @@ class LocalDisk(ABC):
             self._broken = ""
 
     def tidy(self) -> bool:
-        """Upgrade a slice of old data, or compact one."""
-        with self._tidying, contextlib.suppress(ReadOnly, EngineError):  # commits report these
-            if not (self._is_closed or self._broken):
-                return self._upgrade() if self._ledger.is_upgrading else self._free_dead_space()
-        return False
+        """Upgrade a slice of old data, look for lost files, or compact a slice."""
+        with self._tidying, contextlib.suppress(ReadOnly, EngineError, OSError):
+            if self._is_closed or self._broken:
+                return False
+            if self._ledger.is_upgrading:
+                return self._upgrade()
+            if self._inventory:
+                return self._take_inventory(self._inventory)
+            return self._free_dead_space()
+        return False  # the next commit reports the error
+
+    def _take_inventory(self, inventory: Inventory) -> bool:
+        if not inventory.advance():
+            self._inventory = None
+            with self._writing:
+                missing_bytes = inventory.missing_bytes
+            if missing_bytes:
+                self.lacks_files = True
+                log.warning(
+                    "%s lacks %s of its files: this node copies their values from the other nodes",
+                    self._folder,
+                    mib(missing_bytes),
+                )
+        return True
 
     def _upgrade(self) -> bool:
         with self._writing:
             # A record that has moved takes its space twice, until the next compaction.
-            self._apply(self._ledger.upgrade(move=self._space() == "ok"), use_reserve=True)
+            self._apply(self._ledger.upgrade(move=self._room.space == "ok"), use_reserve=True)
         if not self._ledger.is_upgrading:
             log.info("the data in %s has been upgraded", self._folder)
         return True
 
     def _free_dead_space(self) -> bool:
         compaction, dead_bytes = self._compaction, self._ledger.totals.dead_bytes
-        if self._free_bytes() < REOPENING_BYTES:  # it writes new files before it deletes old ones
+        if (
+            self._room.free_bytes < REOPENING_BYTES
+        ):  # it writes new files before it deletes old ones
             return False
         keys = compaction.next_slice(dead_bytes, self._database_bytes(), self.partition_bytes())
         if keys is None:
@@ -262,35 +279,6 @@ class LocalDisk(ABC):
         return CorruptData(f"{self.title} in {self._folder} can't read its data: {reason}")
 
     # Disk space ----------------------------------------------------------------------------------
-
-    def _check_room(self, needed_bytes: int) -> None:
-        """Raise `ReadOnly` if less is free, or too little even for a delete. Takes
-        a few microseconds, much less than a commit."""
-        room = os.statvfs(self._folder)
-        if room.f_flag & os.ST_RDONLY:
-            raise ReadOnly(f"the disk of {self._folder} is read-only")
-        free_bytes = room.f_bavail * room.f_frsize
-        if free_bytes < min(LAST_BYTES, self._reserve_bytes):
-            lacks = self._lacks(max(needed_bytes, LAST_BYTES))
-            raise ReadOnly(f"{lacks}; even deletes need more: make room there")
-        if free_bytes < needed_bytes:
-            raise ReadOnly(f"{self._lacks(needed_bytes)}; {MAKE_ROOM}")
-
-    def _lacks(self, needed_bytes: int) -> str:
-        return (
-            f"the disk of {self._folder} is full: {_mib(self._free_bytes())} are free, "
-            f"{_mib(needed_bytes)} are needed (reserve_mb = {self._reserve_bytes >> 20})"
-        )
-
-    def _free_bytes(self) -> int:
-        return shutil.disk_usage(self._folder).free
-
-    def _space(self) -> Space:
-        total_bytes, _, free_bytes = shutil.disk_usage(self._folder)
-        if free_bytes < self._reserve_bytes:
-            return "full"
-        low_bytes = min(max(LOW_SHARE * total_bytes, LOW_BYTES[0]), LOW_BYTES[1])
-        return "low" if free_bytes < self._reserve_bytes + low_bytes else "ok"
 
     def _database_bytes(self) -> int:
         size_bytes = 0
@@ -323,6 +311,7 @@ class LocalDisk(ABC):
         """Read the accounts, and delete the files that a crash has left."""
         self._ledger = Ledger(self._get, self._scan, self._files, recount=recount)
         self._compaction = Compaction()
+        self._inventory = Inventory(self._ledger)
         self._ledger.delete_released()
 
     def _open_or_replace(self) -> None:
@@ -374,7 +363,6 @@ class LocalDisk(ABC):
 
 DATA_SUFFIXES = (".ldb", ".sst", ".log")
 """Suffixes of an engine's sorted files and logs."""
-MAKE_ROOM = "delete files or keys, or make room there"
 
 
 def _resolved(key: bytes, stored: bytes, read: Callable[[Reference], bytes]) -> bytes:
@@ -385,7 +373,3 @@ def _resolved(key: bytes, stored: bytes, read: Callable[[Reference], bytes]) -> 
 
 def _outline_of(reference: Reference) -> bytes:
     return reference.outline
-
-
-def _mib(size_bytes: int) -> str:
-    return f"{size_bytes / (1 << 20):,.1f} MiB"

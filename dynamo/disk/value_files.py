@@ -118,6 +118,17 @@ class ValueFiles:
             if folder >= first // FILES_PER_FOLDER:
                 yield from (n for n in _numbered(self._root / str(folder)) if n >= first)
 
+    def folder_bytes(self, stop: int) -> Iterator[int]:
+        """For each folder the size of its files with numbers below `stop`."""
+        for folder in _numbered(self._root):
+            yield sum(self._size(n) for n in _numbered(self._root / str(folder)) if n < stop)
+
+    def _size(self, number: int) -> int:
+        try:
+            return self._path(number).stat().st_size
+        except FileNotFoundError:
+            return 0
+
     def _path(self, number: int) -> Path:
         return self._root / f"{number // FILES_PER_FOLDER}/{number}"
 

@@ -172,7 +172,13 @@ class NodeLoop:
 
     def _tidy_disk(self) -> None:
         while True:
-            gevent.sleep(TIDY_PAUSE_S if _in_thread(self._disk.tidy) else TIDY_S)
+            has_more = _in_thread(self._disk.tidy)
+            if self._disk.lacks_files:
+                self._disk.lacks_files = False
+                for partition in self._disk.partition_bytes():
+                    self.node.scrub.request(partition)
+                self._inbox.wake()
+            gevent.sleep(TIDY_PAUSE_S if has_more else TIDY_S)
 
     def _next_envelopes(self) -> Iterator[Envelope]:
         """Envelopes from the inbox, up to the limits of one step."""

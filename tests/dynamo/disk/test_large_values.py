@@ -88,6 +88,18 @@ def test_a_damaged_file_is_a_corrupt_record_and_hides_no_other(disk, folder, dam
     assert in_files(folder) == [large("b")]
 
 
+@pytest.mark.parametrize("lost", [False, True])
+def test_lost_files_are_noticed_after_a_start_and_deleted_ones_are_not(engine, folder, lost):
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(A, large("a")), Write(B, large("b"))], sync=True)
+    if lost:
+        records.value_files(folder)[0].unlink()
+    with closing(engine(folder)) as disk:
+        disk.commit([Write(B, None), Write(C, large("c"))], sync=True)
+        tidy(disk)
+        assert disk.lacks_files == lost
+
+
 def test_files_of_records_that_a_damaged_log_has_lost_are_deleted(engine, folder, tmp_path):
     with closing(engine(tmp_path / "before")) as disk:
         for key, letter in (A, "a"), (B, "b"), (C, "c"):

@@ -9,7 +9,8 @@ from dynamo.disk.contract import LARGE_BYTES
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from tests.dynamo.disk.records import value_files
+from tests.dynamo.disk.records import in_files, value_files
+from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
 from tests.waiting import wait_until
 
@@ -42,6 +43,17 @@ def test_lost_and_garbled_files_are_repaired_and_deleted_values_free_their_space
 
         client.multi_delete(values, w=3)
         assert [value_files(folder) for folder in (n1, n2, n3)] == [[], [], []]
+
+
+def test_a_node_that_starts_without_its_files_fetches_them_unasked(config):
+    n1 = config.node("n1").data
+    with Client(addresses(config)) as client:
+        client.multi_put({f"key {n}": os.urandom(LARGE_BYTES) for n in range(6)}, w=3)
+    before = in_files(n1)
+    kill(config, "n1")
+    shutil.rmtree(n1 / "values")
+    ClusterProcesses(config).up(say=lambda line: None)
+    wait_until(lambda: in_files(n1) == before, "the repair")
 
 
 def test_an_idle_node_frees_the_space_of_small_values(config):
