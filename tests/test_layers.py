@@ -296,6 +296,13 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
 }
 
 PURE = (
+    "mapreduce.jobs.journal_entries",
+    "mapreduce.jobs.lifecycle",
+    "mapreduce.jobs.procedures",
+    "mapreduce.jobs.requests",
+    "mapreduce.jobs.run",
+    "mapreduce.jobs.subjob",
+    "mapreduce.jobs.tracker",
     "dynamo.values",
     "dynamo.protocol",
     "mapreduce.scheduling",

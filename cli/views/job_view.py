@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from dynamo.cli.views import show
 from dynamo.keyfiles import Role
-from mapreduce.runners.bars import STAGES, label
+from mapreduce.runners.bars import label, stages
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:
@@ -68,11 +68,7 @@ def summary(record: Record) -> list[str]:
     past = ended_stages(record["told"][: record["step"] - 1], record["steps"])
     lines += [_line(name, counts) for name, counts in past]
     no_waiting = {"waiting": 0} if ended(record) else {}
-    lines += [
-        _line(label(stage, record), {**record[stage], **no_waiting})
-        for stage in STAGES
-        if record[stage]["total"]
-    ]
+    lines += [_line(name, {**counts, **no_waiting}) for name, counts in stages(record).items()]
     lines += _running(record["tasks"])
     lines += _slowest(record["slowest"])
     if record["backups"]:
@@ -95,8 +91,8 @@ def summary(record: Record) -> list[str]:
 def local_summary(result: Record, output: str) -> list[str]:
     """The summary of a run without a cluster, from `RunResult.summary`."""
     lines = [f"job {result['job']}: {result['state']} in {show.duration(result['seconds'])}"]
-    stages = ended_stages(result["steps"], len(result["steps"]))
-    lines += [_line(name, counts) for name, counts in stages]
+    past = ended_stages(result["steps"], len(result["steps"]))
+    lines += [_line(name, counts) for name, counts in past]
     lines += _counters(result["counters"]) + _skipped(result.get("skipped", ()))
     lines += _uneven(result["steps"])
     return [*lines, f"  output   {output}"]
@@ -123,7 +119,10 @@ def _running(tasks: Sequence[Record]) -> list[str]:
         share = "" if task["progress"] is None else f", {task['progress']:.0%}"
         status = f": {safe_name(task['status'])}" if task["status"] else ""
         taken = show.duration(task["seconds"])
-        lines.append(f"  running  {task['attempt']} on {task['worker']} for {taken}{share}{status}")
+        step = f"{task['step']}/" if task.get("step") else ""
+        lines.append(
+            f"  running  {step}{task['attempt']} on {task['worker']} for {taken}{share}{status}"
+        )
     if len(tasks) > TASKS_SHOWN:
         lines.append(f"           and {len(tasks) - TASKS_SHOWN} more")
     return lines

@@ -6,7 +6,7 @@ replaces it keeps the last `RUNS_KEPT` runs. Everything here blocks on the store
 """
 
 import heapq
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -50,7 +50,7 @@ def of_subjob(subjob: str, run: str, tasks: Iterable[TaskStatus]) -> list[PastTa
 
 def with_slowest(record: JobRecord, tasks: Iterable[PastTask]) -> JobRecord:
     """`record` with its slowest tasks updated by those of a step that has ended."""
-    done = (*record.slowest, *_winners(record, tasks))
+    done = dict.fromkeys((*record.slowest, *_winners(record, tasks)))
     slowest = heapq.nlargest(SLOWEST_LIMIT, done, key=lambda task: task.seconds)
     return msgspec.structs.replace(record, slowest=tuple(slowest))
 
@@ -76,11 +76,13 @@ def keep_tasks(store: Store, job: str, run: str, subjob: str, tasks: Sequence[Pa
         store.multi_delete(items)
 
 
-def of_end(record: JobRecord, subjob: str, tasks: Sequence[PastTask]) -> dict[str, bytes]:
-    """The tasks of a run's last subjob and the run's final record, by key. To be deleted again if
+def of_end(record: JobRecord, subjobs: Mapping[str, Sequence[PastTask]]) -> dict[str, bytes]:
+    """The tasks of a run's last subjobs and the run's final record, by key. To be deleted again if
     the job was removed meanwhile."""
-    final = {store_keys.past_run(record.name, record.run): msgspec.json.encode(record)}
-    return _of_tasks(record.name, record.run, subjob, tasks) | final
+    items: dict[str, bytes] = {}
+    for subjob, tasks in subjobs.items():
+        items |= _of_tasks(record.name, record.run, subjob, tasks)
+    return items | {store_keys.past_run(record.name, record.run): msgspec.json.encode(record)}
 
 
 def _of_tasks(job: str, run: str, subjob: str, tasks: Sequence[PastTask]) -> dict[str, bytes]:

@@ -8,10 +8,11 @@ import contextlib
 import logging
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec.structs import astuple
 
 from dynamo import files
 from dynamo.errors import CorruptData, QuorumFailed
@@ -23,11 +24,11 @@ from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import checks, store_keys
 from mapreduce.jobs.progress import AttemptProgress
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import JobSpec, TaskResult
-from mapreduce.scheduling.events import AttemptId, JobState
+from mapreduce.jobs.run import End, Run
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.scheduler import Scheduler
-from mapreduce.scheduling.status import AttemptStatus, JobStatus, RunningAttempt, StageStatus
+from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
 from mapreduce.usercode.shipping import sidefiles, source_check
 
 log = logging.getLogger("mapreduce.master")
@@ -51,6 +52,17 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float
     status: str = ""
     progress: float | None = None
+    step: str = ""
+    """As in `PastTask`, if it runs in one of the job's `parallel` steps."""
+
+
+class StepRecord(msgspec.Struct, frozen=True):
+    """The progress of a step, as in `JobRecord`."""
+
+    step: int
+    sampling: bool
+    map: StageRecord
+    reduce: StageRecord
 
 
 class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,6 +90,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """True if no further task starts until the job is resumed."""
     map: StageRecord = StageRecord()
     reduce: StageRecord = StageRecord()
+    parallel: tuple[StepRecord, ...] = ()
+    """The later steps that have started while the current one runs."""
     tasks: tuple[TaskRecord, ...] = ()
     """The running attempts, at most `TASKS_LIMIT`, the oldest first."""
     slowest: tuple[TaskRecord, ...] = ()
@@ -155,15 +169,14 @@ def unrecoverable(record: JobRecord) -> JobRecord:
     return msgspec.structs.replace(record, state=JobState.FAILED, error=error, ended_at=time.time())
 
 
-def summed(run: Run, scheduler: Scheduler, status: JobStatus) -> dict[str, Any]:
+def summed(run: Run) -> dict[str, Any]:
     """The fields that depend on all results. With 100,000 tasks this takes 20 ms."""
-    results: list[TaskResult] = scheduler.results(run.job)
-    parts = [part for result in results for part in result.parts] if run.is_last else []
-    parts = [run.rewritten.get(part.name, part) for part in parts]
-    names = run.names(results) if status.state is JobState.SUCCEEDED and run.is_last else []
+    written = run.last.parts() if run.last.is_scheduled else []
+    parts = [run.rewritten.get(part.name, part) for part in written]
+    names = run.output_names() if run.end == End(JobState.SUCCEEDED) else []
     return {
-        "counters": run.counters(results, status),
-        "skipped": tuple(run.skipped(results)),
+        "counters": run.counters(),
+        "skipped": tuple(run.skipped()),
         "output_bytes": sum(part.size_bytes for part in parts),
         "output_records": sum(part.records for part in parts),
         "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),
@@ -173,48 +186,54 @@ def summed(run: Run, scheduler: Scheduler, status: JobStatus) -> dict[str, Any]:
 def refreshed(
     record: JobRecord,
     run: Run,
-    scheduler: Scheduler,
-    progress: Iterable[AttemptProgress] = (),
-    sums: Callable[..., dict[str, Any]] = summed,
+    tasks: Iterable[TaskRecord] = (),
+    sums: Callable[[Run], dict[str, Any]] = summed,
 ) -> JobRecord:
-    """`record` with the present state of its run."""
-    status = since_1970(run.as_job_status(scheduler.status(run.job)))
-    by_attempt = {one.attempt: one for one in progress}
+    """`record` with the present progress of its run, and its running `tasks`."""
+    record = msgspec.structs.replace(record, told=tuple(run.step_summaries()), **sums(run))
+    status = run.status()
+    if status is None:
+        return record
     return msgspec.structs.replace(
         record,
-        state=_state(status.state, run),
-        error=status.error,
-        ended_at=status.ended_at,
-        committing=status.committing and run.is_last,
-        paused=record.paused and not (status.state.ended and run.is_last),
-        kill_wanted=record.kill_wanted and not status.state.ended,
-        step=status.step,
-        sampling=status.sampling,
-        map=since_1970(status.map),
-        reduce=since_1970(status.reduce),
+        **msgspec.structs.asdict(_step(status)),
+        parallel=tuple(map(_step, status.parallel)),
+        committing=status.committing,
         first_error=record.first_error or status.first_error,
         set_aside=status.set_aside,
         backups=record.backups + status.backups,
-        tasks=tuple(_task(task, by_attempt) for task in scheduler.running(run.job)[:TASKS_LIMIT]),
-        told=tuple(run.step_summaries(status)),
-        **sums(run, scheduler, status),
+        tasks=tuple(tasks),
     )
 
 
-def _task(running: RunningAttempt, progress: Mapping[AttemptId, AttemptProgress]) -> TaskRecord:
-    reported = progress.get(running.attempt) or AttemptProgress(attempt=running.attempt)
-    return TaskRecord(
-        attempt=str(running.attempt),
-        worker=running.worker,
-        seconds=running.seconds,
-        status=reported.status,
-        progress=reported.progress,
+def _step(status: JobStatus) -> StepRecord:
+    return StepRecord(
+        status.step, status.sampling, since_1970(status.map), since_1970(status.reduce)
     )
 
 
-def _state(state: JobState, run: Run) -> JobState:
-    """The state of the job: it is still running if a step other than its last has succeeded."""
-    return JobState.RUNNING if state is JobState.SUCCEEDED and not run.is_last else state
+def running_tasks(
+    run: Run, scheduler: Scheduler, progress: Iterable[AttemptProgress]
+) -> list[TaskRecord]:
+    """The oldest running attempts of a run."""
+    reported = {one.attempt: one for one in progress}
+    current = next(iter(run.unfinished()), None)
+    tasks = []
+    for subjob in run.running():
+        step = "" if subjob is current else subjob.name.removeprefix(f"{run.id}.")
+        for attempt, worker, seconds in map(astuple, scheduler.running(subjob.name)[:TASKS_LIMIT]):
+            note = reported.get(attempt) or AttemptProgress(attempt=attempt)
+            tasks.append(
+                TaskRecord(
+                    attempt=str(attempt),
+                    worker=worker,
+                    seconds=seconds,
+                    status=note.status,
+                    progress=note.progress,
+                    step=step,
+                )
+            )
+    return sorted(tasks, key=lambda task: -task.seconds)[:TASKS_LIMIT]
 
 
 def since_1970(status: Status) -> Status:
@@ -430,7 +449,7 @@ def forget_steps(store: Store, run: str) -> None:
 
 def journal_keys(store: Store, run: str) -> list[str]:
     """The keys that another master needs to continue a run."""
-    kinds = (":journal:", ":begun:")
+    kinds = (":journal:", ":begun:", ":result")
     return [
         key for key in store.list(store_keys.run_keys(run)) if any(kind in key for kind in kinds)
     ]

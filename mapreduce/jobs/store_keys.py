@@ -14,8 +14,9 @@
                                      the digests of a pickled file: see `mapreduce.jobs.provenance`
     job:RUN.backup:FILE              the output that the run replaces, during its commit: see
                                      `mapreduce.data.outputs.store_backup`
-    job:SUBJOB:begun:TERM            the state of the run when the subjob began: `RunState` as
-                                     msgpack
+    job:SUBJOB:begun:TERM            stored when the subjob begins: see
+                                     `mapreduce.cluster.master.saved_subjobs`
+    job:SUBJOB:result                its `SubjobResult` as msgpack, once it has finished
     job:SUBJOB:plan:TERM:SEQ         the splits of its map tasks as msgpack, in parts; the highest
                                      term is valid
     job:SUBJOB:journal:TERM:SEQ      the progress of its tasks: `mapreduce.cluster.master.journal`
@@ -140,12 +141,16 @@ def is_within(name: str, run: str) -> bool:
 
 
 def subjob_state(subjob: str, *term: int) -> str:
-    """The key of the run's state when the subjob began.
+    """The key which says that the subjob has begun.
 
     >>> subjob_state("wc-1a2b.1", 7), subjob_state("wc-1a2b.1")
     ('job:wc-1a2b.1:begun:0000000007', 'job:wc-1a2b.1:begun:')
     """
     return f"{JOBS}{subjob}:begun:{_padded(term)}"
+
+
+def subjob_result(subjob: str) -> str:
+    return f"{JOBS}{subjob}:result"
 
 
 def plan(subjob: str, *term_and_sequence: int) -> str:

@@ -35,7 +35,7 @@ class TotalCounters:
                 expected = next(added, None)
             else:
                 new.append(result)
-        if expected is not None:  # its output was lost, or another subjob has begun
+        if expected is not None:  # its output was lost
             self._total, new = Counter(), list(results)
         for result in new:
             self._total.update(result.counters)
@@ -82,8 +82,10 @@ def summarise(
     } | optional
 
 
-def step(status: JobStatus) -> dict[str, Any]:
-    return {"map": stage(status.map), "reduce": stage(status.reduce)}
+def step(status: JobStatus | None) -> dict[str, Any]:
+    """The summary of a step; without a `status`, of one that has not started."""
+    maps, reduces = (status.map, status.reduce) if status else (StageStatus(), StageStatus())
+    return {"map": stage(maps), "reduce": stage(reduces)}
 
 
 def sample(status: JobStatus, results: Iterable[TaskResult]) -> dict[str, Any]:

@@ -18,11 +18,17 @@ STAGES = ("map", "reduce")
 
 def stages(status: "JobStatus | Mapping[str, Any]") -> dict[str, Mapping[str, Any]]:
     """Stage -> the fields of its `mapreduce.scheduling.status.StageStatus`, for stages that have
-    tasks. `status` is the status of a job or its record."""
+    tasks, in the current step and those beside it. `status` is the status of a job or its
+    record."""
     record = status if isinstance(status, Mapping) else msgspec.to_builtins(status)
-    if record["sampling"]:
-        return {label("sample", record): record["map"]}
-    return {label(stage, record): record[stage] for stage in STAGES if record[stage]["total"]}
+    found = {}
+    for step in (record, *record.get("parallel", ())):
+        of_job = {"step": step["step"], "steps": record["steps"]}
+        if step["sampling"]:
+            found[label("sample", of_job)] = step["map"]
+        else:
+            found |= {label(stage, of_job): step[stage] for stage in STAGES if step[stage]["total"]}
+    return found
 
 
 def share_done(stage: Mapping[str, Any]) -> float:

@@ -95,12 +95,15 @@ class JobStarted(Event, frozen=True):
     """The workers that may run such attempts; empty if they are not known."""
     paused: bool = False
     """True: no task starts before `JobResumed`."""
+    group: str = ""
+    """Jobs of one group, such as parallel steps of a run, share one priority and `max_running`."""
 
 
 class JobKilled(Event, frozen=True):
-    """The user killed the job."""
+    """The user killed the job, or the run that it belongs to ends for another reason."""
 
     job: str
+    by_user: bool = True
 
 
 class TaskKilled(Event, frozen=True):

@@ -97,6 +97,10 @@ class Scheduler(SchedulerTables):
         if event.job in self._jobs or event.job in self._forgotten:
             return
         job = Job.of(event, self._now)
+        for other in self._active.values():
+            if event.group and other.options.group == event.group:
+                job.siblings.append(other)
+                other.siblings.append(job)
         self._jobs[job.id] = job
         self._active = {job.id: job, **self._active}
         self._workers.hosts.update(event.hosts)
@@ -179,6 +183,8 @@ class Scheduler(SchedulerTables):
                     self._actions.append(events.DiscardResult(task.winner.id, task.result))
         job.state, job.error, job.ended_at = state, error, self._now
         del self._active[job.id]
+        while job.siblings:
+            job.siblings.pop().siblings.remove(job)
         self._actions.append(events.JobEnded(job.id, state, error))
 
     # Workers -------------------------------------------------------------------------------------

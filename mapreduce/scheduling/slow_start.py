@@ -50,7 +50,7 @@ def _is_preemptible(job: Job, wanting: Job) -> bool:
     """True if a pending task of `wanting` may preempt early reduces of `job`."""
     if wanting.paused or wanting.is_recovering:
         return False
-    if job is wanting:
+    if job is wanting or job in wanting.siblings:
         return True
     return wanting.has_room and (job.paused or share(wanting) < share(job))
 

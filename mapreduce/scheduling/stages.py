@@ -101,7 +101,7 @@ class Stage:
         task.winner, task.result = None, None
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Job:
     """One run of a job."""
 
@@ -129,6 +129,8 @@ class Job:
     """Worker -> the tasks that failed on it."""
     excluded: dict[str, None] = field(default_factory=dict)
     """The workers that get no more tasks of this job, oldest exclusion first."""
+    siblings: "list[Job]" = field(default_factory=list, repr=False)
+    """The other running jobs of its group."""
 
     @classmethod
     def of(cls, event: JobStarted, now: float) -> "Job":
@@ -147,8 +149,11 @@ class Job:
 
     @property
     def running(self) -> int:
-        """How many slots the job has."""
-        return len(self.maps.running) + len(self.reduces.running)
+        """How many slots the job and its siblings have."""
+        running = len(self.maps.running) + len(self.reduces.running)
+        for sibling in self.siblings:
+            running += len(sibling.maps.running) + len(sibling.reduces.running)
+        return running
 
     @property
     def has_room(self) -> bool:

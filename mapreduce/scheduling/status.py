@@ -65,6 +65,8 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Excluded workers: too many tasks of this job have failed there."""
     backups: int = 0
     """How many backup attempts were started."""
+    parallel: "tuple[JobStatus, ...]" = ()
+    """The later steps that have started while the current one runs."""
 
 
 class RunningAttempt(msgspec.Struct, frozen=True):

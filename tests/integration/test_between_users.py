@@ -26,7 +26,7 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.run import Run
+from mapreduce.jobs.subjob import Subjob
 from mapreduce.runners.spark import context as spark_context
 from tests.integration.test_keys import Keyed
 from tests.mapreduce.data.formats.reads import encoded
@@ -298,16 +298,16 @@ def test_every_runner_checks_its_result(eve, runner, merged):
 @needs_spark
 @pytest.mark.usefixtures("spark", "as_ann")
 def test_spark_checks_the_data_between_steps(eve, monkeypatch):
-    advance = Run.advance
+    finish = Subjob.finish
 
-    def change_and_advance(*arguments):
+    def change_and_finish(*arguments):
         [path] = (key for key in eve.store.list("/out/between/") if key.endswith("/part-00000"))
         forged = encoded("pickle", [(7, 7)])
         assert len(forged) == files.stat(eve.store, path).size_bytes
         put(eve, path, forged)
-        advance(*arguments)
+        finish(*arguments)
 
-    monkeypatch.setattr(Run, "advance", change_and_advance)
+    monkeypatch.setattr(Subjob, "finish", change_and_finish)
     job = Job(
         "steps", steps=[Step(mapper=Mapper, reducer=Reducer, reducers=1), Step(mapper=Mapper)]
     )

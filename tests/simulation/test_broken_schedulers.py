@@ -251,8 +251,8 @@ class UsesLostPieces(Broken):
         return [action]
 
     def map_results(self, job: str) -> list:
-        now = super().map_results(job)
-        return [self.first.get(result.attempt.task, result) for result in now]
+        done = (task for task in self._jobs[job].maps.tasks if task.winner)
+        return [self.first.get(task.id, task.result) for task in done]
 
 
 class LeavesUnusedOutput(Broken):

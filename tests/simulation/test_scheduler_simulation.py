@@ -1,9 +1,9 @@
 """The scheduler in a virtual cluster: 500 seeds break no rule and equal a sequential run.
 
 The modules in `tests/simulation/jobs/`: `plan` has the parameters of a seed; `world` has clock,
-store and elections; `worker` and `master` drive the scheduler; `users` and `trouble` disturb it;
-`work` has the jobs, and `rules` what must hold. `make simulate-jobs SEED=7` prints the events of
-one seed, SEEDS=10000 runs many.
+store and elections; `worker` and `leader` drive the tracker; `users` and `trouble` disturb it;
+`work` has the jobs; `rules` and `record` check what must hold.
+`make simulate-jobs SEED=7` prints the events of one seed, SEEDS=10000 runs many.
 """
 
 import os
@@ -17,7 +17,7 @@ import pytest
 from mapreduce.scheduling import fairness
 from mapreduce.scheduling.stages import Job
 from tests.simulation.jobs.__main__ import main
-from tests.simulation.jobs.plan import BIG_EVERY, TROUBLE, JobPlan, Plan, crowded, walled
+from tests.simulation.jobs.plan import BIG_EVERY, TROUBLE, JobPlan, Plan, StepPlan, crowded, walled
 from tests.simulation.jobs.world import World, simulate, simulate_seed
 from tests.waiting import DEADLINE_S
 
@@ -35,7 +35,7 @@ def test_no_seed_breaks_a_rule(first: int) -> None:
 
 def test_some_seeds_have_ten_thousand_tasks() -> None:
     plan = Plan.drawn(BIG_EVERY)
-    assert sum(job.maps + job.reduces for job in plan.jobs) >= 10_000
+    assert sum(step.maps + step.reduces for step in plan.jobs[0].steps) >= 10_000
     assert BIG_EVERY <= SEEDS
 
 
@@ -50,7 +50,8 @@ def test_without_trouble_each_job_succeeds_unless_its_input_is_bad() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 21))
 def test_the_attempts_of_a_killed_job_are_gone_within_two_seconds(seed: int) -> None:
-    job = JobPlan(name="job", starts_at=0.0, salt=0, map_nodes=((),) * 50, reduce_nodes=((),))
+    step = StepPlan(map_nodes=((),) * 50, reduce_nodes=((),))
+    job = JobPlan(name="job", starts_at=0.0, steps=(step,))
     world = World(Plan(seed=seed, workers=Plan.drawn(seed).workers, jobs=(job,), task_s=1000.0))
     attempts: list[int] = []
 
@@ -72,7 +73,7 @@ def test_pieces_that_one_worker_can_not_reach_are_read_by_another_and_not_recomp
         assert not run.violations, run.report
         assert run.world.records["job"].state.value == "succeeded", run.report
         assert run.world.leader is not None
-        maps = run.world.leader.scheduler.tasks("job")[:6]
+        maps = run.world.leader.scheduler.tasks("job.1")[:6]
         states = {attempt.state for task in maps for attempt in task.attempts}
         assert "spoiled" not in states, run.report
 
@@ -112,7 +113,7 @@ def test_trouble_occurs() -> None:
         *("drains", "pieces lost", "pieces missing", "skipped"),
         *("leaders", "two leaders", "killed in a commit", "decisions refused", "replies refused"),
         *("reported again", "adopted", "early", "preempted", "backups", "returned"),
-        *("JobPaused", "JobResumed", "JobKilled", "TaskKilled"),
+        *("Pause(paused=True)", "Pause(paused=False)", "Kill()", "TaskKilled"),
         *("succeeded", "failed", "killed"),
     )
     never = [event for event in expected if not counted[event]]

@@ -20,14 +20,14 @@ from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
-from mapreduce.errors import JobError, TermOver
-from mapreduce.jobs import store_keys
+from mapreduce.errors import JobError
+from mapreduce.jobs import lifecycle, store_keys
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.jobs.tracker import RunEvent
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import JobState, TaskId
-from mapreduce.scheduling.scheduler import Scheduler
-from mapreduce.scheduling.status import JobStatus, Scoreboard, WorkerStatus
+from mapreduce.scheduling.status import Scoreboard, WorkerStatus
 from mapreduce.scheduling.tasknames import parse_task
 
 POLL_S = 0.05
@@ -38,9 +38,10 @@ SUMS_SHARE = 0.003
 
 
 class Sums(NamedTuple):
-    """The sums over the results of a subjob, which readers get until `valid_until`."""
+    """The sums over the results of a run, which readers get until `valid_until` or the end of
+    one of the subjobs that are `running`."""
 
-    subjob: str
+    running: list[str]
     fields: dict[str, Any]
     valid_until: float
 
@@ -59,6 +60,8 @@ class ClientService:
         self._store = dispatcher.store
         self._term = dispatcher.term
         self._records = dispatcher.records
+        self._tracker = dispatcher.tracker
+        self._scheduler = dispatcher.scheduler
         self._blocking = dispatcher.threads.call
         self._began_at = time.monotonic()
         self._reserved = dispatcher.reserved
@@ -108,16 +111,14 @@ class ClientService:
         self._check_workers()
         run_id = _run_id(spec.name)
         with self._new(spec.name), self._writing_to(spec):
-            is_new = self._dispatcher.knows_all_jobs
-            planning = gevent.spawn(
-                self._blocking, runs.plan_new, self._store, spec, code, run_id, is_new
-            )
+            arguments = spec, code, run_id, self._scheduler, self._dispatcher.knows_all_jobs
+            planning = gevent.spawn(self._blocking, runs.plan_new, self._store, *arguments)
             self._dispatcher.decisions.confirm()
-            run, started = planning.get()
+            run = planning.get()
             record = records.started(records.new(run.spec), run_id, self._term)
             self._blocking(runs.save_new, self._store, run, code, record)
             self._records[spec.name] = record
-        self._dispatcher.begin(run, started)
+        self._dispatcher.begin(run)
         return self.record(spec.name)
 
     def _new(self, name: str) -> contextlib.AbstractContextManager[None]:
@@ -175,41 +176,46 @@ class ClientService:
         run_id = _run_id(name)
         self._records[name] = records.started(before, run_id, self._term)
         try:
-            run, started = self._blocking(runs.plan, self._store, before, run_id, self._term)
+            run = self._blocking(
+                runs.plan, self._store, before, run_id, self._scheduler, self._term
+            )
             if not self._dispatcher.save(name):
                 raise JobError(f"job {name!r} was removed meanwhile")
         except BaseException:
             self._records[name] = before
             raise
-        self._dispatcher.begin(run, started)
+        self._dispatcher.begin(run)
+        self._await_decision(run)
         return self.record(name)
 
     def kill_job(self, name: str) -> JobRecord:
         """Stop a running job: its processes end within two seconds."""
         record = msgspec.structs.replace(self._checked_running(name), kill_wanted=True)
         self._records[name] = record
-        run = self._dispatcher.runs.get(record.run)
-        if run and self._dispatcher.is_running(run):
-            self._dispatcher.handle(events.JobKilled(run.job))
-        if run and self._records[name].state.ended:
-            self._dispatcher.decisions.end(run.job, JobState.KILLED, "")
-        elif run:  # else the store does not have the run yet
-            self._dispatcher.save(name)
+        if run := self._tracker.run(record.run):  # else it is being planned, and is killed then
+            self._dispatcher.handle(RunEvent(run, lifecycle.Kill()))
+            if run.ending:
+                self._await_decision(run)
+            else:  # it is being committed
+                self._dispatcher.save(name)
         return self.record(name)
 
     def kill_task(self, name: str, task: str) -> JobRecord:
         """Stop the running attempts of a task, such as "map-00003", or "2/map-00003" of the second
         step. The task starts again, and this does not count as a failure."""
         wanted = parse_task(task)
-        run = self._running(name)
-        scheduler, current = self._dispatcher.scheduler, run.phase.step
-        if "/" in task and wanted.step != current:
+        run = self._tracker.run(self._checked_running(name).run)
+        running = {subjob.step: subjob.name for subjob in run.running()} if run else {}
+        if not running:
+            raise JobError(f"no task of job {name!r} is running yet")
+        step = wanted.step if "/" in task else min(running)
+        if step not in running:
             raise JobError(
-                f"{task!r} belongs to step {wanted.step + 1}; "
-                f"job {name!r} is running step {current + 1}"
+                f"{task!r} belongs to step {step + 1}; job {name!r} is running step "
+                + " and ".join(str(step + 1) for step in running)
             )
-        id = TaskId(run.job, wanted.kind, wanted.number)
-        if not any(running.attempt.task == id for running in scheduler.running(run.job)):
+        id = TaskId(running[step], wanted.kind, wanted.number)
+        if not any(one.attempt.task == id for one in self._scheduler.running(id.job)):
             raise JobError(f"{id} of job {name!r} is not running; `mapreduce status` shows what is")
         self._dispatcher.handle(events.TaskKilled(id))
         return self.record(name)
@@ -226,11 +232,9 @@ class ClientService:
 
     def _set_paused(self, name: str, paused: bool) -> JobRecord:
         record = self._checked_running(name)
-        run = self._dispatcher.runs.get(record.run)
         self._records[name] = msgspec.structs.replace(record, paused=paused)
-        if run:  # else it is being planned, and starts as its record says
-            event = events.JobPaused if paused else events.JobResumed
-            self._dispatcher.handle(event(run.job))
+        if run := self._tracker.run(record.run):  # else it starts as its record says
+            self._dispatcher.handle(RunEvent(run, lifecycle.Pause(paused)))
         self._dispatcher.save(name)
         return self.record(name)
 
@@ -265,28 +269,36 @@ class ClientService:
             if alive and alive.issuperset(names):
                 break
             gevent.sleep(POLL_S)
-            if self._dispatcher.election.leader_info.term != self._term:
-                raise TermOver(self._term)  # the workers report to the next term
+            self._dispatcher.check_term()  # else the workers report to the next term
         return self.workers()
 
     def _await_idle(self, name: str) -> None:
         """Wait until the end of the job's latest run is stored, and no other call creates, replaces
         or removes the job."""
-        while name in self._reserved or (
-            name in self._records and self._records[name].run in self._dispatcher.closing
-        ):
+        while name in self._reserved or self._is_closing(name):
             gevent.sleep(POLL_S)
+            self._dispatcher.check_term()
+
+    def _is_closing(self, name: str) -> bool:
+        run = self._tracker.run(self._records[name].run) if name in self._records else None
+        return bool(run and run.end and not run.is_closed)
+
+    def _await_decision(self, run: Run) -> None:
+        """If this master has just ended the run, wait until the others have agreed."""
+        while run.ending and not run.end:
+            self._dispatcher.run_ended.wait(POLL_S)
+            self._dispatcher.check_term()
 
     # Read-only calls -----------------------------------------------------------------------------
 
     def record(self, name: str, sums: Callable[..., dict[str, Any]] = records.summed) -> JobRecord:
         record = self._known(name)
-        run = self._dispatcher.runs.get(record.run)
-        scheduler = self._dispatcher.scheduler
-        if record.state is JobState.RUNNING and run and scheduler.knows(run.job):
-            progress = (one for reported in self._dispatcher.notes.values() for one in reported)
-            return records.refreshed(record, run, scheduler, progress, sums)
-        return record
+        run = self._tracker.run(record.run)
+        if record.state is not JobState.RUNNING or run is None:
+            return record
+        progress = (one for reported in self._dispatcher.notes.values() for one in reported)
+        tasks = records.running_tasks(run, self._scheduler, progress)
+        return records.refreshed(record, run, tasks, sums)
 
     def job_status(self, name: str) -> JobRecord:
         """The record of one job, for readers, any number of which may watch it. If it has 100,000
@@ -296,15 +308,15 @@ class ClientService:
             self._sums.pop(name, None)
         return record
 
-    def _recent_sums(self, run: Run, scheduler: Scheduler, status: JobStatus) -> dict[str, Any]:
+    def _recent_sums(self, run: Run) -> dict[str, Any]:
         """What `records.summed` returns, or has returned a moment ago."""
-        known = self._sums.get(run.spec.name)
-        if known and known.subjob == run.job and time.monotonic() < known.valid_until:
+        known, running = self._sums.get(run.spec.name), [one.name for one in run.running()]
+        if known and known.running == running and time.monotonic() < known.valid_until:
             return known.fields
         began_s = time.thread_time()
-        fields = records.summed(run, scheduler, status)
+        fields = records.summed(run)
         valid_s = (time.thread_time() - began_s) / SUMS_SHARE
-        self._sums[run.spec.name] = Sums(run.job, fields, time.monotonic() + valid_s)
+        self._sums[run.spec.name] = Sums(running, fields, time.monotonic() + valid_s)
         return fields
 
     def await_job(self, name: str, at_most_s: float) -> JobRecord:
@@ -330,13 +342,17 @@ class ClientService:
         return self._blocking(history.runs, self._store, name)
 
     def latest_tasks(self, name: str) -> list[PastTask]:
-        """The tasks of a job's current step that run, and the last ones that have run. The store
+        """The tasks of a job's current steps that run, and the last ones that have run. The store
         has those of earlier steps."""
-        run = self._dispatcher.runs.get(self._known(name).run)
-        scheduler = self._dispatcher.scheduler
-        if run is None or not scheduler.knows(run.job):
+        run = self._tracker.run(self._known(name).run)
+        if run is None:
             return []
-        return history.of_subjob(run.job, run.id, scheduler.latest_tasks(run.job))
+        known = filter(self._scheduler.knows, (subjob.name for subjob in run.unfinished()))
+        return [
+            task
+            for subjob in known
+            for task in history.of_subjob(subjob, run.id, self._scheduler.latest_tasks(subjob))
+        ]
 
     def output(self, name: str) -> dict[str, Any]:
         """The path and files of a job's output."""
@@ -351,12 +367,12 @@ class ClientService:
 
     def workers(self) -> list[WorkerStatus]:
         """The workers that are up."""
-        return self._dispatcher.scheduler.workers()
+        return self._scheduler.workers()
 
     def scoreboard(self) -> Scoreboard:
         """All workers that have reported to this leader: what they run, the time of their last
         report, their strikes."""
-        return self._dispatcher.scheduler.scoreboard()
+        return self._scheduler.scoreboard()
 
     def _known(self, name: str) -> JobRecord:
         self._dispatcher.find(name)
@@ -377,13 +393,6 @@ class ClientService:
         if record.state is not JobState.RUNNING:
             raise JobError(f"job {name!r} is not running, it is {record.state.value}")
         return record
-
-    def _running(self, name: str) -> Run:
-        """The run of a job that the scheduler has started."""
-        run = self._dispatcher.runs.get(self._checked_running(name).run)
-        if run is None or not self._dispatcher.is_running(run):
-            raise JobError(f"no task of job {name!r} is running yet")
-        return run
 
     def _check_startable(self, record: JobRecord) -> None:
         if record.state is JobState.RUNNING:

@@ -7,20 +7,23 @@
 
 So a subjob ends in the same way under every leader. After "commit" its output is that of the
 winners in its journal and in the decision, and every later leader writes the same bytes. After
-"failed" or "killed" no master commits, and any master may delete the output of its attempts.
-SUMMARY is JSON.
+"failed" or "killed" no master commits, and any master may delete the output of its attempts. A run
+fails or is killed by a decision about its last subjob. SUMMARY is JSON.
 """
 
 import base64
 import json
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable
 
 import gevent
+import msgspec
 
 from mapreduce.cluster.consensus.election import Election, Undecided
+from mapreduce.cluster.master import journal
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.requests import Commit, Decision
+from mapreduce.jobs.run import End, Run
 from mapreduce.scheduling.events import JobState
 
 ERROR_CHARACTERS = 8_000
@@ -37,49 +40,20 @@ class Decisions:
         self._term = term
         self._threads = threads
 
-    def commit(
-        self, subjob: str, summary: Mapping[str, Any], entries: bytes = b"", rewritten: bytes = b""
-    ) -> dict[str, Any] | None:
-        """Decide that the subjob is committed, and return the decided summary: `summary`, or that
-        of an earlier leader. None if it was decided that the subjob ends without output. `entries`
-        are those that its journal may lack."""
-        lines = (base64.b64encode(data).decode() for data in (entries, rewritten))
-        value = "\n".join([f"commit {json.dumps(summary)}", *lines])
-        kind, _, rest = self._decide(f"end:{subjob}", value).partition(" ")
-        return json.loads(rest.partition("\n")[0]) if kind == "commit" else None
-
-    def entries(self, subjob: str) -> bytes:
-        """The entries that were decided with the subjob's commit; b"" if there are none."""
-        return self._line_of_commit(subjob, 1)
-
-    def rewritten(self, subjob: str) -> bytes:
-        """The manifest of rewritten parts that was decided with the commit; b"" for none."""
-        return self._line_of_commit(subjob, 2)
-
-    def is_decided(self, subjob: str) -> bool:
-        """True if a leader has decided how the subjob ends."""
-        return f"end:{subjob}" in self._election.decided
-
-    def _line_of_commit(self, subjob: str, number: int) -> bytes:
-        kind, _, rest = self._election.decided.get(f"end:{subjob}", "").partition(" ")
-        lines = rest.split("\n") if kind == "commit" else []
-        return base64.b64decode(lines[number]) if number < len(lines) else b""
-
-    def end(self, subjob: str, state: JobState, error: str) -> None:
-        """Decide that the subjob ends without output."""
-        self._decide(f"end:{subjob}", f"{state.value} {error[:ERROR_CHARACTERS]}")
+    def decide(self, subjob: str, proposal: Decision) -> Decision:
+        """Decide how a subjob ends. Returns `proposal`, or that of an earlier leader."""
+        return _decoded(self._decide(f"end:{subjob}", _encoded(proposal)))
 
     def retract(self, subjob: str) -> None:
         """Decide that the commit of a subjob is abandoned."""
         self._decide(f"retract:{subjob}", "yes")
 
-    def ended(self, subjob: str) -> tuple[JobState, str] | None:
-        """How a subjob has ended without output, and why; None if it has not."""
+    def of(self, run: Run) -> tuple[dict[str, Decision], bool]:
+        """The decisions about a run's subjobs by name, and whether its commit is abandoned."""
         decided = self._election.decided
-        if f"retract:{subjob}" in decided:
-            return JobState.FAILED, "the output could not be committed"
-        kind, _, error = decided.get(f"end:{subjob}", "commit").partition(" ")
-        return None if kind == "commit" else (JobState(kind), error)
+        ends = {name: decided.get(f"end:{name}") for name in run.subjobs}
+        decisions = {name: _decoded(value) for name, value in ends.items() if value}
+        return decisions, f"retract:{run.last.name}" in decided
 
     def confirm(self) -> None:
         """Return if this term had not ended when this was called."""
@@ -101,3 +75,20 @@ class Decisions:
                 return self._threads.call(self._election.decide, key, value, self._term)
             except Undecided:
                 gevent.sleep(RETRY_S)
+
+
+def _encoded(decision: Decision) -> str:
+    if isinstance(decision, End):
+        return f"{decision.state.value} {decision.error[:ERROR_CHARACTERS]}"
+    data = msgspec.msgpack.encode(decision.entries), decision.rewritten
+    lines = (base64.b64encode(one).decode() for one in data)
+    return "\n".join([f"commit {json.dumps(decision.summary)}", *lines])
+
+
+def _decoded(value: str) -> Decision:
+    kind, _, rest = value.partition(" ")
+    if kind != "commit":
+        return End(JobState(kind), rest)
+    summary, *lines = rest.split("\n")
+    entries, rewritten = map(base64.b64decode, [*lines, "", ""][:2])
+    return Commit(json.loads(summary), journal.decode(entries) if entries else (), rewritten)

@@ -16,8 +16,7 @@ its term has ended. They sort before those of its successor, which override them
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Iterable
-from typing import NamedTuple
+from collections.abc import Callable, Iterable, Sequence
 
 import gevent
 import msgspec
@@ -28,8 +27,9 @@ from dynamo.store import Store
 from mapreduce.cluster.consensus.election import RESIGN_S
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.journal_entries import Entry
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.scheduling.events import AttemptId, AttemptWon, FailureCounted, OutputLost, TaskId
+from mapreduce.scheduling.events import AttemptWon, FailureCounted, OutputLost
 
 log = logging.getLogger("mapreduce.master")
 
@@ -47,13 +47,6 @@ class Won(AttemptWon, frozen=True):
     """With the type of `result`, which the scheduler does not know."""
 
     result: TaskResult
-
-
-class JournalState(NamedTuple):
-    """The results of a subjob's tasks so far."""
-
-    done: tuple[AttemptWon, ...]
-    failed: tuple[FailureCounted, ...]
 
 
 _entries = msgspec.msgpack.Decoder(list[Won | OutputLost | FailureCounted])
@@ -76,24 +69,16 @@ def packed(items: Iterable[bytes]) -> list[bytes]:
     return [msgspec.msgpack.encode(some) for some in lists]
 
 
-def read(store: Store, subjob: str, decided: bytes = b"") -> JournalState:
-    """The results of a subjob according to its journal, and to the last entries if these were
-    `decided` with its commit. Blocks."""
+def decode(value: bytes) -> Sequence[Entry]:
+    """The entries in one key."""
+    return _entries.decode(value)
+
+
+def read(store: Store, subjob: str) -> list[Entry]:
+    """The journal of a subjob. Blocks."""
     keys = sorted(store.list(store_keys.journal(subjob)))
     readings = store.multi_get(keys)
-    values = [value for key in keys for value in readings[key].values[:1]]
-    done: dict[TaskId, AttemptWon] = {}
-    failed: dict[AttemptId, FailureCounted] = {}
-    for value in filter(None, (*values, decided)):
-        for entry in _entries.decode(value):
-            match entry:
-                case Won(attempt=attempt):
-                    done[attempt.task] = entry
-                case OutputLost(task=task):
-                    done.pop(task, None)
-                case FailureCounted(attempt=attempt):
-                    failed[attempt] = entry
-    return JournalState(tuple(done[task] for task in sorted(done)), tuple(failed.values()))
+    return [entry for key in keys for value in readings[key].values[:1] for entry in decode(value)]
 
 
 class Journal:
@@ -125,7 +110,7 @@ class Journal:
         """Stop writing. Entries that are not in the store yet are lost."""
         self._writer.kill()
 
-    def append(self, entry: AttemptWon | OutputLost | FailureCounted) -> None:
+    def append(self, entry: Entry) -> None:
         """Add an entry; returns immediately."""
         task = entry.task if isinstance(entry, OutputLost) else entry.attempt.task
         self._waiting.append((task.job, msgspec.msgpack.encode(entry)))
@@ -139,14 +124,14 @@ class Journal:
             self._flushing.set()
             self._progress.wait()
 
-    def last_entries(self, subjob: str) -> bytes:
-        """The entries of a subjob that are not in the store yet, as one value. If they are large,
-        returns b"" when they are in the store."""
+    def last_entries(self, subjob: str) -> list[Entry]:
+        """The entries of a subjob that are not in the store yet. If they are large, returns none
+        when they are in the store."""
         entries = [data for name, data in (*self._writing, *self._waiting) if name == subjob]
         if sum(map(len, entries)) > DECIDED_BYTES:
             self.flush()
-            return b""
-        return b"".join(packed(entries))
+            return []
+        return [entry for value in packed(entries) for entry in decode(value)]
 
     def keys(self, subjob: str) -> list[str]:
         """All keys of a subjob's journal that were written in this term."""

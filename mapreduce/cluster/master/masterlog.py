@@ -33,8 +33,13 @@ class MasterLog:
         """Those that the scheduler runs, and that have not ended."""
         self._workers: set[str] = set()
 
-    def log(self, message: events.Event | events.Action) -> None:
-        """Log what the scheduler receives or returns."""
+    def observe(self, event: events.Event, actions: list[events.Action]) -> None:
+        """Log what the scheduler has received and returned."""
+        self._observe(event)
+        for action in actions:
+            self._observe(action)
+
+    def _observe(self, message: events.Event | events.Action) -> None:
         if isinstance(message, events.JobStarted):
             self._subjobs.add(message.job)
         if (line := _line(message, self._term)) and line[0] in self._subjobs:
@@ -77,7 +82,7 @@ def _line(message: events.Event | events.Action, term: int) -> tuple[str, str] |
     match message:
         case events.JobStarted(job=job):
             return job, f"{_start(message)}, in term {term}"
-        case events.JobKilled(job=job):
+        case events.JobKilled(job=job, by_user=True):
             return job, "user killed the run"
         case events.JobPaused(job=job):
             return job, "user paused the run"

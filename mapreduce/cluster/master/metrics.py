@@ -33,8 +33,8 @@ def figures(name: str, leadership: Leadership) -> Figures:
 def _tasks(dispatcher: Dispatcher) -> Counter[tuple[str, str]]:
     """The tasks of all running jobs by stage and state."""
     tasks: Counter[tuple[str, str]] = Counter()
-    for run in filter(dispatcher.is_running, dispatcher.runs.values()):
-        status = dispatcher.scheduler.status(run.job)
+    for subjob in (subjob for run in dispatcher.tracker.runs() for subjob in run.running()):
+        status = subjob.status()
         for stage in ("map", "reduce"):
             for state in ("waiting", "running", "done"):
                 tasks[stage, state] += getattr(getattr(status, stage), state)

@@ -4,6 +4,8 @@ Every leader must publish the same parts. So their list is stored as a file with
 manifest is in the decision to commit. The sweep after the run deletes it with all unused parts.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from dynamo import files
@@ -13,7 +15,7 @@ from mapreduce.jobs import schemas
 from mapreduce.jobs.run import Run
 
 
-def write(store: Store, run: Run, parts: list[Part], sandboxed: bool) -> bytes:
+def write(store: Store, run: Run, parts: Sequence[Part], sandboxed: bool) -> bytes:
     """Rewrite those of `parts` that need it. Returns the manifest of their list; b"" for none."""
     folder = open_output("store", run.spec.output, store, run.id)
     rewritten = schemas.unify(run.spec, folder, parts, sandboxed=sandboxed)

@@ -48,7 +48,7 @@ class WorkerService:
         for outcome in report.finished:
             self._handle(_as_event(outcome, report.worker))
         for attempt in report.missed_updates:
-            self._dispatcher.resend_updates(attempt, report.worker)
+            self._dispatcher.tracker.resend_updates(attempt, report.worker)
         for attempt in report.returned:
             self._handle(events.AttemptReturned(attempt, report.worker))
         mailbox.received(report.number, self._dispatcher.journal.noted)

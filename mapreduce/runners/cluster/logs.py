@@ -125,15 +125,19 @@ class ShownLogs:
         if self._has_cut and not may_have_errors:
             # No attempt has failed, so the tasks themselves have printed these tracebacks.
             self._changing = _ChangingLogs(self._store)
-        subjob = store_keys.subjob(run, record["step"] - 1, record["sampling"])
-        # A running job may have many other keys, so only the logs of its current step are listed.
-        keys = _keys(self._store, run) if has_ended else self._store.list(store_keys.logs(subjob))
+        keys = _keys(self._store, run) if has_ended else self._current_keys(record)
         running = {task["attempt"] for task in record["tasks"]}
         for log, before in self._changing.read(record, run, keys):
             if log.attempt in running:
                 self._own_characters[log[:2]] = len(before)
             output = self._without_error(log) if may_have_errors else log.text
             printed.show(log.step, log.attempt, output, has_ended=has_ended)
+
+    def _current_keys(self, record: Mapping[str, Any]) -> Iterator[str]:
+        """A running job may have many other keys, so only the logs of current steps are listed."""
+        for step in (record, *record.get("parallel", ())):
+            subjob = store_keys.subjob(record["run"], step["step"] - 1, step["sampling"])
+            yield from self._store.list(store_keys.logs(subjob))
 
     def _without_error(self, log: Log) -> str:
         """The log of an attempt without the traceback that ends it if the attempt has failed. The

@@ -16,12 +16,13 @@ from dynamo.store import Store
 from mapreduce.api import Pair
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Record
-from mapreduce.cluster.master import runs
+from mapreduce.cluster.master import saved_subjobs
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.plan import Plan
+from mapreduce.jobs.run import step_folder
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -102,7 +103,7 @@ class _Replay(NamedTuple):
             spec=self.spec,
             run=self.run,
             step=step,
-            inputs=plan.inputs(step, lambda n: f"{records.work_folder(self.run)}/step-{n + 1}"),
+            inputs=plan.inputs(step, functools.partial(step_folder, records.work_folder(self.run))),
             input_steps=plan.input_steps(step),
             output=self.spec.output,
             output_format=self.spec.output_format,
@@ -125,7 +126,7 @@ def _plan(store: Store, record: Record, spec: JobSpec, task: TaskName) -> list[S
         raise JobError(f"job {record['name']!r} has not run yet; `mapreduce run_job` starts it")
     if task.step >= len(spec.steps):
         raise JobError(f"job {record['name']!r} has {len(spec.steps)} steps, not {task.step + 1}")
-    splits = runs.read_plan(store, store_keys.subjob(record["run"], task.step))
+    splits = saved_subjobs.find_splits(store, store_keys.subjob(record["run"], task.step))
     if not splits:
         raise JobError(
             f"step {task.step + 1} of job {record['name']!r} has not been planned in its latest "

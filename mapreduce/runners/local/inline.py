@@ -10,7 +10,8 @@ from pathlib import Path
 
 from dynamo.store import MemoryStore
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
-from mapreduce.runners.local.driver import WORKER, LocalDriver
+from mapreduce.runners.driver import Driver
+from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
 from mapreduce.tasks import attempts
@@ -39,7 +40,7 @@ def run(
     with tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder:
         work = Path(folder)
         store = MemoryStore()
-        driver = LocalDriver(spec, code, store, work, limit=limit, progress=progress)
+        driver = Driver(spec, code, store, work, scheduler(), limit=limit, progress=progress)
         side_files = SideFiles(driver.spec, driver.spec.name, "local", store, work)
         with sidefiles.importable(side_files.modules()):
             environment = AttemptEnvironment(
@@ -61,7 +62,7 @@ def run(
     return driver.result()
 
 
-def _run_tasks(driver: LocalDriver, code: TaskCode, environment: AttemptEnvironment) -> None:
+def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) -> None:
     pending: deque[events.Event] = deque()
 
     def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
@@ -71,7 +72,7 @@ def _run_tasks(driver: LocalDriver, code: TaskCode, environment: AttemptEnvironm
 
     driver.start = start
     driver.kill = lambda attempt: None  # no attempt runs in the background
-    pending.append(events.WorkerReported(WORKER, "", slots=1))
-    pending.append(driver.started())
+    driver.handle(events.WorkerReported(WORKER, "", slots=1))
+    driver.begin()
     while not driver.ended:
         driver.handle(pending.popleft())

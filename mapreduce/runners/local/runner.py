@@ -7,9 +7,11 @@ from queue import Empty, SimpleQueue
 
 from dynamo.cpus import usable_cpus
 from dynamo.interrupts import OneLineInterrupt
+from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.processes.executor import Executor, Outcome
-from mapreduce.runners.local.driver import WORKER, LocalDriver
+from mapreduce.runners.driver import Driver
+from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.runners.printed import Printed
 from mapreduce.runners.result import Progress, RunResult
@@ -39,15 +41,24 @@ def run(
         pieces.mkdir()
         done: SimpleQueue[Outcome] = SimpleQueue()
         open_store = functools.partial(PackStore, pieces)
-        with LocalDriver(spec, code, PackStore(pieces), Path(folder), progress=progress) as driver:
-            slots = driver.slots(processes or usable_cpus())
+        store = PackStore(pieces)
+        with Driver(spec, code, store, Path(folder), scheduler(), progress=progress) as driver:
+            slots = _useful(processes or usable_cpus(), driver.run)
             with Executor(slots, open_store, done.put, files="local") as executor:
                 _run_tasks(driver, executor, done, slots)
     return driver.result()
 
 
+def _useful(processes: int, run: Run) -> int:
+    """The number of processes that a job can use, at most `processes`. A job with several subjobs
+    may use all, because the inputs of later ones are not known yet."""
+    if len(run.subjobs) > 1:
+        return processes
+    return min(processes, max(len(run.last.layout.splits), run.last.reducers, 1))
+
+
 def _run_tasks(
-    driver: LocalDriver, executor: Executor, done: "SimpleQueue[Outcome]", slots: int
+    driver: Driver, executor: Executor, done: "SimpleQueue[Outcome]", slots: int
 ) -> None:
     printed = Printed(len(driver.spec.steps), "the runner inline shows all")
 
@@ -57,7 +68,7 @@ def _run_tasks(
 
     driver.start, driver.kill = executor.start, executor.kill
     driver.handle(events.WorkerReported(WORKER, "", slots))
-    driver.handle(driver.started())
+    driver.begin()
     while not driver.ended:
         event: events.Event
         try:

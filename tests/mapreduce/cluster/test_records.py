@@ -12,11 +12,13 @@ from dynamo.store import MemoryStore
 from mapreduce.cluster import records
 from mapreduce.cluster.master import runs
 from mapreduce.data.outputs.store import StoreOutput
-from mapreduce.errors import TermOver
-from mapreduce.jobs import store_keys
-from mapreduce.jobs.run import Run
+from mapreduce.errors import JobFailed, TermOver
+from mapreduce.jobs import effects, store_keys
+from mapreduce.jobs.requests import Publish
+from mapreduce.jobs.run import End, Run
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId
+from mapreduce.scheduling.scheduler import Scheduler
 from tests.mapreduce.specs import job_spec
 
 SPEC = job_spec(reducers=2)
@@ -34,45 +36,41 @@ class Unsteady(MemoryStore):
         return super().put(key, value, **options)
 
 
-def written(store: MemoryStore) -> list[TaskResult]:
-    output = StoreOutput(store, SPEC.output)
-    blocks = [(b"be\t2\n", 1)]
-    return [
-        TaskResult(parts=(output.write(f"part-0000{n}", f"reduce-{n}.1", blocks),))
-        for n in range(2)
-    ]
+def new_run() -> Run:
+    return runs.new_run("wc-1", SPEC, b"", Scheduler())
+
+
+def failed_commit(monkeypatch) -> tuple[MemoryStore, Run, TaskResult]:
+    """The first of two parts has become visible."""
+    monkeypatch.setattr(runs.time, "sleep", lambda _: None)
+    store, run = Unsteady(), new_run()
+    output = StoreOutput(store, SPEC.output, run.id)
+    parts = [output.write(f"part-0000{n}", f"reduce-{n}.1", [(b"be\t2\n", 1)]) for n in range(2)]
+    store.broken = "/out/wc/part-00001"
+    with pytest.raises(QuorumFailed):
+        runs.publish(store, run, Publish(run.last, parts, {}))
+    return store, run, TaskResult(parts=tuple(parts))
 
 
 def test_a_commit_that_fails_leaves_nothing_visible_and_no_chunks(monkeypatch):
-    monkeypatch.setattr(runs.time, "sleep", lambda _: None)
-    store, run = Unsteady(), Run("wc-1", SPEC, "store", "/_runs/wc-1")
-    results = written(store)
-    store.broken = "/out/wc/part-00001"
-    with pytest.raises(QuorumFailed):
-        runs.commit(store, run, results, {})
+    store, run, result = failed_commit(monkeypatch)
     runs.retract(store, run, "no quorum")
-    for result in results:
-        runs.discard(store, run, ATTEMPT, result)
-    runs.sweep_parts(store, run, JobState.FAILED)
+    effects.delete(store, run, [(ATTEMPT, result)])
+    run.end = End(JobState.FAILED)
+    runs.sweep_again(store, run, is_latest=True)
     assert list(store.list("")) == []
 
 
 def test_what_a_failed_commit_could_not_take_back_keeps_its_chunks(monkeypatch):
-    monkeypatch.setattr(runs.time, "sleep", lambda _: None)
-    store, run = Unsteady(), Run("wc-1", SPEC, "store", "/_runs/wc-1")
-    results = written(store)
-    store.broken = "/out/wc/part-00001"
-
-    def stuck(*_: object) -> None:
+    def stuck(*_: object, **__: object) -> None:
         raise DynamoError("no quorum")
 
-    monkeypatch.setattr(files, "remove", stuck)
-    with pytest.raises(QuorumFailed):
-        runs.commit(store, run, results, {})
-    with pytest.raises(DynamoError, match="dynamo delete -r /out/wc"):
+    store, run, result = failed_commit(monkeypatch)
+    monkeypatch.setattr(StoreOutput, "remove", stuck)
+    with pytest.raises(JobFailed, match="dynamo delete -r /out/wc"):
         runs.retract(store, run, "no quorum")
-    for result in results:
-        runs.discard(store, run, ATTEMPT, result)
+    run.keep_parts = True  # as a lifecycle does after this error
+    effects.delete(store, run, [(ATTEMPT, result)])
     assert b"".join(files.read(store, "/out/wc/part-00000")) == b"be\t2\n"
 
 
@@ -113,7 +111,7 @@ def test_of_two_records_written_at_the_same_moment_that_of_the_newer_term_is_rea
 def test_files_of_others_in_the_output_folder_are_left_alone():
     store = MemoryStore()
     files.write(store, "/out/wc/notes.txt", io.BytesIO(b"mine"))
-    runs.retract(store, Run("wc-1", SPEC, "store", "/_runs/wc-1"), "no quorum")
+    runs.retract(store, new_run(), "no quorum")
     assert files.paths_under(store, "/out/wc") == ["/out/wc/notes.txt"]
 
 

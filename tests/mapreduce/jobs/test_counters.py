@@ -2,11 +2,8 @@
 
 import random
 
-from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.scheduling.events import JobStarted
-from mapreduce.scheduling.scheduler import Scheduler
-from tests.mapreduce.specs import job_spec
+from mapreduce.jobs.summary import TotalCounters
 
 TASKS = 200
 
@@ -23,24 +20,16 @@ class Counted:
         return {"lines": 1}
 
 
-def running_job():
-    """A run, and its status with no task done."""
-    run = Run("wc-1", job_spec(), "store", "/_runs/wc-1")
-    scheduler = Scheduler()
-    scheduler.handle(JobStarted(run.job, map_nodes=((),), reduce_nodes=()), now=0.0)
-    return run, scheduler.status(run.job)
-
-
 def test_each_result_is_added_up_once_however_often_the_counters_are_read():
-    run, status = running_job()
+    total = TotalCounters()
     results = [Counted() for _ in range(TASKS)]
     for done in range(TASKS + 1):
-        assert run.counters(results[:done], status) == ({"lines": done} if done else {})
+        assert total.of(results[:done]) == ({"lines": done} if done else {})
     assert {result.reads for result in results} == {1}
 
 
 def test_counters_are_those_of_the_present_results():
-    run, status = running_job()
+    total = TotalCounters()
     chance = random.Random(5)
     tasks: list[TaskResult | None] = [None] * 20
     for _ in range(500):
@@ -51,4 +40,4 @@ def test_counters_are_those_of_the_present_results():
         results = [result for result in tasks if result]
         names = {name for result in results for name in result.counters}
         expected = {name: sum(r.counters.get(name, 0) for r in results) for name in names}
-        assert run.counters(results, status) == expected
+        assert total.of(results) == expected

@@ -33,6 +33,7 @@ def started(
     slow_start: float = 1.0,
     priority: float = 1.0,
     max_running: int = 0,
+    group: str = "",
 ) -> JobStarted:
     """A job whose tasks may run anywhere."""
     return JobStarted(
@@ -43,6 +44,7 @@ def started(
         slow_start=slow_start,
         priority=priority,
         max_running=max_running,
+        group=group,
     )
 
 

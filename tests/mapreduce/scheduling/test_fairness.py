@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from mapreduce.scheduling.events import AttemptSucceeded, JobPaused, JobStarted, Tick
+from mapreduce.scheduling.events import AttemptSucceeded, JobKilled, JobPaused, JobStarted, Tick
 from tests.mapreduce.scheduling.helpers import Quiet, map_attempt, runs, started, with_workers
 
 
@@ -51,6 +51,20 @@ class TestFairness:
         assert len(runs(s.handle(started(10, job="b"), 0.0))) == 3
         turn_over(s, "a", 3)
         assert holders(s, "a", "b") == {"a": 1, "b": 3}
+
+    def test_jobs_of_a_group_have_one_share(self):
+        s = with_workers("w1", slots=4)
+        s.handle(started(100, job="a.1", group="a"), 0.0)
+        s.handle(started(100, job="a.2", group="a"), 0.0)
+        s.handle(started(100, job="b"), 0.0)
+        turn_over(s, "a.1", 4)
+        assert holders(s, "a.1", "a.2", "b") == {"a.1": 1, "a.2": 1, "b": 2}
+
+    def test_jobs_of_a_group_have_one_limit(self):
+        s = with_workers("w1", slots=4)
+        assert len(runs(s.handle(started(2, job="a.1", group="a", max_running=3), 0.0))) == 2
+        assert len(runs(s.handle(started(9, job="a.2", group="a", max_running=3), 0.0))) == 1
+        assert len(runs(s.handle(JobKilled("a.1"), 0.0))) == 2
 
     def test_a_paused_job_takes_no_slot(self):
         s = with_workers("w1", slots=2)

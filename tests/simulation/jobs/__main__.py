@@ -45,7 +45,7 @@ def _print_seed(seed: int) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m tests.simulation.jobs",
-        description="Run the job scheduler in a virtual cluster that is derived from a seed, and "
+        description="Run jobs in a virtual cluster that is derived from a seed, and "
         "compare the results with a sequential run.",
         epilog="\n".join(["trouble, some of it in each seed:", *map(_line, TROUBLE.items())]),
         formatter_class=argparse.RawDescriptionHelpFormatter,

@@ -3,12 +3,17 @@
 from dataclasses import dataclass, replace
 from random import Random
 
+from mapreduce.data.inputs import InputSpec
+from mapreduce.jobs.specs import JobSpec, Read, StepSpec
+
 TROUBLE_S = 25.0
 """How long the trouble lasts. After it everything works, and all remaining jobs must end."""
-SKIPPING_AFTER = 2
-"""Bad records are skipped after this many failures of a task."""
 BIG_EVERY = 250
 """One in this many seeds has 10,000 tasks."""
+
+DIAMOND = ((), (0,), (0,), (1, 2))
+GRAPHS = (((),), ((),), ((),), ((), (0,)), ((), (), (0, 1)), DIAMOND)
+"""For each step of a job, the steps that it reads."""
 
 TROUBLE = {
     "losses": "reports and replies are lost, late or duplicated",
@@ -38,23 +43,16 @@ class WorkerPlan:
 
 
 @dataclass(frozen=True, kw_only=True)
-class JobPlan:
-    """A job as its user submits it, and the errors in its input."""
+class StepPlan:
+    """The tasks of a step, and the errors in its input."""
 
-    name: str
-    starts_at: float
-    salt: int
     map_nodes: tuple[tuple[str, ...], ...]
     reduce_nodes: tuple[tuple[str, ...], ...]
-    max_attempts: int = 4
-    priority: float = 1.0
-    max_running: int = 0
-    slow_start: float = 1.0
-    backups: bool = False
+    salt: int = 0
     bad_maps: frozenset[int] = frozenset()
     """Map tasks with a bad record."""
-    skips: bool = False
-    """True if bad records may be skipped after some failures."""
+    needs: tuple[int, ...] = ()
+    """The earlier steps that it reads."""
 
     @property
     def maps(self) -> int:
@@ -64,9 +62,44 @@ class JobPlan:
     def reduces(self) -> int:
         return len(self.reduce_nodes)
 
+
+@dataclass(frozen=True, kw_only=True)
+class JobPlan:
+    """A job as its user submits it."""
+
+    name: str
+    starts_at: float
+    steps: tuple[StepPlan, ...]
+    max_attempts: int = 4
+    priority: float = 1.0
+    max_running: int = 0
+    slow_start: float = 1.0
+    backups: bool = False
+    skips: bool = False
+    """True if bad records may be skipped after some failures."""
+
     @property
     def must_fail(self) -> bool:
-        return bool(self.bad_maps) and (not self.skips or self.max_attempts <= SKIPPING_AFTER)
+        return not self.skips and any(step.bad_maps for step in self.steps)
+
+    @property
+    def spec(self) -> JobSpec:
+        reads = ([Read(step=need) for need in step.needs] or [Read()] for step in self.steps)
+        return JobSpec(
+            name=self.name,
+            inputs=(InputSpec("/in"),),
+            output="/out",
+            steps=tuple(
+                StepSpec(reducers=step.reduces, reads=tuple(read))
+                for step, read in zip(self.steps, reads)
+            ),
+            max_attempts=self.max_attempts,
+            priority=self.priority,
+            max_running=self.max_running,
+            slow_start=self.slow_start,
+            backups=self.backups,
+            skip_bad_records=int(self.skips),
+        )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -80,7 +113,7 @@ class Plan:
     task_s: float = 0.7
     """Mean duration of a task."""
     trouble_s: float = TROUBLE_S
-    bound_s: float = 90.0
+    bound_s: float = 150.0
     """Every job must end within this time after the trouble."""
     max_losses: int = 1000
     losses: float = 0.0
@@ -96,6 +129,10 @@ class Plan:
     wishes: int = 0
     masters: int = 0
     commits: float = 0.0
+    cuts: tuple[int, ...] = ()
+    """The leader of each term dies after this number of actions."""
+    deposes: bool = False
+    """True: a leader that is cut does not die, but continues beside its successor."""
 
     def without(self, *kinds: str) -> "Plan":
         """The same plan without some kinds of trouble."""
@@ -169,14 +206,9 @@ def walled(seed: int) -> Plan:
     dice = Random(seed)
     workers = _workers(dice, 3)
     job = _job(dice, "job", starts_at=0.0, maps=6, reduces=3, bad=0.0)
-    job = replace(
-        job,
-        map_nodes=tuple((f"n{i % 3}",) for i in range(6)),
-        reduce_nodes=tuple((f"n{i}",) for i in range(3)),
-        max_attempts=2,
-        max_running=0,
-        backups=False,
-    )
+    nodes = tuple((f"n{i}",) for i in range(3))
+    step = StepPlan(map_nodes=2 * nodes, reduce_nodes=nodes)
+    job = replace(job, steps=(step,), max_attempts=2, max_running=0, backups=False)
     walls = _walls(dice, workers)
     return Plan(seed=seed, workers=workers, jobs=(job,), walls=walls, trouble_s=300.0, max_losses=8)
 
@@ -191,6 +223,14 @@ def crowded(seed: int) -> Plan:
     jobs = (_job(dice, "long", starts_at=0.0, maps=300, reduces=2, bad=0.0), *small)
     same = (replace(job, priority=1.0, max_running=0) for job in jobs)
     return Plan(seed=seed, workers=_workers(dice, 4), jobs=tuple(same))
+
+
+def diamond(seed: int = 1) -> Plan:
+    """One small job whose steps fork and join; no trouble."""
+    two = (("n0",), ("n1",))
+    steps = (StepPlan(map_nodes=two, reduce_nodes=two[:1], needs=needs) for needs in DIAMOND)
+    job = JobPlan(name="job", starts_at=0.0, steps=tuple(steps))
+    return Plan(seed=seed, workers=_workers(Random(seed), 2), jobs=(job,), task_s=0.2)
 
 
 def _walls(dice: Random, workers: tuple[WorkerPlan, ...]) -> frozenset[frozenset[str]]:
@@ -221,22 +261,32 @@ def _job(
     reduces: int | None = None,
     bad: float = 0.15,
 ) -> JobPlan:
-    maps = dice.randint(0, 10) if maps is None else maps
-    reduces = dice.randint(0, 3) if reduces is None else reduces
-    bad_maps = frozenset({dice.randrange(maps)} if maps and dice.random() < bad else ())
+    """A job with a given number of `maps` has one step."""
+    graph = dice.choice(GRAPHS) if maps is None else GRAPHS[0]
+    steps = (_step(dice, needs, maps, reduces, bad / len(graph)) for needs in graph)
     return JobPlan(
         name=name,
         starts_at=dice.uniform(0.0, 15.0) if starts_at is None else starts_at,
-        salt=dice.randrange(1000),
-        map_nodes=_places(dice, maps),
-        reduce_nodes=_places(dice, reduces),
+        steps=tuple(steps),
         max_attempts=dice.choice((2, 4, 4, 6)),
         priority=dice.choice((1.0, 1.0, 2.0, 0.5)),
-        max_running=dice.choice((0, 0, 0, 1, 3)) if maps < 100 else 0,
+        max_running=dice.choice((0, 0, 0, 1, 3)) if (maps or 0) < 100 else 0,
         slow_start=dice.choice((1.0, 0.05, 0.5)),
         backups=dice.random() < 0.7,
-        bad_maps=bad_maps,
         skips=dice.random() < 0.7,
+    )
+
+
+def _step(
+    dice: Random, needs: tuple[int, ...], maps: int | None, reduces: int | None, bad: float
+) -> StepPlan:
+    maps = dice.randint(0, 4 if needs else 10) if maps is None else maps
+    return StepPlan(
+        salt=dice.randrange(1000),
+        map_nodes=_places(dice, maps),
+        reduce_nodes=_places(dice, dice.randint(0, 3) if reduces is None else reduces),
+        bad_maps=frozenset({dice.randrange(maps)} if maps and dice.random() < bad else ()),
+        needs=needs,
     )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from mapreduce.jobs.store_keys import run_of
 from mapreduce.scheduling.events import (
     Action,
     AttemptFailed,
@@ -57,6 +58,9 @@ class Watch:
         self._leader = leader
         self._jobs: dict[str, JobStarted] = {}
         self._ended: set[str] = set()
+        self._aborted: set[str] = set()
+        """Subjobs that were killed because another one has ended their run."""
+        self._hosts: dict[str, str] = {}
         self._paused: set[str] = set()
         self._committing: set[str] = set()
         self._workers: dict[str, WorkerReported] = {}
@@ -64,7 +68,7 @@ class Watch:
         self._open: dict[AttemptId, str] = {}
         """Attempt that holds a slot -> its worker."""
         self._held: Counter[str | TaskId] = Counter()
-        """Worker, job or task -> how many of its attempts hold a slot."""
+        """Worker, run or task -> how many of its attempts hold a slot."""
         self._backups: set[AttemptId] = set()
         self._strays: Counter[str] = Counter()
         """Worker -> number of slots held by attempts that it should stop."""
@@ -95,11 +99,14 @@ class Watch:
             case WorkerReported():
                 self._worker_reported(event, actions)
             case JobKilled(job=job):
+                if not event.by_user:
+                    self._aborted.add(job)
                 self._job_killed(job, actions)
             case WorkerLost(worker=worker):
                 self._workers.pop(worker, None)
             case AttemptSucceeded(attempt=attempt):
-                self._succeeded.add(attempt)
+                if attempt.task.job in self._jobs:
+                    self._succeeded.add(attempt)
                 self._close(attempt)
             case AttemptReturned(attempt=attempt):
                 self._close(attempt)
@@ -132,6 +139,7 @@ class Watch:
     def _worker_reported(self, event: WorkerReported, actions: list[Action]) -> None:
         """Each attempt that the worker runs is known, adopted now, or killed."""
         self._workers[event.worker] = event
+        self._hosts[event.node] = event.host
         self._seen_at[event.worker] = self._world.now
         killed = {action.attempt for action in actions if isinstance(action, KillAttempt)}
         strays = 0
@@ -216,7 +224,7 @@ class Watch:
         self._require(task not in self._won, attempt, "runs although its task is done")
         self._require(task.job not in self._ended, attempt, "runs although its job has ended")
         self._require(task.job not in self._paused, attempt, "runs although its job is paused")
-        below = not job.max_running or self._held[task.job] < job.max_running
+        below = not job.max_running or self._held[run_of(task.job)] < job.max_running
         self._require(below, attempt, f"exceeds max_running {job.max_running}")
         failures = self._failures[task]
         text = f"was assigned with {run.failures} failures instead of {failures}"
@@ -236,7 +244,7 @@ class Watch:
             return Locality.ANY
         if worker.node in nodes:
             return Locality.NODE
-        same_host = any(job.hosts.get(node) == worker.host for node in nodes)
+        same_host = any(self._hosts.get(node) == worker.host for node in nodes)
         return Locality.HOST if same_host else Locality.REMOTE
 
     def _check_backup(self, run: RunAttempt, job: JobStarted) -> None:
@@ -287,11 +295,13 @@ class Watch:
         left = [attempt for attempt in self._open if attempt.task.job == job]
         self._require(not left, job, f"has ended, but these still run: {left}")
         self._check_history(job, state)
-        record = world.records[job]
+        record = world.records[run_of(job)]
         if state is JobState.KILLED:
-            self._require(record.kill_requested, job, "was killed without a request")
+            self._require(
+                record.kill_requested or job in self._aborted, job, "was killed without a request"
+            )
         elif state is JobState.SUCCEEDED:
-            self._require(record.winners is not None, job, "succeeded without a commit")
+            self._require(job in record.published, job, "succeeded without a commit")
         elif "was lost" in ended.error:
             self._require(world.plan.max_losses < 100, job, f"was aborted: {ended.error}")
         else:
@@ -314,13 +324,13 @@ class Watch:
 
     def _hold(self, attempt: AttemptId, worker: str) -> None:
         self._open[attempt] = worker
-        self._held.update((worker, attempt.task.job, attempt.task))
+        self._held.update((worker, run_of(attempt.task.job), attempt.task))
 
     def _close(self, attempt: AttemptId) -> None:
         self._closed.add(attempt)
         worker = self._open.pop(attempt, None)
         if worker is not None:
-            self._held.subtract((worker, attempt.task.job, attempt.task))
+            self._held.subtract((worker, run_of(attempt.task.job), attempt.task))
             self._backups.discard(attempt)
 
     def _note_won(self, attempt: AttemptId) -> None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from tests.simulation.jobs.master import Master
+from mapreduce.jobs import requests, tracker
+from tests.simulation.jobs.leader import Leader
 
 if TYPE_CHECKING:
     from tests.simulation.jobs.worker import Worker
@@ -92,22 +93,31 @@ class Trouble:
         if self._dice.random() < 0.6:
             self._kill(old)
         else:
-            world.counted["two leaders"] += 1
-            old.write_s = self._dice.uniform(0.1, 4.0)
-            world.former = old
-            world.elect()
-            world.after(self._dice.uniform(0.0, 6.0), old.die)
+            self._depose(old)
 
-    def may_kill(self, master: Master) -> bool:
-        """Called at critical moments: sometimes kills the leader, and returns True then."""
+    def after_action(self, leader: Leader, action: tracker.Action) -> None:
+        """Cut the leader off if the plan says so, and sometimes at a request of a run."""
+        world, plan = self._world, self._world.plan
+        if leader is not world.leader:
+            return
+        if plan.cuts[leader.term - 1 : leader.term] == (leader.actions,):
+            world.counted["cuts"] += 1
+            (self._depose if plan.deposes else self._kill)(leader)
+        elif plan.masters and isinstance(action, tracker.Ask):
+            commits = isinstance(action.request, requests.Decide | requests.Publish)
+            if world.chance(0.05 if commits else 0.005):
+                world.counted["killed in a commit" if commits else "leaders"] += 1
+                self._kill(leader)
+
+    def _depose(self, old: Leader) -> None:
         world = self._world
-        if not (world.plan.masters and master is world.leader and world.chance(0.2)):
-            return False
-        world.counted["killed in a commit"] += 1
-        self._kill(master)
-        return True
+        world.counted["two leaders"] += 1
+        old.write_s = self._dice.uniform(0.1, 4.0)
+        world.former.append(old)
+        world.elect()
+        world.after(self._dice.uniform(0.0, 6.0), old.die)
 
-    def _kill(self, master: Master) -> None:
+    def _kill(self, master: Leader) -> None:
         master.die()
         self._world.leader = None
         self._world.after(self._dice.choice((0.3, 1.0, 6.0)), self._elect)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from mapreduce.scheduling.events import Event, JobKilled, JobPaused, JobResumed, TaskId, TaskKilled
-from tests.simulation.jobs.master import Record
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.lifecycle import Kill, Pause
+from mapreduce.scheduling.events import TaskId, TaskKilled
 from tests.simulation.jobs.plan import JobPlan
+from tests.simulation.jobs.record import Record
 
 if TYPE_CHECKING:
     from tests.simulation.jobs.worker import Worker
@@ -26,7 +28,7 @@ class Users:
         if world.leader is None:
             world.after(0.5, self.submit, job)
             return
-        world.records[job.name] = Record(job)
+        world.records[job.name] = Record(world, job)
         world.leader.start(world.records[job.name])
 
     def act(self) -> None:
@@ -42,23 +44,25 @@ class Users:
 
     def kill(self, record: Record) -> None:
         record.kill_requested = True
-        self._request(JobKilled(record.plan.name))
+        self._request(record, Kill())
 
     def _pause(self, record: Record) -> None:
         record.paused = True
-        self._request(JobPaused(record.plan.name))
+        self._request(record, Pause(True))
         self._world.after(self._dice.uniform(0.5, 10.0), self._resume, record)
 
     def _resume(self, record: Record) -> None:
         if record.paused:
             record.paused = False
-            self._request(JobResumed(record.plan.name))
+            self._request(record, Pause(False))
 
     def _kill_task(self, record: Record) -> None:
-        job = record.plan
+        number = self._dice.randrange(len(record.plan.steps))
+        step, subjob = record.plan.steps[number], store_keys.subjob(record.plan.name, number)
         kind = self._dice.choice(("map", "reduce"))
-        if count := job.maps if kind == "map" else job.reduces:
-            self._request(TaskKilled(TaskId(job.name, kind, self._dice.randrange(count))))
+        if count := step.maps if kind == "map" else step.reduces:
+            self._world.counted["TaskKilled"] += 1
+            self._world.leader.handle(TaskKilled(TaskId(subjob, kind, self._dice.randrange(count))))
 
     def _drain(self, _: Record) -> None:
         """Drain a worker: it finishes its attempts, and is restarted later."""
@@ -74,8 +78,8 @@ class Users:
             worker.crash()
             worker.restart()
 
-    def _request(self, event: Event) -> None:
-        self._world.log("user", f"requests {event}")
-        self._world.counted[type(event).__name__] += 1
+    def _request(self, record: Record, event: Kill | Pause) -> None:
+        self._world.log("user", f"requests {event} for {record.plan.name}")
+        self._world.counted[str(event)] += 1
         if self._world.leader:
-            self._world.leader.handle(event)
+            self._world.leader.tell(record, event)

@@ -1,32 +1,29 @@
 """The jobs of the virtual cluster: small word counts that really run.
 
-The words of a job are small numbers computed from its salt. Map tasks partition their words by
-reducer, and reduce tasks count them. In a job without reducers the map tasks count. `evaluate`
-computes the same without tasks; the output of a job must equal its result.
+The words of a step are small numbers computed from its salt. Map tasks partition their words by
+reducer, and reduce tasks count them. In a step without reducers the map tasks count. `evaluate`
+computes the same without tasks; the output of a step must equal its result.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
+import msgspec
+
+from mapreduce.data import outputs, pieces
+from mapreduce.jobs.specs import TaskResult
 from mapreduce.scheduling.events import AttemptId, TaskId
-from tests.simulation.jobs.plan import JobPlan
+from tests.simulation.jobs.plan import StepPlan
 
 BAD = -1
 """The record that makes the mapper raise."""
+COUNTERS = ("maps", "words", "skipped", "reduces", "groups")
 
 Piece = list[int]
 """The words of one map task for one reducer."""
 Part = tuple[tuple[int, int], ...]
 """One task's part of the job's output: (word, count) pairs."""
-
-
-class Result(NamedTuple):
-    """The result that a successful attempt reports. Its data is in the store."""
-
-    attempt: AttemptId
-    counters: dict[str, int]
 
 
 class BadRecord(Exception):
@@ -61,48 +58,59 @@ class Store:
         self.pieces.pop(attempt, None)
         self.parts.pop(attempt, None)
 
-    def sweep(self, job: str) -> None:
-        """Delete the intermediate data of a job that has ended."""
-        for attempt in [a for a in self.pieces if a.task.job == job]:
+    def sweep(self, subjobs: Container[str]) -> None:
+        """Delete the pieces of a job that has ended."""
+        for attempt in [a for a in self.pieces if a.task.job in subjobs]:
             del self.pieces[attempt]
 
 
-def records(job: JobPlan, index: int) -> list[int]:
+def records(step: StepPlan, index: int) -> list[int]:
     """The input of a map task."""
-    count = 1 + (job.salt + index) % 4
-    words = [(job.salt + 7 * index + 13 * k) % 31 for k in range(count)]
-    return [*words, BAD] if index in job.bad_maps else words
+    count = 1 + (step.salt + index) % 4
+    words = [(step.salt + 7 * index + 13 * k) % 31 for k in range(count)]
+    return [*words, BAD] if index in step.bad_maps else words
 
 
-def run_map(job: JobPlan, attempt: AttemptId, skipping: bool, store: Store, maker: str) -> Result:
+def run_map(
+    step: StepPlan, attempt: AttemptId, skipping: bool, store: Store, maker: str
+) -> TaskResult:
     """Run a map attempt. Raises `BadRecord` unless bad records are skipped."""
-    values = records(job, attempt.task.index)
+    values = records(step, attempt.task.index)
     words = [word for word in values if word != BAD]
     if len(words) < len(values) and not skipping:
         raise BadRecord(f"record {len(words)} of {attempt.task} is bad")
-    if job.reduces:
-        pieces: list[list[int]] = [[] for _ in range(job.reduces)]
-        for word in words:
-            pieces[word % len(pieces)].append(word)
-        store.pieces[attempt], store.makers[attempt] = pieces, maker
-    else:
-        store.parts[attempt] = _word_counts(words)
-    skipped = len(values) - len(words)
-    return Result(attempt, {"maps": 1, "words": len(words), "skipped": skipped})
+    counters = {"maps": 1, "words": len(words), "skipped": len(values) - len(words)}
+    if not step.reduces:
+        return TaskResult(parts=(_write_part(store, attempt, words),), counters=counters)
+    partitions = range(step.reduces)
+    store.pieces[attempt] = [[w for w in words if w % step.reduces == n] for n in partitions]
+    store.makers[attempt] = maker
+    named = (pieces.Piece(attempt.task.index, attempt.number, n, 0, 1, 1, 1) for n in partitions)
+    return TaskResult(pieces=tuple(named), counters=counters)
+
+
+def _write_part(store: Store, attempt: AttemptId, words: list[int]) -> outputs.Part:
+    store.parts[attempt] = _word_counts(words)
+    name, token = outputs.part_name(attempt.task.index), msgspec.msgpack.encode(attempt)
+    return outputs.Part(name, token, size_bytes=1, records=len(store.parts[attempt]))
+
+
+def writer_of(part: outputs.Part) -> AttemptId:
+    return msgspec.msgpack.decode(part.token, type=AttemptId)
 
 
 class ReduceInput:
     """The pieces that a reduce attempt has read: for each map task that of one attempt."""
 
-    def __init__(self, job: JobPlan, attempt: AttemptId, reader: str) -> None:
-        self._job = job
+    def __init__(self, step: StepPlan, attempt: AttemptId, reader: str) -> None:
+        self._step = step
         self._reader = reader
         self._attempt = attempt
         self._pieces: dict[int, Piece] = {}
 
     @property
     def complete(self) -> bool:
-        return len(self._pieces) == self._job.maps
+        return len(self._pieces) == self._step.maps
 
     def read(self, maps: Iterable[AttemptId], store: Store) -> None:
         """Read the pieces of these map attempts. Raises `PiecesMissing`."""
@@ -116,26 +124,25 @@ class ReduceInput:
         if missing:
             raise PiecesMissing(tuple(missing))
 
-    def reduce(self, store: Store) -> Result:
+    def reduce(self, store: Store) -> TaskResult:
         words = [word for piece in self._pieces.values() for word in piece]
-        store.parts[self._attempt] = _word_counts(words)
-        groups = len(store.parts[self._attempt])
-        return Result(self._attempt, {"reduces": 1, "groups": groups})
+        part = _write_part(store, self._attempt, words)
+        return TaskResult(parts=(part,), counters={"reduces": 1, "groups": part.records})
 
 
-def evaluate(job: JobPlan) -> tuple[list[Part], Counter[str]]:
-    """The output and the counters of a sequential run of a job."""
+def evaluate(step: StepPlan) -> tuple[list[Part], Counter[str]]:
+    """The output and the counters of a sequential run of a step."""
     counters: Counter[str] = Counter()
-    parts: list[list[int]] = [[] for _ in range(job.reduces or job.maps)]
-    for index in range(job.maps):
-        values = records(job, index)
+    parts: list[list[int]] = [[] for _ in range(step.reduces or step.maps)]
+    for index in range(step.maps):
+        values = records(step, index)
         words = [word for word in values if word != BAD]
         counters.update(maps=1, words=len(words), skipped=len(values) - len(words))
         for word in words:
-            parts[word % job.reduces if job.reduces else index].append(word)
+            parts[word % step.reduces if step.reduces else index].append(word)
     output = [_word_counts(words) for words in parts]
-    if job.reduces:
-        counters.update(reduces=job.reduces, groups=sum(map(len, output)))
+    if step.reduces:
+        counters.update(reduces=step.reduces, groups=sum(map(len, output)))
     return output, counters
 
 

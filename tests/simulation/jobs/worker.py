@@ -26,12 +26,12 @@ from tests.simulation.jobs.messages import (
     Report,
     ReportReply,
 )
-from tests.simulation.jobs.plan import JobPlan, WorkerPlan
+from tests.simulation.jobs.plan import StepPlan, WorkerPlan
 from tests.simulation.jobs.rules import check
 from tests.simulation.jobs.work import BadRecord, PiecesMissing, ReduceInput, run_map
 
 if TYPE_CHECKING:
-    from tests.simulation.jobs.master import Master
+    from tests.simulation.jobs.leader import Leader
     from tests.simulation.jobs.world import World
 
 REPORT_S = 0.5
@@ -81,7 +81,7 @@ class Outcome:
 class Worker:
     world: World
     plan: WorkerPlan
-    leader: Master | None = None
+    leader: Leader | None = None
     alive: bool = True
     is_gone: bool = False
     """True if it never restarts."""
@@ -174,7 +174,7 @@ class Worker:
             ),
         )
 
-    def receive(self, leader: Master, reply: ReportReply) -> None:
+    def receive(self, leader: Leader, reply: ReportReply) -> None:
         """Carry out a reply if it still counts."""
         if not self.alive or reply.session != self.session or leader is not self.leader:
             return
@@ -249,7 +249,7 @@ class Worker:
         world, attempt = self.world, running.assignment.attempt
         running.began, running.seconds = world.now, world.duration(self.plan.speed)
         if attempt.task.kind == "reduce":
-            running.input = ReduceInput(world.job(attempt), attempt, self.name)
+            running.input = ReduceInput(world.step(attempt), attempt, self.name)
         if self._read(running):
             world.after(running.seconds, self._on_time_over, running, self.session)
 
@@ -288,15 +288,15 @@ class Worker:
         elif running.input and not running.input.complete:
             running.waits = True
         else:
-            self._finish(running, self.world.job(attempt))
+            self._finish(running, self.world.step(attempt))
 
-    def _finish(self, running: Running, job: JobPlan) -> None:
+    def _finish(self, running: Running, step: StepPlan) -> None:
         attempt, store = running.assignment.attempt, self.world.store
         try:
             if running.input:
                 result = running.input.reduce(store)
             else:
-                result = run_map(job, attempt, running.assignment.skipping, store, self.name)
+                result = run_map(step, attempt, running.assignment.skipping, store, self.name)
         except BadRecord as error:
             self._fail(running, str(error))
         else:

@@ -13,14 +13,17 @@ from itertools import count
 from random import Random
 from typing import Any, NamedTuple
 
-from mapreduce.scheduling.events import AttemptId, JobEnded, JobStarted, JobState
+from dynamo.store import MemoryStore
+from mapreduce.jobs import store_keys
+from mapreduce.scheduling.events import AttemptId, JobStarted
 from mapreduce.scheduling.scheduler import Policy, Scheduler
-from tests.simulation.jobs.master import Master, Record
-from tests.simulation.jobs.plan import JobPlan, Plan
+from tests.simulation.jobs.leader import Leader
+from tests.simulation.jobs.plan import Plan, StepPlan
+from tests.simulation.jobs.record import Record
 from tests.simulation.jobs.rules import Violation, check
 from tests.simulation.jobs.trouble import Trouble
 from tests.simulation.jobs.users import Users
-from tests.simulation.jobs.work import Part, Store, evaluate
+from tests.simulation.jobs.work import Store
 from tests.simulation.jobs.worker import Worker
 
 SETTLING_S = 12.0
@@ -84,19 +87,20 @@ class World:
         self.now = 0.0
         self.has_trouble = True
         self.store = Store(walls=plan.walls)
+        self.keys = MemoryStore()
+        """What masters store: layouts, journals and results."""
         self.records: dict[str, Record] = {}
         self.users = Users(self)
         self.trouble = Trouble(self)
         self.workers = {worker.name: Worker(self, worker) for worker in plan.workers}
-        self.leader: Master | None = None
-        self.former: Master | None = None
-        """An earlier leader that may still believe that it leads."""
+        self.leader: Leader | None = None
+        self.former: list[Leader] = []
+        """Earlier leaders that may still believe that they lead."""
         self.term = 0
         """The term of the newest leader. Writes of older ones are refused."""
         self.attempts: set[AttemptId] = set()
         """All attempts that any leader has assigned."""
         self.failed_commits: set[str] = set()
-        self.outputs: dict[str, tuple[list[Part], Counter[str]]] = {}
         self.counted: Counter[str] = Counter()
         """Event -> how often it happened, for tests of the simulation itself."""
         # Tasks are short here, and many of them should have backups.
@@ -105,19 +109,22 @@ class World:
         self._log = log
         self._agenda: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
         self._order = count()
-        self._ended = 0
 
     def run(self) -> None:
         """Run until all jobs have ended and the cluster is idle again."""
         self._begin()
         bound = self.plan.trouble_s + self.plan.bound_s
-        while self._ended < len(self.plan.jobs):
+        while not self._have_all_ended():
             if self.now > bound:
                 remaining = (n for n, record in self.records.items() if not record.state.ended)
                 raise Violation(f"never ended: {', '.join(remaining)}")
             self._step()
         self._settle()
         self._probe()
+
+    def _have_all_ended(self) -> bool:
+        ended = sum(record.state.ended for record in self.records.values())
+        return ended == len(self.plan.jobs)
 
     def _begin(self) -> None:
         self.elect()
@@ -179,53 +186,23 @@ class World:
     def elect(self) -> None:
         """Start a new leader, even if the one before still believes that it leads."""
         self.term += 1
-        self.leader = Master(self, self.term, self._make_scheduler(self.policy))
+        self.leader = Leader(self, self.term, self._make_scheduler(self.policy))
         self.leader.lead()
 
-    def some_leader(self) -> Master | None:
+    def some_leader(self) -> Leader | None:
         """The master that a worker finds: the leader, or one that believes that it leads."""
-        if self.former and self.former.alive and self.chance(0.5):
-            return self.former
+        if self.former and self.former[-1].alive and self.chance(0.5):
+            return self.former[-1]
         return self.leader
 
-    # The store -----------------------------------------------------------------------------------
+    @property
+    def has_two_leaders(self) -> bool:
+        return any(leader.alive for leader in self.former)
 
-    def job(self, attempt: AttemptId) -> JobPlan:
-        return self.records[attempt.task.job].plan
-
-    def discard(self, attempt: AttemptId) -> None:
-        self.store.discard(attempt)
-
-    def commit(self, record: Record) -> None:
-        """Make the decided output visible. It must exist, and equal that of a sequential run."""
-        job, winners = record.plan, record.winners or []
-        check(not job.must_fail, f"{job.name} has committed although its mapper raises")
-        last = [w for w in winners if w.attempt.task.kind == "reduce" or not job.reduces]
-        for winner in last:
-            exists = winner.attempt in self.store.parts
-            check(exists, f"the output of {job.name} was discarded: {winner.attempt}")
-        counters: Counter[str] = Counter()
-        for winner in winners:
-            counters.update(winner.counters)
-        output = [self.store.parts[w.attempt] for w in last]
-        expected_output, expected_counters = evaluate(job)
-        check(output == expected_output, f"the output of {job.name} differs from a sequential run")
-        check(
-            +counters == +expected_counters,
-            f"the counters of {job.name} are {dict(counters)}, not {dict(expected_counters)}",
-        )
-        self.counted["skipped"] += counters["skipped"]
-        first = self.outputs.setdefault(job.name, (output, counters))
-        check(first == (output, counters), f"{job.name} was committed twice with different outputs")
-
-    def end(self, record: Record, ended: JobEnded) -> None:
-        check(not record.state.ended, f"{ended.job} ended twice")
-        committed = ended.job in self.outputs
-        check(committed == (ended.state is JobState.SUCCEEDED), f"{ended.job} is {ended.state}")
-        self.counted[ended.state.value] += 1
-        self._ended += 1
-        record.state, record.ended_at = ended.state, self.now
-        self.store.sweep(ended.job)
+    def step(self, attempt: AttemptId) -> StepPlan:
+        subjob = attempt.task.job
+        job = self.records[store_keys.run_of(subjob)].plan
+        return job.steps[int(subjob.rpartition(".")[2]) - 1]
 
     # The end -------------------------------------------------------------------------------------
 
@@ -240,9 +217,11 @@ class World:
         check(not self.leader.watch.open, f"these still hold slots: {self.leader.watch.open}")
         for status in self.leader.scheduler.workers():
             check(status.running == 0, f"a slot of {status.name} has leaked")
-        for name in filter(self.leader.scheduler.knows, self.records):
-            check(not self.leader.scheduler.running(name), f"tasks of {name} still run")
-        used = {w.attempt for record in self.records.values() for w in record.winners or ()}
+        for run in self.leader.tracker.runs():
+            check(run.is_closed, f"{run.id} was not closed")
+            for name in filter(self.leader.scheduler.knows, run.subjobs):
+                check(not self.leader.scheduler.running(name), f"tasks of {name} still run")
+        used = {a for r in self.records.values() for parts in r.published.values() for a in parts}
         left = [a for a in self.store.parts if a not in used and self.leader.watch.has_seen(a)]
         check(not left, f"unused output was not discarded: {left}")
 

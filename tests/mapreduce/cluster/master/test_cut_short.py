@@ -187,14 +187,15 @@ def test_a_commit_is_completed_with_the_same_winners(masters: Succession) -> Non
 
 def has_closed(term: Term) -> bool:
     """True if the job has ended, and its final record is stored."""
-    return term.requests.record("wc").state.ended and not term.dispatcher.closing
+    is_closing = any(run.end and not run.is_closed for run in term.dispatcher.tracker.runs())
+    return term.requests.record("wc").state.ended and not is_closing
 
 
 def complete(term: Term, store: MemoryStore, worker: TaskServer) -> None:
     """Run the job, and wait until its final record is stored."""
     submit(term)
     finish(term, store, worker)
-    yield_until(lambda: not term.dispatcher.closing, "the record")
+    yield_until(lambda: has_closed(term), "the record")
 
 
 @pytest.mark.slow

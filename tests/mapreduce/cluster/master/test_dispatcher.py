@@ -98,7 +98,7 @@ def test_the_scheduler_hears_of_the_machine_of_a_worker_and_of_progress(term):
     report(term, 1)
     term.requests.run_job(SPEC.name)
     scheduler = term.dispatcher.scheduler
-    job = next(iter(term.dispatcher.runs.values())).job
+    job = term.dispatcher.tracker.runs()[0].last.name
     [running] = scheduler.running(job)
     note = AttemptProgress(attempt=running.attempt, progress=0.5)
     told = {"worker": "w1", "node": "n1", "host": "10.0.0.1", "slots": 1, "session": "s"}

@@ -24,7 +24,7 @@ OLD, NEW = b"old\n" * 500, b"new\n" * 500
 def masters(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.02)
     monkeypatch.setattr("mapreduce.cluster.master.runs.COMMIT_TRIES", 1)
-    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.CLEANUP_RETRY_S", 0)
+    monkeypatch.setattr("mapreduce.jobs.lifecycle.CLEANUP_RETRY_S", 0)
     with succession(MemoryStore(), tmp_path) as masters:
         yield masters
 
@@ -139,7 +139,6 @@ def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters)
         mortal = term.dispatcher.store
         if mortal.writes_left % 2:  # it dies before it can give up the commit
             term.dispatcher.decisions.retract = lambda subjob: None
-            term.dispatcher.decisions.end = lambda *arguments: None
         work(term, mortal.common, workers[-1], NEW, lambda: mortal.writes_left < 0)
         if mortal.writes_left < 0:
             raise Unreachable("the master is dead")

@@ -28,7 +28,7 @@ from tests.waiting import yield_until
 @pytest.fixture
 def store(monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.02)
-    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.LATE_CLEANUP_S", 0.0)
+    monkeypatch.setattr("mapreduce.jobs.lifecycle.LATE_CLEANUP_S", 0.0)
     monkeypatch.setattr("dynamo.files.SMALL_BYTES", -1)  # so that leftovers have chunks
     store = with_texts(Gated())
     yield store

@@ -17,7 +17,7 @@ from mapreduce.cluster.master.leadership import Term
 from mapreduce.cluster.messages import ReportReply
 from mapreduce.data.pieces import Piece
 from mapreduce.errors import NotLeader, TermOver
-from mapreduce.jobs import store_keys
+from mapreduce.jobs import journal_entries, store_keys
 from mapreduce.jobs.specs import Skipped, StepSpec, TaskResult
 from mapreduce.processes.executor import Outcome
 from mapreduce.scheduling.events import AttemptId, JobState
@@ -257,7 +257,8 @@ def test_lost_output_is_not_taken_for_done(masters, store):
     ).run
     assert again.attempt.task == maps[0].task
     first.dispatcher.journal.flush()
-    assert [done.attempt for done in journal.read(store, reduce.attempt.task.job).done] == [maps[1]]
+    state = journal_entries.replay(journal.read(store, reduce.attempt.task.job))
+    assert [done.attempt for done in state.done] == [maps[1]]
     second = masters.lead()
     [once_more] = TaskServer().report(second).run
     assert once_more.attempt.task == maps[0].task
@@ -266,7 +267,7 @@ def test_lost_output_is_not_taken_for_done(masters, store):
 def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
     masters, store, monkeypatch
 ):
-    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.LATE_CLEANUP_S", 0.05)
+    monkeypatch.setattr("mapreduce.jobs.lifecycle.LATE_CLEANUP_S", 0.05)
     worker = TaskServer()
     term, orders = begin(masters, worker)
     chunks = set(store.list("file:"))
@@ -283,7 +284,7 @@ def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
     assert parts(store) == [b"be\t1\n"] * 2
 
     # Another worker was paused, and has continued an attempt after the end of the run.
-    yield_until(lambda: term.dispatcher._closed, "the final record")
+    yield_until(lambda: term.dispatcher.tracker.runs()[0].is_closed, "the final record")
     late = AttemptId(unheard.task, 3)
     part(store, late.task, b"late\n")
     worker.running = [late]
@@ -293,7 +294,7 @@ def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
 
 
 def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store, monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.LATE_CLEANUP_S", 0.1)
+    monkeypatch.setattr("mapreduce.jobs.lifecycle.LATE_CLEANUP_S", 0.1)
     monkeypatch.setattr(store, "locate", lambda key: ("memory", "down"))
     worker = TaskServer()
     term, orders = begin(masters, worker, reducers=1, slow_start=1.0)

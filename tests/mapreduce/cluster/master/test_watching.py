@@ -8,12 +8,15 @@ import pytest
 from mapreduce.cluster import records
 from mapreduce.cluster.master import client_service
 from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.data.inputs import Split
+from mapreduce.jobs.lifecycle import Begin
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
+from mapreduce.jobs.subjob import Layout
+from mapreduce.jobs.tracker import RunEvent, Tracker
 from mapreduce.scheduling.events import (
     AttemptId,
     AttemptSucceeded,
-    JobStarted,
     TaskId,
     WorkerReported,
 )
@@ -37,8 +40,10 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Any:
         return summed(*args)
 
     monkeypatch.setattr(records, "summed", slowly)
-    run, scheduler = Run("wc-1", job_spec("wc"), "store", "/_runs/wc-1"), Scheduler()
-    scheduler.handle(JobStarted(run.job, ((),) * 3, ()), now=clock.now)
+    scheduler = Scheduler()
+    run, tracker = Run("wc-1", job_spec("wc"), scheduler, "store", "/_runs"), Tracker(scheduler)
+    run.last.layout = Layout([Split(())] * 3)
+    tracker.handle(RunEvent(run, Begin()), now=clock.now)
     scheduler.handle(WorkerReported("w1", "n1", 3), now=clock.now)
     dispatcher = SimpleNamespace(
         store=None,
@@ -47,13 +52,13 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Any:
         reserved=set(),
         threads=SimpleNamespace(call=None),
         find=lambda name: None,
-        runs={"wc-1": run},
+        tracker=tracker,
         scheduler=scheduler,
         notes={},
     )
 
     def win(number: int) -> None:
-        attempt = AttemptId(TaskId(run.job, "map", number), 1)
+        attempt = AttemptId(TaskId(run.last.name, "map", number), 1)
         result = TaskResult(counters={"lines": 10})
         scheduler.handle(AttemptSucceeded(attempt, "w1", result), now=clock.now)
 

@@ -1,0 +1,160 @@
+"""Carries out the requests of one run (`mapreduce.jobs.requests`) for the leading master.
+
+Each request is made in a greenlet of its own in the hub. Calls to the store run in threads.
+"""
+
+import time
+from collections.abc import Callable
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+
+import gevent
+from msgspec.structs import replace
+
+from dynamo.store import Store
+from mapreduce.cluster import history, records
+from mapreduce.cluster.history import PastTask
+from mapreduce.cluster.master import rewritten_parts, runs, saved_subjobs, takeover
+from mapreduce.cluster.master.decisions import Decisions
+from mapreduce.cluster.master.journal import Journal
+from mapreduce.cluster.master.masterlog import MasterLog
+from mapreduce.cluster.master.threads import Threads
+from mapreduce.cluster.records import JobRecord
+from mapreduce.jobs import effects, requests
+from mapreduce.jobs.procedures import Request
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.subjob import Subjob, SubjobResult
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class Leader(Protocol):
+    """What all runs of a term share: see `mapreduce.cluster.master.dispatcher`."""
+
+    store: Store
+    term: int
+    threads: Threads
+    journal: Journal
+    decisions: Decisions
+    master_log: MasterLog
+    records: dict[str, JobRecord]
+    sandboxed: bool
+
+    def save(self, name: str) -> bool: ...
+
+    def settle(self, run: Run, unneeded: list[str]) -> None: ...
+
+
+class RunDriver:
+    """The I/O of one run. Until the run is closed, the job's record is that of this run."""
+
+    def __init__(self, leader: Leader, run: Run) -> None:
+        self._leader = leader
+        self._run = run
+        self._name = run.spec.name
+        self._history: dict[str, bytes] = {}
+        """What is stored when the run has ended, by key."""
+
+    def perform(self, request: Request[T]) -> T:
+        result: T = self._perform(request)
+        return result
+
+    def _perform(self, request: Request[Any]) -> Any:
+        leader, run = self._leader, self._run
+        match request:
+            case requests.PlanSplits(subjob):
+                return self._call(effects.plan_splits, subjob)
+            case requests.SaveLayout(subjob):
+                return self._call(saved_subjobs.save_layout, subjob, leader.term)
+            case requests.FlushJournal():
+                return leader.journal.flush()
+            case requests.LastEntries(subjob):
+                return leader.journal.last_entries(subjob.name)
+            case requests.ConfirmTerm():
+                return leader.decisions.confirm()
+            case requests.Decide(subjob, proposal):
+                return leader.decisions.decide(subjob.name, proposal)
+            case requests.DecideRetraction():
+                return leader.decisions.retract(run.last.name)
+            case requests.UnifySchemas(parts):
+                return self._call(rewritten_parts.write, parts, leader.sandboxed)
+            case requests.ReadRewritten(rewritten):
+                return leader.threads.call(rewritten_parts.read, leader.store, rewritten)
+            case requests.Publish():
+                return self._call(runs.publish, request)
+            case requests.Retract(reason):
+                return self._call(runs.retract, reason)
+            case requests.SaveResult(subjob, result):
+                return self._save_result(subjob, result)
+            case requests.Load():
+                return self._call(takeover.load, *leader.decisions.of(run))
+            case requests.SaveTakeover():
+                leader.records[self._name] = replace(self._record, takeovers=run.takeovers)
+                return leader.save(self._name)
+        return self._clean_up(request)
+
+    def _clean_up(self, request: Request[Any]) -> Any:
+        leader = self._leader
+        match request:
+            case requests.Delete(results):
+                return self._call(effects.delete, results)
+            case requests.DeletePieces():
+                return self._call(runs.delete_pieces, self._run.last.map_results())
+            case requests.SaveHistory():
+                return leader.threads.call(leader.store.multi_put, self._history)
+            case requests.Sweep(has_pieces):
+                return self._call(runs.sweep, self._record, has_pieces)
+            case requests.SaveEnd():
+                if not leader.save(self._name):  # another master has removed the job
+                    leader.threads.call(leader.store.multi_delete, self._history)
+            case requests.Forget():
+                leader.settle(self._run, self._call(runs.unneeded_keys, leader.journal))
+                self._history = {}
+            case requests.SweepAgain():
+                current = leader.records.get(self._name)
+                self._call(runs.sweep_again, bool(current and current.run == self._run.id))
+            case requests.Wait(seconds):
+                gevent.sleep(seconds)
+            case _:
+                raise TypeError(request)
+        return None
+
+    def ended(self) -> None:
+        """Give the job its final record, as the run has ended."""
+        run, master_log = self._run, self._leader.master_log
+        assert run.end
+        tasks = {subjob.name: self._note_tasks(subjob) for subjob in run.unfinished()}
+        record = replace(
+            records.refreshed(self._record, run),
+            state=run.end.state,
+            error=run.end.error,
+            ended_at=time.time(),
+            committing=False,
+            paused=False,
+            kill_wanted=False,
+            tasks=(),
+        )
+        self._leader.records[self._name] = record
+        master_log.ended(run.last.name, *run.end)
+        self._history = history.of_end(record, tasks) | master_log.close(run.id)
+
+    @property
+    def _record(self) -> JobRecord:
+        return self._leader.records[self._name]
+
+    def _note_tasks(self, subjob: Subjob) -> list[PastTask]:
+        """The tasks of a subjob that runs no further. The job's record gets the slowest."""
+        tasks = history.of_subjob(subjob.name, self._run.id, subjob.tasks())
+        self._leader.records[self._name] = history.with_slowest(self._record, tasks)
+        return tasks
+
+    def _save_result(self, subjob: Subjob, result: SubjobResult) -> None:
+        store, call = self._leader.store, self._leader.threads.call
+        tasks = self._note_tasks(subjob)
+        call(history.keep_tasks, store, self._name, self._run.id, subjob.name, tasks)
+        call(saved_subjobs.save_result, store, subjob, result)
+
+    def _call(
+        self, blocking: Callable[Concatenate[Store, Run, P], T], *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        return self._leader.threads.call(blocking, self._leader.store, self._run, *args, **kwargs)

@@ -1,0 +1,80 @@
+"""What the store has of a run's subjobs, for a master that takes over and for `mapreduce replay`.
+
+The splits are stored first, in parts. Then one key says that the subjob has begun, and how many
+parts there are. Everything here blocks on the store.
+"""
+
+import msgspec
+
+from dynamo.store import Store
+from mapreduce.cluster.master import journal
+from mapreduce.data.inputs import Split
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.subjob import Subjob, SubjobResult
+
+
+class RunFlags(msgspec.Struct, frozen=True):
+    """What was found out about a run at its start."""
+
+    replaces_output: bool = False
+
+
+def layout_items(run: Run, subjob: Subjob, term: int) -> dict[str, bytes]:
+    """What is stored when a subjob begins. The last key says that it has."""
+    parts = journal.packed(map(msgspec.msgpack.encode, subjob.layout.splits))
+    items = {store_keys.plan(subjob.name, term, n): part for n, part in enumerate(parts)}
+    begun = msgspec.msgpack.encode((len(parts), RunFlags(run.replaces_output)))
+    return items | {store_keys.subjob_state(subjob.name, term): begun}
+
+
+def save_layout(store: Store, run: Run, subjob: Subjob, term: int) -> None:
+    items = layout_items(run, subjob, term)
+    begun = items.popitem()
+    store.multi_put(items)
+    store.put(*begun)
+
+
+def read_start(store: Store, subjob: str) -> tuple[RunFlags, list[str]] | None:
+    """The run's flags and the keys of the subjob's splits; None if it has not begun.
+
+    If two masters have begun it, the newer term is valid: the other master could not confirm its
+    term afterwards, and has assigned no task.
+    """
+    terms = [int(key.rpartition(":")[2]) for key in store.list(store_keys.subjob_state(subjob))]
+    if not terms:
+        return None
+    value = store.get(store_keys.subjob_state(subjob, max(terms))).values[0]
+    parts, flags = msgspec.msgpack.decode(value, type=tuple[int, RunFlags])
+    return flags, [store_keys.plan(subjob, max(terms), n) for n in range(parts)]
+
+
+def read_splits(store: Store, keys: list[str]) -> list[Split]:
+    readings = store.multi_get(keys)
+    return [
+        split
+        for key in keys
+        for split in msgspec.msgpack.decode(readings[key].values[0], type=list[Split])
+    ]
+
+
+def find_splits(store: Store, subjob: str) -> list[Split]:
+    """The splits of a subjob whose run has ended; empty if they are no longer stored."""
+    keys = sorted(store.list(store_keys.plan(subjob)))
+    newest = keys[-1].rpartition(":")[0] if keys else ""
+    return read_splits(store, [key for key in keys if key.startswith(newest)])
+
+
+def save_result(store: Store, subjob: Subjob, result: SubjobResult) -> None:
+    store.put(store_keys.subjob_result(subjob.name), msgspec.msgpack.encode(result))
+
+
+def read_results(store: Store, run: Run) -> dict[str, SubjobResult]:
+    """The results of the subjobs that have finished, by name. If two masters have stored one, they
+    differ only in their times."""
+    names = {store_keys.subjob_result(name): name for name in run.subjobs}
+    return {
+        names[key]: msgspec.msgpack.decode(reading.values[0], type=SubjobResult)
+        for key, reading in store.multi_get(names).items()
+        if reading.values
+    }

@@ -1,0 +1,74 @@
+"""The requests of a run (`mapreduce.jobs.requests`) that all drivers carry out in the same way.
+Everything here blocks on files or on the store."""
+
+from collections.abc import Iterable
+
+from dynamo.store import Store
+from mapreduce.data import inputs, outputs, sampling
+from mapreduce.jobs import provenance, store_keys
+from mapreduce.jobs.requests import Publish
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.jobs.subjob import Layout, Subjob
+from mapreduce.scheduling.events import AttemptId
+
+
+def plan_first(store: Store, run: Run) -> None:
+    """Plan the subjobs that need no other. Raises `InputMissing`, also for a later step."""
+    for subjob in run.ready():
+        subjob.layout = plan_splits(store, run, subjob)
+    for step in filter(run.plan.needs, range(len(run.spec.steps))):
+        read = zip(run.inputs(step), run.plan.input_steps(step))
+        if own := [one for one, writer in read if writer is None]:
+            inputs.check(run.files, own, store)
+
+
+def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
+    """The tasks of a subjob. Raises `InputMissing` and `OutputChanged`."""
+    spec, reads_files = run.spec, None in run.plan.input_steps(subjob.step)
+    splits = inputs.plan(
+        run.files,
+        run.inputs(subjob.step),
+        store,
+        split_bytes=spec.split_bytes,
+        least_split_bytes=spec.least_split_bytes,
+        task_per_file=spec.task_per_file and reads_files,
+        combine_files=spec.combine_files or not reads_files,
+    )
+    run.check_sizes(subjob.step, splits)
+    if subjob.sampling:
+        splits = sampling.chosen(splits, spec.steps[subjob.step].reducers)
+    return Layout(splits, reduce_nodes(store, run, subjob))
+
+
+def reduce_nodes(store: Store, run: Run, subjob: Subjob) -> tuple[tuple[str, ...], ...]:
+    """For each reduce task, the nodes that will store its pieces."""
+    if run.files == "local":
+        return ((),) * subjob.reducers
+    keys = (store_keys.reducer_key(subjob.name, index) for index in range(subjob.reducers))
+    return tuple(map(store.locate, keys))
+
+
+def publish(store: Store, run: Run, request: Publish) -> None:
+    subjob, is_last = request.subjob, request.subjob is run.last
+    if run.files == "store":
+        between = store_keys.step_digests(run.id, subjob.step)
+        prefix = store_keys.output_digests(run.id) if is_last else between
+        provenance.save_digests(store, prefix, subjob.digests)
+    folder = outputs.open_output(run.files, run.folder(subjob.step), store, run.id)
+    if is_last and run.replaces_output:
+        folder.replace(run.id, request.parts, request.summary, request.merged)
+    else:
+        folder.commit(request.parts, request.summary, request.merged)
+
+
+def delete(store: Store, run: Run, results: Iterable[tuple[AttemptId, TaskResult]]) -> None:
+    """Delete what unused attempts have written."""
+    keys: list[str] = []
+    for attempt, result in results:
+        subjob = run.subjobs[attempt.task.job]
+        keys += (key for one in result.pieces for key in store_keys.block_keys(subjob.name, one))
+        for part in () if run.keep_parts else result.parts:
+            folder = run.folder(subjob.step) if outputs.is_main(part.name) else run.spec.output
+            outputs.open_output(run.files, folder, store).discard(part)
+    store.multi_delete(keys, durable=False)

@@ -1,0 +1,34 @@
+"""The entries of a subjob's journal, and the state that a new leader gets from them."""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from mapreduce.scheduling.events import AttemptId, AttemptWon, FailureCounted, OutputLost, TaskId
+
+Entry = AttemptWon | OutputLost | FailureCounted
+
+
+class JournalState(NamedTuple):
+    """The results of a subjob's tasks so far."""
+
+    done: tuple[AttemptWon, ...]
+    failed: tuple[FailureCounted, ...]
+
+
+def replay(entries: Iterable[Entry], *, is_committed: bool = False) -> JournalState:
+    """The state after `entries`, which are in the order of terms and then of time.
+
+    A master may write entries after its term has ended. Once a later leader has decided the commit,
+    such an entry must not undo a task.
+    """
+    done: dict[TaskId, AttemptWon] = {}
+    failed: dict[AttemptId, FailureCounted] = {}
+    for entry in entries:
+        match entry:
+            case AttemptWon(attempt=attempt):
+                done[attempt.task] = entry
+            case OutputLost(task=task) if not is_committed:
+                done.pop(task, None)
+            case FailureCounted(attempt=attempt):
+                failed[attempt] = entry
+    return JournalState(tuple(done[task] for task in sorted(done)), tuple(failed.values()))

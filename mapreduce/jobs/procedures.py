@@ -1,0 +1,72 @@
+"""Sequences of actions inside a state machine, written as generators.
+
+A procedure does no I/O. It asks for some with `result = yield from Request(...)`, and continues
+when the driver has answered. So an order that matters, such as "journal, then decide, then
+publish", reads from top to bottom, and a simulation can stop it after any action.
+
+>>> class Add(Request[int]): ...
+>>> def twice() -> Procedure:
+...     print((yield from Add()) + (yield from Add()))
+>>> asked = []
+>>> procedures = Procedures(asked.append)
+>>> procedures.start(twice())
+>>> procedures.answer(asked[0], 1)
+>>> procedures.answer(asked[1], 2)
+3
+"""
+
+from collections.abc import Callable, Generator
+from typing import Any, Generic, TypeAlias, TypeVar
+
+T = TypeVar("T")
+
+Condition: TypeAlias = Callable[[], object]
+Steps: TypeAlias = Generator["Request[Any] | Condition", Any, T]
+"""A part of a procedure that returns a T. To yield a condition is to wait until it is true."""
+Procedure: TypeAlias = Steps[None]
+
+
+class Request(Generic[T]):
+    """An action that takes time. The driver answers with a T, or with an error."""
+
+    def __iter__(self) -> Steps[T]:
+        result: T = yield self
+        return result
+
+
+class Procedures:
+    """The procedures of one state machine that have not ended. `ask` receives their requests."""
+
+    def __init__(self, ask: Callable[[Request[Any]], None]) -> None:
+        self._ask = ask
+        self._asking: dict[Request[Any], Procedure] = {}
+        self._waiting: dict[Procedure, Condition] = {}
+
+    def __len__(self) -> int:
+        return len(self._asking) + len(self._waiting)
+
+    def start(self, procedure: Procedure) -> None:
+        self._continue(procedure)
+
+    def answer(self, request: Request[T], result: T, error: Exception | None = None) -> None:
+        """Continue the procedure that has asked. An `error` is raised in it."""
+        self._continue(self._asking.pop(request), result, error)
+
+    def wake(self) -> None:
+        """Continue the procedures whose conditions have become true."""
+        while due := next((one for one, holds in self._waiting.items() if holds()), None):
+            del self._waiting[due]
+            self._continue(due)
+
+    def _continue(
+        self, procedure: Procedure, result: object = None, error: Exception | None = None
+    ) -> None:
+        try:
+            wanted = procedure.throw(error) if error else procedure.send(result)
+        except StopIteration:
+            return
+        if isinstance(wanted, Request):
+            self._asking[wanted] = procedure
+            self._ask(wanted)
+        else:
+            self._waiting[procedure] = wanted

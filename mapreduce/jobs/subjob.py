@@ -1,0 +1,204 @@
+"""A subjob: the part of a run that the scheduler sees as one job, and the specs of its tasks.
+
+A subjob is a step, or the sampling before a step with a total order: a small MapReduce whose one
+reducer stores the split points of the partitions.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any, Protocol
+
+import msgspec
+
+from mapreduce.data.inputs import Split
+from mapreduce.data.outputs import Part, is_main
+from mapreduce.data.pieces import Piece
+from mapreduce.jobs import store_keys, summary
+from mapreduce.jobs.map_updates import MapOutputUpdates
+from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, TaskResult, TaskSpec
+from mapreduce.scheduling.events import AttemptId
+from mapreduce.scheduling.status import JobStatus, TaskStatus
+
+SKIPPING_FAILURES = 2
+"""After this many failures a task searches for bad records. Most other causes are gone by then."""
+
+
+class TaskTables(Protocol):
+    """What a run reads of its scheduler (`mapreduce.scheduling.status.StatusViews`)."""
+
+    def status(self, job: str) -> JobStatus: ...
+
+    def tasks(self, job: str) -> list[TaskStatus]: ...
+
+    def map_results(self, job: str) -> list[Any]: ...
+
+    def results(self, job: str) -> list[Any]: ...
+
+
+class Layout(msgspec.Struct, frozen=True):
+    """The tasks of a subjob: a split for each map, and for each reduce the nodes of its pieces."""
+
+    splits: Sequence[Split] = ()
+    reduce_nodes: tuple[tuple[str, ...], ...] = ()
+
+
+class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
+    """What the rest of a run needs to know of a subjob whose output is published."""
+
+    summary: dict[str, Any] = {}
+    """Its share of the step's summary."""
+    counters: dict[str, int] = {}
+    skipped: tuple[dict[str, Any], ...] = ()
+    named_parts: tuple[Part, ...] = ()
+    """The parts of named outputs, which are published with the job's output."""
+    sizes: dict[str, int] = {}
+    """The files that it has written for later steps: name -> size in bytes."""
+
+
+class Subjob:
+    """One subjob of a run. `step` counts from 0. `needs` are the subjobs that must finish first."""
+
+    def __init__(
+        self,
+        run: str,
+        spec: JobSpec,
+        tables: TaskTables,
+        step: int,
+        needs: Sequence["Subjob"],
+        *,
+        sampling: bool = False,
+    ) -> None:
+        self.name = store_keys.subjob(run, step, sampling)
+        self.step = step
+        self.sampling = sampling
+        self.needs = needs
+        self.reducers = 1 if sampling else spec.steps[step].reducers
+        self.layout = Layout()
+        self.is_begun = False
+        """True from the moment at which it is planned or loaded."""
+        self.is_scheduled = False
+        """True once this leader's scheduler has been told to run it."""
+        self.has_ended = False
+        """True once the scheduler has ended it, in any state."""
+        self.result: SubjobResult | None = None
+        """Set when later subjobs may read its output. The last subjob never has one."""
+        self.digests: dict[str, bytes] = {}
+        """Those of the pickled files that this leader has published, by name."""
+        self.updates = MapOutputUpdates()
+        self._spec = spec
+        self._tables = tables
+        self._final_status: JobStatus | None = None
+        self._pieces: list[list[Piece]] | None = None
+        self._counters = summary.TotalCounters()
+
+    def __repr__(self) -> str:
+        return self.name
+
+    @property
+    def is_running(self) -> bool:
+        return self.is_scheduled and not self.has_ended
+
+    # Tasks ---------------------------------------------------------------------------------------
+
+    def task_spec(self, attempt: AttemptId, failures: int = 0) -> TaskSpec:
+        """The spec of an attempt. `failures` is the number of earlier failures of its task."""
+        index, skipping = attempt.task.index, self._is_skipping(failures)
+        if attempt.task.kind == "map":
+            return TaskSpec(attempt=attempt, split=self.layout.splits[index], skipping=skipping)
+        maps_left = len(self.layout.splits) - len(self.map_results())
+        return TaskSpec(
+            attempt=attempt,
+            pieces=self._pieces_for(index),
+            maps_left=maps_left,
+            known_maps=self.updates.won,
+            skipping=skipping and not maps_left,
+        )
+
+    def _is_skipping(self, failures: int) -> bool:
+        """True when a task should search for bad records: it has failed twice or has one attempt
+        left."""
+        needed = min(SKIPPING_FAILURES, self._spec.max_attempts - 1)
+        return self._spec.skip_bad_records > 0 and failures >= needed
+
+    def _pieces_for(self, partition: int) -> tuple[Piece, ...]:
+        if self._pieces is None:
+            self._pieces = [[] for _ in range(self.reducers)]
+            for piece in (piece for result in self.map_results() for piece in result.pieces):
+                self._pieces[piece.partition].append(piece)
+        return tuple(self._pieces[partition])
+
+    def map_won(self, result: TaskResult) -> None:
+        """A map has finished. Running reduces get its pieces with the next updates."""
+        self._pieces = None
+        self.updates.map_finished(result)
+
+    def due_updates(self) -> list[tuple[str, MapOutputUpdate]]:
+        """The updates to send to early reduces now, each with its worker."""
+        if not self.updates:
+            return []
+        results = self.map_results()
+        return self.updates.due(results, len(self.layout.splits) - len(results))
+
+    # Results -------------------------------------------------------------------------------------
+
+    def status(self) -> JobStatus:
+        return self._final_status or self._tables.status(self.name)
+
+    def tasks(self) -> list[TaskStatus]:
+        return self._tables.tasks(self.name)
+
+    def map_results(self) -> list[TaskResult]:
+        return self._tables.map_results(self.name)
+
+    def results(self) -> list[TaskResult]:
+        """Those of the winning attempts: the maps, then the reduces."""
+        return self._tables.results(self.name)
+
+    def parts(self) -> list[Part]:
+        """What the winning attempts have written, named outputs included."""
+        return [part for result in self.results() for part in result.parts]
+
+    def summary(self) -> dict[str, Any]:
+        """Its share of the step's summary so far."""
+        if self.result:
+            return self.result.summary
+        if not self.is_scheduled:
+            return {}
+        if self.sampling:
+            return {"sample": summary.sample(self.status(), self.results())}
+        return summary.step(self.status())
+
+    def counters(self) -> Counter[str]:
+        """The sums over the winning attempts so far. A sampling counts nothing."""
+        if self.result:
+            return Counter(self.result.counters)
+        if self.sampling or not self.is_scheduled:
+            return Counter()
+        counters = self._counters.of(self.results())
+        counters.update(summary.locality_counters(self.status()))
+        return counters
+
+    def skipped(self) -> Sequence[dict[str, Any]]:
+        """The first records that the winning attempts have skipped."""
+        if self.result:
+            return self.result.skipped
+        if self.sampling or not self.is_scheduled:
+            return ()
+        return summary.skipped_records(self.results(), self.step)
+
+    def as_result(self) -> SubjobResult:
+        """The result of the subjob, which has succeeded."""
+        parts = [] if self.sampling else self.parts()
+        return SubjobResult(
+            summary=self.summary(),
+            counters=dict(self.counters()),
+            skipped=tuple(self.skipped()),
+            named_parts=tuple(part for part in parts if not is_main(part.name)),
+            sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
+        )
+
+    def finish(self, result: SubjobResult) -> None:
+        """Keep only `result` and the status: the scheduler may now forget the tasks."""
+        self._final_status = self.status()
+        self.result, self.layout, self._pieces = result, Layout(), None
+        self.updates, self._counters = MapOutputUpdates(), summary.TotalCounters()

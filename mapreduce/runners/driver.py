@@ -1,0 +1,139 @@
+"""Drives one run whose files are on this machine or at URLs: for the inline and the local runner,
+and for Spark. It carries out the run's requests; the runner runs its tasks."""
+
+import time
+from collections import deque
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Self
+
+import msgspec
+
+from dynamo.errors import DynamoError
+from dynamo.store import Store
+from mapreduce.data import outputs
+from mapreduce.data.outputs import Part
+from mapreduce.errors import JobFailed
+from mapreduce.jobs import checks, effects, lifecycle, requests, schemas, store_keys, tracker
+from mapreduce.jobs.procedures import Request
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.jobs.tracker import RunEvent, TaskScheduler, Tracker
+from mapreduce.runners.output_decoder import OutputDecoder
+from mapreduce.runners.result import Progress, RunResult
+from mapreduce.scheduling import events
+from mapreduce.scheduling.events import AttemptId, JobState
+from mapreduce.usercode.shipping import modules, sidefiles
+
+
+class Driver:
+    """The driver of one run. Set `start` and `kill` if the scheduler assigns attempts.
+
+    The constructor checks the job, its inputs and its output. It raises all errors before anything
+    is changed. `store` is for pieces. `scratch` is a local folder for zipped modules, `between` a
+    folder or URL for the data between steps; the default is `scratch`.
+    """
+
+    start: Callable[[SubjobSpec, TaskSpec], None]
+    kill: Callable[[AttemptId], None]
+
+    def __init__(
+        self,
+        spec: JobSpec,
+        code: bytes,
+        store: Store,
+        scratch: Path,
+        scheduler: TaskScheduler,
+        *,
+        between: str = "",
+        limit: int | None = None,
+        progress: Progress | None = None,
+    ) -> None:
+        checks.check(spec)
+        sidefiles.check_files(spec)
+        self.spec = modules.zipped(spec, scratch)
+        work = between or str(scratch)
+        self.run = Run(spec.name, self.spec, scheduler, "local", work, limit=limit)
+        self._store = store
+        self._tracker = Tracker(scheduler)
+        self._progress = progress
+        self._summary: dict[str, Any] = {}
+        effects.plan_first(store, self.run)
+        self._output = outputs.open_output("local", spec.output, store)
+        self._output.check_absent()
+        store.put(store_keys.code(spec.name), code)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *error: object) -> None:
+        """Delete leftovers of attempts; none may be running. If the job was interrupted during the
+        commit, also retract its output."""
+        if kind is not None and self._summary:
+            self._output.retract()
+        self._output.abandon()
+
+    @property
+    def ended(self) -> bool:
+        return self.run.end is not None
+
+    def begin(self) -> None:
+        self.handle(RunEvent(self.run, lifecycle.Begin()))
+
+    def handle(self, event: events.Event | RunEvent) -> None:
+        """Pass an event to the tracker, and carry out all actions that follow from it. The cleanup
+        is left out: the run's files go with its folders."""
+        actions = deque(self._tracker.handle(event, time.monotonic()))
+        while actions and not self.ended:
+            match actions.popleft():
+                case tracker.Assign(_, subjob, task):
+                    self.start(subjob, task)
+                case events.KillAttempt(attempt=attempt):
+                    self.kill(attempt)
+                case tracker.Ask(run, request):
+                    answer = RunEvent(run, self._answer(request))
+                    actions += self._tracker.handle(answer, time.monotonic())
+        if self._progress and (status := self.run.status()):
+            self._progress(status)
+
+    def result(self) -> RunResult:
+        """The result of the job, which has ended. Raises `JobFailed` if it has not succeeded."""
+        run, spec = self.run, self.spec
+        assert run.end
+        if run.end.state is not JobState.SUCCEEDED:
+            raise JobFailed(spec.name, run.end.state.value, run.end.error)
+        return RunResult(
+            spec.output,
+            spec.output_format,
+            self._summary,
+            run.output_names(),
+            self._output.read,
+            sum(part.records for part in run.visible if outputs.is_main(part.name)),
+            OutputDecoder(spec.output, spec.output_format, run.last.digests),
+        )
+
+    def _answer(self, request: Request[Any]) -> lifecycle.Answer:
+        try:
+            return lifecycle.Answer(request, self._perform(request))
+        except (OSError, DynamoError) as error:
+            self._summary = {}  # nothing of this run is visible
+            return lifecycle.Answer(request, error=error)
+
+    def _perform(self, request: Request[Any]) -> Any:
+        match request:
+            case requests.PlanSplits(subjob):
+                return effects.plan_splits(self._store, self.run, subjob)
+            case requests.LastEntries():
+                return ()
+            case requests.Decide(_, proposal):
+                return proposal
+            case requests.UnifySchemas(parts):
+                return msgspec.msgpack.encode(schemas.unify(self.spec, self._output, parts))
+            case requests.ReadRewritten(rewritten):
+                return msgspec.msgpack.decode(rewritten, type=dict[str, Part])
+            case requests.Publish(subjob, _, summary):
+                self._summary = dict(summary) if subjob is self.run.last else {}
+                effects.publish(self._store, self.run, request)
+            case requests.Delete(results):
+                effects.delete(self._store, self.run, results)
+        return None  # No later leader needs the others. A folder undoes a failed commit itself.

@@ -1,0 +1,128 @@
+"""Spark in the place of our scheduler: it places, retries and copies the tasks of each subjob."""
+
+import contextlib
+import re
+import time
+from collections.abc import Callable
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from typing import TYPE_CHECKING, Any
+
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.runners.spark.stages import SparkStages
+from mapreduce.runners.spark.tasks import MARK, Ended
+from mapreduce.scheduling import events
+from mapreduce.scheduling.events import JobState
+from mapreduce.scheduling.status import JobStatus, TaskStatus
+
+if TYPE_CHECKING:
+    from pyspark import SparkContext
+
+_LOOK_S = 0.2
+"""How often the progress is read."""
+_SETTLE_S = 10.0
+"""How long to wait for attempts that Spark has killed."""
+
+
+class SparkJob:
+    """A subjob on Spark. `compute` runs its tasks in another thread, so that this one can report
+    the progress and be interrupted."""
+
+    def __init__(
+        self, spark: "SparkContext", stages: SparkStages, compute: Callable[[], list[Ended]]
+    ) -> None:
+        self._spark = spark
+        self.stages = stages
+        thread = ThreadPoolExecutor(1, thread_name_prefix="spark")
+        self.future: Future[list[Ended]] = thread.submit(compute)
+        thread.shutdown(wait=False)
+        self.ended: list[Ended] = []
+        """All its tasks in order, once they have succeeded."""
+
+    def settle(self) -> None:
+        """Cancel the tasks unless they are done. Wait until no attempt is running, as one that
+        Spark has killed could still write to the output."""
+        from py4j.protocol import Py4JError
+
+        with contextlib.suppress(OSError, Py4JError):  # Java has ended
+            while not self.future.done():
+                self._spark.cancelJobGroup(self.stages.group)
+                wait([self.future], _LOOK_S)
+            deadline = time.monotonic() + _SETTLE_S
+            while not self.stages.is_quiet() and time.monotonic() < deadline:
+                time.sleep(_LOOK_S / 10)
+
+
+class SparkScheduler:
+    """A `mapreduce.jobs.tracker.TaskScheduler`. Set `launch` before use."""
+
+    launch: Callable[[str], SparkJob]
+    """Starts the subjob of this name."""
+
+    def __init__(self) -> None:
+        self._jobs: dict[str, SparkJob] = {}
+        self._running: dict[str, SparkJob] = {}
+
+    def handle(self, event: events.Event, now: float) -> list[events.Action]:
+        match event:
+            case events.JobStarted(job=name):
+                self._jobs[name] = self._running[name] = self.launch(name)
+            case events.Tick():
+                done = [name for name, job in self._running.items() if job.future.done()]
+                return list(map(self._computed, done))
+            case events.JobKilled(job=name) if name in self._running:
+                self._running[name].settle()
+                del self._running[name]
+                return [events.JobEnded(name, JobState.KILLED)]
+            case events.JobCommitted(job=name):
+                return [events.JobEnded(name, JobState.SUCCEEDED)]
+            case events.CommitFailed(job=name, error=error):
+                return [events.JobEnded(name, JobState.FAILED, error)]
+        return []
+
+    def _computed(self, name: str) -> events.Action:
+        job = self._running[name]
+        job.settle()
+        del self._running[name]
+        if error := job.future.exception():
+            return events.JobEnded(name, JobState.FAILED, _explained(error))
+        job.ended = sorted(job.future.result(), key=lambda task: task.task)
+        return events.CommitJob(name)
+
+    def wait(self) -> None:
+        """Return when a subjob's tasks have ended, or when it is time to read the progress."""
+        wait([job.future for job in self._running.values()], _LOOK_S, FIRST_COMPLETED)
+
+    def cancel(self) -> None:
+        """End all attempts."""
+        for job in self._running.values():
+            job.settle()
+
+    def forget(self, job: str) -> None:
+        del self._jobs[job]
+
+    def status(self, job: str) -> JobStatus:
+        return self._jobs[job].stages.status(self._jobs[job].ended)
+
+    def tasks(self, job: str) -> list[TaskStatus]:
+        """None: Spark has its own history of attempts."""
+        return []
+
+    def map_results(self, job: str) -> list[Any]:
+        return [task.result for task in self._jobs[job].ended if task.task.kind == "map"]
+
+    def results(self, job: str) -> list[TaskResult]:
+        return [task.result for task in self._jobs[job].ended]
+
+
+def _explained(error: BaseException) -> str:
+    """The error of a task, without the frames of Spark; or Spark's own message."""
+    text = str(error)
+    if MARK in text:
+        return text.split(MARK)[1]
+    if missing := re.search(r"No module named '(\w+)", text):
+        return (
+            f"Spark's Python has no module {missing[1]}: install dynamo-mapreduce on all machines, "
+            "and set PYSPARK_PYTHON to the Python that has it before Spark starts"
+        )
+    reasons = re.findall(r"(?:SparkException|Exception): (.*)", text)
+    return reasons[0] if reasons else text

@@ -1,0 +1,155 @@
+"""What all masters share of one job: its record, their decisions, and its outputs.
+
+It carries out the requests of the job's run, and checks each against what users are promised.
+Layouts, results and journals are stored and loaded by the real code.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Any
+
+from dynamo.errors import DynamoError
+from mapreduce.cluster import records
+from mapreduce.cluster.master import saved_subjobs, takeover
+from mapreduce.data.slices import Slice, Split
+from mapreduce.errors import TermOver
+from mapreduce.jobs import requests
+from mapreduce.jobs.procedures import Request
+from mapreduce.jobs.run import End, Run
+from mapreduce.jobs.subjob import Layout, Subjob
+from mapreduce.scheduling.events import AttemptId, JobState
+from tests.simulation.jobs.plan import JobPlan
+from tests.simulation.jobs.rules import check
+from tests.simulation.jobs.work import COUNTERS, evaluate, writer_of
+
+if TYPE_CHECKING:
+    from tests.simulation.jobs.world import World
+
+ONLY_LEADERS = requests.ConfirmTerm | requests.Decide | requests.DecideRetraction | requests.Forget
+"""The requests that need a majority of the masters."""
+
+
+class Record:
+    def __init__(self, world: World, plan: JobPlan) -> None:
+        self.plan = plan
+        self.state = JobState.RUNNING
+        self.term = 0
+        self.takeovers = 0
+        self.paused = False
+        self.kill_requested = False
+        self.announced: JobState | None = None
+        """The end that users were told."""
+        self.ended_at = 0.0
+        self.published: dict[str, list[AttemptId]] = {}
+        """Subjob -> the attempts whose parts are visible."""
+        self._world = world
+        self._decisions: dict[str, requests.Decision] = {}
+        self._is_retracted = False
+        self._has_failed = False
+        """True once no leader can let the run succeed."""
+
+    def begin(self, run: Run, term: int) -> None:
+        """Plan and store the first subjobs, as a master does before it accepts a job."""
+        self.term = term
+        for subjob in run.ready():
+            subjob.layout = self._layout(subjob)
+            saved_subjobs.save_layout(self._world.keys, run, subjob, term)
+
+    def perform(self, request: Request[Any], run: Run, term: int) -> Any:
+        """Carry out a request of the master of `term`."""
+        keys = self._world.keys
+        if isinstance(request, ONLY_LEADERS) and term != self._world.term:
+            raise TermOver(term)
+        match request:
+            case requests.PlanSplits(subjob):
+                return self._layout(subjob)
+            case requests.SaveLayout(subjob):
+                saved_subjobs.save_layout(keys, run, subjob, term)
+            case requests.SaveResult(subjob, result):
+                saved_subjobs.save_result(keys, subjob, result)
+            case requests.Decide(subjob, proposal):
+                decision = self._decisions.setdefault(subjob.name, proposal)
+                self._has_failed |= isinstance(decision, End)
+                return decision
+            case requests.DecideRetraction():
+                self._is_retracted = self._has_failed = True
+            case requests.Publish():
+                self._publish(request, run)
+            case requests.Retract():
+                self.published.pop(run.last.name, None)
+            case requests.Load() if self.state.ended and term != self._world.term:
+                raise TermOver(term)  # its journals may be gone
+            case requests.Load():
+                return takeover.load(keys, run, dict(self._decisions), self._is_retracted)
+            case requests.SaveTakeover():
+                self._save(JobState.RUNNING, term)
+                self.takeovers = run.takeovers
+            case requests.Delete(results):
+                for attempt, _ in results:
+                    self._delete(attempt)
+            case requests.Sweep() | requests.DeletePieces():
+                self._world.store.sweep(run.subjobs)
+            case requests.SaveEnd():
+                self._save(run.end.state, term)
+            case requests.Forget():
+                keys.multi_delete(records.journal_keys(keys, run.id))
+        return None
+
+    def announce(self, run: Run) -> None:
+        """A master tells the users that the run has ended."""
+        name, state = self.plan.name, run.end.state
+        check(self.announced in (None, state), f"{name} was {self.announced}, and is now {state}")
+        is_visible = run.last.name in self.published
+        check(is_visible == (state is JobState.SUCCEEDED), f"{name} is {state}: {self.published}")
+        if self.announced is None:
+            self._world.counted[state.value] += 1
+            self.announced, self.ended_at = state, self._world.now
+
+    def _save(self, state: JobState, term: int) -> None:
+        if term < self.term:
+            raise TermOver(term)
+        self.state, self.term = state, term
+
+    def _layout(self, subjob: Subjob) -> Layout:
+        for need in subjob.needs:
+            check(need.name in self.published, f"{subjob} begins without the output of {need}")
+        step = self.plan.steps[subjob.step]
+        splits = [Split((Slice("/in", 0, 1, nodes=nodes),)) for nodes in step.map_nodes]
+        return Layout(splits, step.reduce_nodes)
+
+    def _delete(self, attempt: AttemptId) -> None:
+        is_used = attempt in self.published.get(attempt.task.job, ()) and not self._has_failed
+        check(not is_used, f"the output of {attempt.task.job} was discarded: {attempt}")
+        self._world.store.discard(attempt)
+
+    def _publish(self, request: requests.Publish, run: Run) -> None:
+        """Make an output visible. It must exist, and equal that of a sequential run."""
+        world, name = self._world, request.subjob.name
+        winners = list(map(writer_of, request.parts))
+        if self._has_failed and request.subjob is not run.last:
+            self.published[name] = winners  # no step will read it
+            return
+        is_new = name not in self.published
+        if is_new and not world.has_two_leaders and world.chance(world.plan.commits):
+            world.failed_commits.add(name)
+            self.published[name] = winners[:1]
+            raise DynamoError("no quorum")
+        for winner in winners:
+            check(winner in world.store.parts, f"the output of {name} was discarded: {winner}")
+        expected, _ = evaluate(self.plan.steps[request.subjob.step])
+        output = [world.store.parts[winner] for winner in winners]
+        check(output == expected, f"the output of {name} differs from a sequential run")
+        before = self.published.get(name, [])
+        check(before == winners[: len(before)], f"{name} was committed with two sets of parts")
+        self.published[name] = winners
+        if request.subjob is run.last:
+            self._check_counters(request.summary["counters"])
+
+    def _check_counters(self, summed: dict[str, int]) -> None:
+        name = self.plan.name
+        check(not self.plan.must_fail, f"{name} has committed although its mapper raises")
+        counters = +Counter({counter: summed.get(counter, 0) for counter in COUNTERS})
+        expected = sum((evaluate(step)[1] for step in self.plan.steps), Counter())
+        check(counters == expected, f"the counters of {name} are {counters}, not {expected}")
+        self._world.counted["skipped"] += counters["skipped"]
