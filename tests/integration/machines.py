@@ -164,6 +164,7 @@ class Trial:
         self._read_back()
         with contextlib.suppress(AssertionError):  # then the disks will show it
             wait_until(lambda: all(map(self._agrees, KEYS)), "the end of all repairs")
+            wait_until(self._at_rest, "the delivery of hints that repairs have left")
         self._end_processes()
         copies, hints = self._on_disk()
         self.recorder.count_deliveries()
