@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import gevent
 import pytest
 from zmq.backend import Socket as Backend
-from zmq.constants import DEALER, RCVHWM, SNDHWM
+from zmq.constants import DEALER, EVENTS, RCVHWM, SNDHWM
 from zmq.error import Again, ZMQError
 
 from dynamo.net.transport.green_socket import GreenSocket
@@ -38,6 +38,15 @@ def test_each_of_many_waiting_greenlets_gets_a_message(pair: Pair) -> None:
         ours.send_multipart([b"number", b"%d" % number])
     received = sorted(int(greenlet.get()[1]) for greenlet in waiting)
     assert received == list(range(20))
+
+
+def test_a_message_that_no_greenlet_waits_for_leaves_the_hub_idle(pair: Pair) -> None:
+    """As in a server at its limit of calls, which must not use a whole processor meanwhile."""
+    ours, theirs = pair
+    theirs.get(EVENTS)  # from now on ZeroMQ signals new messages
+    ours.send_multipart([b"later"])
+    gevent.idle()
+    assert theirs.recv_multipart() == [b"later"]
 
 
 def test_a_slow_reader_stops_the_sender_and_no_other_greenlet(pair: Pair) -> None:
