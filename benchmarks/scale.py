@@ -121,7 +121,7 @@ def _row(what: str, virtual_s: float, crowd: LargeCluster, over_s: float = 1.0) 
 def _print_ownership(before: RingState, after: RingState) -> None:
     least = len(after.owners) // len(after.members)
     moved = sum(one != other for one, other in zip(before.owners, after.owners))
-    moving = moves(before.reading, after.reading, after.n)
+    moving = moves(before.reading, after.reading)
     takers = Counter(node for move in moving for node in move.takers)
     joined = (set(after.members) - set(before.members)).pop()
     print(f"  partitions of a node: {_least_and_most(before.owners)} before, ", end="")

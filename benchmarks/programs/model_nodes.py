@@ -75,6 +75,7 @@ class ModelNode:
             r=SETTINGS.r,
             w=SETTINGS.w,
             timeout_s=SETTINGS.timeout_s,
+            lists=ring.lists,
         )
 
 

@@ -1,8 +1,8 @@
 """The commands that change the cluster's members: `dynamo join`, `leave`, `replace`, `remove`,
 `plan`, `commit` and `transfers`.
 
-The first four only add to a plan. `plan` shows which data would move, `commit` starts the change,
-and `transfers` shows its progress.
+The first four only add to a plan; so do changes of cluster.ini (see `planning`). `plan` shows which
+data would move, `commit` starts the change, and `transfers` shows its progress.
 """
 
 import time
@@ -12,12 +12,14 @@ from typing import Any
 import click
 
 from dynamo.cli.options import check_listening, config_option, json_option
-from dynamo.cli.views import plan_view, show, transfers_view
+from dynamo.cli.store.planning import Plan, plan_of
+from dynamo.cli.views import plan_view, show, tolerance_view, transfers_view
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError, Unreachable
+from dynamo.net import layout
 from dynamo.net.client import admin
 from dynamo.net.client.admin import ClusterReport
-from dynamo.values.cluster import Change, ChangeKind, RingVersion
+from dynamo.values.cluster import Change, ChangeKind, RingVersion, sites_of
 
 POLL_S = 0.2
 """How often `commit` checks which members know of the change."""
@@ -98,11 +100,15 @@ def remove(node: str, yes: bool, config: ClusterConfig) -> None:
 
 
 @click.command()
-@click.option("--clear", is_flag=True, help="Discard the plan.")
+@click.option("--clear", is_flag=True, help="Discard the planned changes of members.")
 @json_option
 @config_option
 def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
     """Show the planned changes: partitions of each node before and after, and the data to move.
+
+    The plan also has what cluster.ini says and the cluster does not follow yet: the number of
+    replicas, and the host, zone and capacity of each node. It spreads replicas that share a host or
+    a zone without need.
 
     "owned" counts the partitions that a node owns, "held" those of which it has a copy. "receives"
     and "sends" count copies of partitions. Sizes are estimates.
@@ -119,13 +125,18 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
         words = ", ".join(map(str, table.staged))
         click.echo(f"discarded: {words}" if words else "nothing was planned")
         return
-    if table.staged:
-        planned = _planned(found, config)
+    if (wanted := plan_of(found.cluster, config)).changes:
+        planned = _planned(wanted, found, config)
         show.answer(as_json, planned, plan_view.view(planned))
         return
     running = f"; {table.change} is in progress, see `dynamo transfers`" if table.change else ""
     nothing = f"nothing is planned; see `dynamo join --help`{running}"
-    show.answer(as_json, {"plan": None, "changes": []}, [nothing])
+    ring, sites = table.reading, sites_of(found.cluster, table.reading.members)
+    r, w = (ring.quorum(configured) for configured in layout.quorums(config))
+    usable = plan_view.usable_space(ring, sites)
+    tolerance = tolerance_view.sentence(ring, r, w, sites, config)
+    value: dict[str, Any] = {"plan": None, "changes": [], "usable": usable, "tolerance": tolerance}
+    show.answer(as_json, value, [nothing, plan_view.usable_line(usable), tolerance])
 
 
 @click.command()
@@ -151,13 +162,16 @@ def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
       dynamo commit 1.2-n1
     """
     found = _look(config)
-    rank = found.cluster.ring_state.ring_version
-    if not found.cluster.ring_state.staged:
+    table, wanted = found.cluster.ring_state, plan_of(found.cluster, config)
+    if not wanted.changes:
         raise RequestError("nothing is planned; see `dynamo join --help` and `dynamo transfers`")
-    if plan and plan != str(rank):
-        raise RequestError(f"plan {plan} was replaced by {rank}; see `dynamo plan`")
-    click.echo(plan_view.headline(_planned(found, config)))
-    committed = admin.commit(found, rank)
+    if plan and plan != wanted.name:
+        raise RequestError(f"plan {plan} was replaced by {wanted.name}; see `dynamo plan`")
+    planned = _planned(wanted, found, config)
+    # Somebody who commits a join or a leave may have an outdated cluster.ini.
+    _check_commit(planned, is_confirmed=bool(plan) or not table.staged)
+    click.echo("\n".join([plan_view.headline(planned), *plan_view.replicas_lines(planned)]))
+    committed = admin.commit(found, table.ring_version, layout=wanted.layout)
     unaware = _wait_until_seen(config, committed.ring_state.ring_version, timeout_s)
     for name, reason in unaware.items():
         click.echo(f"warning: {name} does not know of the change yet, which waits for it: {reason}")
@@ -250,11 +264,22 @@ def _has_old_copies(found: ClusterReport, name: str) -> bool:
     return isinstance(status, dict) and bool(status["transfer"]["has_old_copies"])
 
 
-def _planned(found: ClusterReport, config: ClusterConfig) -> dict[str, Any]:
+def _check_commit(planned: dict[str, Any], is_confirmed: bool) -> None:
+    if planned["refusal"]:
+        raise RequestError(planned["refusal"])
+    before, after = planned["replicas"]
+    if after < before and not is_confirmed:
+        raise RequestError(
+            f"cluster.ini also lowers replicas from {before} to {after}; if you want that, see "
+            f"`dynamo plan`, and run `dynamo commit {planned['plan']}`"
+        )
+
+
+def _planned(wanted: Plan, found: ClusterReport, config: ClusterConfig) -> dict[str, Any]:
     names = found.addresses.keys() & {*found.cluster.members, *found.by_node}
     statuses = admin.statuses({name: found.addresses[name] for name in names})
     try:
-        return plan_view.describe(found.cluster, statuses, config)
+        return plan_view.describe(wanted, found.cluster, statuses, config)
     except ValueError as error:
         raise RequestError(str(error)) from error
 

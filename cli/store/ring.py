@@ -9,7 +9,7 @@ import click
 
 from dynamo.cli.options import check_listening, config_option, json_option
 from dynamo.cli.store.dashed_values import DashedValues
-from dynamo.cli.views import explanation, show
+from dynamo.cli.views import explanation, show, tolerance_view
 from dynamo.cli.views.node_view import in_natural_order
 from dynamo.cli.views.plan_view import holders
 from dynamo.cli.views.ring_picture import draw
@@ -18,7 +18,6 @@ from dynamo.errors import CorruptData, DynamoError, RequestError, Unreachable
 from dynamo.net.client import admin, inspect
 from dynamo.protocol.messages import GetRingReply
 from dynamo.store import check_key
-from dynamo.values.ring import Ring
 from dynamo.values.versions import Siblings
 
 LINE_CHARACTERS = 80
@@ -94,7 +93,7 @@ def explain_key(config: ClusterConfig, key: str) -> tuple[dict[str, Any], list[d
 
 def _copies(key: str, ring: GetRingReply) -> dict[str, Siblings | DynamoError]:
     """What each replica has of a key, in the order of the preference list."""
-    owners = Ring(ring.owners, ring.epoch).preference_list(key, ring.n)
+    owners = ring.ring.preference_list(key, ring.n)
     return inspect.copies(key, {node: ring.addresses[node] for node in owners})
 
 
@@ -125,12 +124,14 @@ def give_up(key: str, config: ClusterConfig) -> None:
 def look(config: ClusterConfig) -> dict[str, Any]:
     """The newest ring, the change in progress, and what each node knows: what --json prints."""
     newest, views = newest_ring(config)
-    return {**describe(newest), **describe_change(config), "views": views}
+    change = describe_change(config)
+    tolerance = tolerance_view.describe(newest, config, is_changing=bool(change["change"]))
+    return {**describe(newest), **change, **tolerance, "views": views}
 
 
 def describe(done: GetRingReply) -> dict[str, Any]:
     """The ring and the share of each member, in plain values."""
-    owned, held = Counter(done.owners), holders(Ring(done.owners, done.epoch), done.n)
+    owned, held = Counter(done.owners), holders(done.ring)
     members = sorted({*done.addresses, *done.owners}, key=in_natural_order)
     return {
         "epoch": done.epoch,
@@ -154,6 +155,7 @@ def describe(done: GetRingReply) -> dict[str, Any]:
             "even": round(len(done.owners) / len(members), 2),
         },
         "owners": list(done.owners),
+        "preference_lists": [list(nodes) for nodes in done.ring.preference_lists],
     }
 
 
@@ -165,6 +167,7 @@ def describe_change(config: ClusterConfig) -> dict[str, Any]:
         "phase": str(table.phase),
         "change": table.change,
         "target": list(table.target),
+        "is_weighted": table.final.domains.matter or len({s.capacity for s in table.sites}) > 1,
         "planned": [str(change) for change in table.staged],
         "no_members": [name for name in config.node_addresses if name not in table.members],
     }
@@ -203,6 +206,8 @@ def owner_lines(owners: Sequence[str]) -> Iterator[str]:
 def balance_line(table: dict[str, Any]) -> str:
     least, most, even = (table["balance"][name] for name in ("least", "most", "even"))
     owned = f"{least}" if least == most else f"{least} to {most}"
+    if table.get("is_weighted") and most - least > 1:
+        return f"shares follow capacities, hosts and zones: each member owns {owned} partitions"
     verdict = "balanced" if most - least <= 1 else "out of balance"
     return f"{verdict}: each member owns {owned} partitions, {even:g} would be even"
 

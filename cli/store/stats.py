@@ -8,9 +8,11 @@ import click
 from dynamo import keyfiles
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, json_option, open_store
-from dynamo.cli.views import node_view, show
+from dynamo.cli.views import node_view, show, tolerance_view
 from dynamo.cli.views.node_view import Statuses, milliseconds, rate
 from dynamo.config import ClusterConfig
+from dynamo.net.client import inspect
+from dynamo.protocol.messages import GetRingReply
 
 KINDS = ("put", "get", "delete", "list")
 REQUEST_COLUMNS = ("node", "kind", "/s 10 s", "/s 1 min", "p50 ms", "p95 ms", "p99 ms", "p99.9 ms")
@@ -31,7 +33,8 @@ NODE_CELLS: show.Cells = {
 @json_option
 @config_option
 def status(as_json: bool, config: ClusterConfig) -> None:
-    """Show the state of each node, and warnings; exits with 1 if a node does not answer.
+    """Show the state of each node, what may be lost, and warnings; exits with 1 if a node does not
+    answer.
 
     "share": the part of all partitions that the node owns. "p99 ms": 99th percentile of the latency
     of client requests in the last minute. "hints": writes that the node stores for others that are
@@ -47,16 +50,36 @@ def status(as_json: bool, config: ClusterConfig) -> None:
     with open_store(config, may_be_down=True) as store:
         found = node_view.statuses(store, config)
     warnings = list(node_view.warnings(found))
+    layout = _layout(node_view.answered(found), config)
     key = keyfiles.chosen() if node_view.answered(found) else None
     connected_as = key and {"name": key.name, "role": key.role, "key_file": key.path}
-    value = {"nodes": found, "warnings": warnings, "connected_as": connected_as}
+    value = {
+        "nodes": found,
+        "tolerance": layout["tolerance"],
+        "warnings": [*warnings, *layout["warnings"]],
+        "connected_as": connected_as,
+    }
     show.answer(as_json, value, _status_view(value, config))
     _fail_for_silent(found)
+
+
+def _layout(statuses: node_view.Statuses, config: ClusterConfig) -> dict[str, Any]:
+    """What the cluster can lose, by the newest ring of the nodes that have answered."""
+    addresses = [config.node(name).address for name in statuses]
+    replies = inspect.rings(addresses, cluster=config.required_name).values() if addresses else ()
+    rings = [reply for reply in replies if isinstance(reply, GetRingReply)]
+    if not rings:
+        return {"tolerance": None, "warnings": []}
+    is_changing = any(status["ring"].get("change") for status in statuses.values())
+    return tolerance_view.describe(max(rings, key=lambda ring: ring.epoch), config, is_changing)
 
 
 def _status_view(value: Mapping[str, Any], config: ClusterConfig) -> Iterator[str | show.Table]:
     yield node_view.table(value["nodes"], config)
     yield from node_view.detail_lines(node_view.answered(value["nodes"]))
+    if value["tolerance"]:
+        condition = "when all nodes are up, " if node_view.silent(value["nodes"]) else ""
+        yield condition + value["tolerance"]
     if key := value["connected_as"]:
         yield f"connected as {key['name']} ({key['role']}), with {key['key_file']}"
     yield from (f"warning: {line}" for line in value["warnings"])

@@ -9,7 +9,6 @@ from dynamo.errors import CorruptData, DynamoError
 from dynamo.protocol.messages import GetRingReply
 from dynamo.values.compare import Comparison, State, compare
 from dynamo.values.contexts import BLIND, MARK, Dot, clock_time
-from dynamo.values.ring import Ring
 from dynamo.values.versions import EMPTY, Siblings, Version, reconcile
 
 SILENT = "no answer"
@@ -27,7 +26,7 @@ def explain(
 
     `answers` has the order of the preference list; `hints` has the hints of each node, by owner.
     """
-    table = Ring(ring.owners, ring.epoch)
+    table = ring.ring
     copies = {node: got for node, got in answers.items() if not isinstance(got, DynamoError)}
     compared = compare(copies)
     replicas = [

@@ -1,64 +1,103 @@
-"""What a planned membership change would do: the table of `dynamo plan`."""
+"""What a planned change would do: the table of `dynamo plan`."""
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from dynamo.cli.views import show
+from dynamo.cli.store.planning import Plan
+from dynamo.cli.views import show, tolerance_view
 from dynamo.cli.views.node_view import answered, in_natural_order, seen_as_down_by
 from dynamo.config import ClusterConfig
+from dynamo.config.model import LEAST_SIZE
+from dynamo.net import layout
 from dynamo.values import changes, moves
-from dynamo.values.cluster import ClusterState, RingState
+from dynamo.values.cluster import ClusterState, RingState, sites_of
+from dynamo.values.domains import Site
 from dynamo.values.ring import Ring
 
 Answers = Mapping[str, dict[str, Any] | str]
 """Status of each node by name; an error text if it did not answer."""
 
+SITE_CELLS: show.Cells = {
+    "zone": lambda node: node["zone"],
+    "host": lambda node: node["host"],
+    "capacity": lambda node: (
+        show.size(node["capacity"]) if node["capacity"] >= LEAST_SIZE else f"{node['capacity']:g}"
+    ),
+}
 
-def describe(cluster: ClusterState, statuses: Answers, config: ClusterConfig) -> dict[str, Any]:
+
+def describe(
+    plan: Plan, cluster: ClusterState, statuses: Answers, config: ClusterConfig
+) -> dict[str, Any]:
     """The plan and its effects, in plain values: what --json prints.
 
     Raises ValueError if it can't be committed, with the reason.
     """
-    table, n = cluster.ring_state, cluster.ring_state.n
-    planned = changes.commit(cluster, "plan")
+    planned = changes.commit(cluster, "plan", plan.layout)
     after = planned.ring_state
-    present, target = _ring(table), _ring(after)
-    found = moves.moves(present, target, n)
-    names = {*table.members, *after.members}
-    nodes = _nodes(names, [present, target], n, found, partition_sizes(statuses, present, n))
+    present, target = cluster.ring_state.final, after.final
+    found = moves.moves(present, target)
+    names = {*cluster.ring_state.members, *after.members}
+    nodes = _nodes(names, [present, target], found, partition_sizes(statuses, present))
     addresses = {name: member.address for name, member in planned.members.items()}
-    stay = [name for name in after.live if name not in after.leaving]
-    hosts = {name: addresses[name].rpartition(":")[0] for name in stay}
+    sites = sites_of(planned, target.members)
+    site_by_name = {site.node: site for site in sites}
+    r, w = (target.quorum(configured) for configured in layout.quorums(config))
     return {
-        "plan": str(table.ring_version),
-        "changes": [str(change) for change in table.staged],
-        "nodes": [{"address": addresses.get(node["name"], ""), **node} for node in nodes],
+        "plan": plan.name,
+        "changes": list(plan.changes),
+        "nodes": [
+            {"address": addresses.get(name, ""), **node, **_site(site_by_name.get(name))}
+            for name, node in nodes.items()
+        ],
         "moves": [move.__dict__ for move in found],
-        "copies": sum(node["gets"] for node in nodes),
-        "bytes": sum(node["gets_bytes"] for node in nodes),
+        "copies": sum(node["gets"] for node in nodes.values()),
+        "bytes": sum(node["gets_bytes"] for node in nodes.values()),
+        "replicas": [present.n, target.n],
+        "replicas_by_default": "replicas" not in config.given,
+        "usable": usable_space(target, sites),
+        "tolerance": tolerance_view.sentence(target, r, w, sites, config),
+        "refusal": _stale_quorums(present, target, statuses, r, w),
         "warnings": [
-            *moves.warnings(target, n, hosts),
-            *_quorum_warnings(len(stay), config),
+            *moves.warnings(target, sites),
+            *_quorum_warnings(present, target, r, w),
             *_down_warnings(after, statuses),
         ],
     }
 
 
+def _site(site: Site | None) -> dict[str, Any]:
+    """Where a node will be; None for one that will store nothing."""
+    return {key: site and getattr(site, key) for key in Site._fields[1:]}
+
+
+def usable_space(ring: Ring, sites: Collection[Site]) -> dict[str, Any]:
+    """How much data fits, counted once, until the first node is full. `bytes` is None if the
+    capacities are only weights; `percent` is the part of all capacity that is then in use."""
+    held = holders(ring)
+    usable, node = min((s.capacity * len(ring.owners) / held[s.node], s.node) for s in sites)
+    return {
+        "bytes": int(usable) if all(site.capacity >= LEAST_SIZE for site in sites) else None,
+        "percent": round(100 * usable * ring.replicas / sum(site.capacity for site in sites), 1),
+        "first_full": node,
+    }
+
+
 def _nodes(
-    names: Collection[str], rings: list[Ring], n: int, found: list[moves.Move], sizes: list[int]
-) -> list[dict[str, Any]]:
+    names: Collection[str], rings: list[Ring], found: list[moves.Move], sizes: list[int]
+) -> dict[str, dict[str, Any]]:
     """The partitions that each node owns and holds, in the present and the planned ring, and the
     copies of partitions that it receives and sends."""
     owned = [Counter(ring.owners) for ring in rings]
-    held = [holders(ring, n) for ring in rings]
+    held = [holders(ring) for ring in rings]
     gets = Counter(taker for move in found for taker in move.takers)
     gives = Counter(giver for move in found for giver in move.givers)
     gets_bytes = Counter[str]()
     for move in found:
         gets_bytes.update(dict.fromkeys(move.takers, sizes[move.partition]))
-    return [
-        {
+    return {
+        name: {
             "name": name,
             "owned": [counts[name] for counts in owned],
             "held": [counts[name] for counts in held],
@@ -67,23 +106,22 @@ def _nodes(
             "gets_bytes": gets_bytes[name],
         }
         for name in sorted(names, key=in_natural_order)
-    ]
+    }
 
 
-def partition_sizes(statuses: Answers, ring: Ring, n: int) -> list[int]:
+def partition_sizes(statuses: Answers, ring: Ring) -> list[int]:
     """Estimated bytes of one copy of each partition: the largest figure that a node reports.
 
     A node's latest writes are in no partition's figure yet, so the rest of its disk usage is
     divided among the partitions it holds.
     """
-    held = holders(ring, n)
+    held = holders(ring)
     sizes = [0] * len(ring.owners)
     for name, status in answered(statuses).items():
         own = status["disk"]["partition_bytes"]
         rest = max(0, status["disk"]["used_bytes"] - sum(own)) // max(1, held[name])
-        for partition in range(len(sizes)):
-            if name in ring.partition_owners(partition, n):
-                sizes[partition] = max(sizes[partition], own[partition] + rest)
+        for partition in ring.held_by(name, ring.n):
+            sizes[partition] = max(sizes[partition], own[partition] + rest)
     return sizes
 
 
@@ -99,34 +137,88 @@ def headline(plan: Mapping[str, Any]) -> str:
 
 def view(plan: Mapping[str, Any]) -> Iterator[str | show.Table]:
     yield f"{headline(plan)}\n"
-    columns = ("node", "address", "owned", "held", "receives", "sends", "data received")
-    yield show.Table(columns, [_row(node) for node in plan["nodes"]])
+    cells = {key: cell for key, cell in SITE_CELLS.items() if _is_telling(plan["nodes"], key)}
+    columns = ("node", "address", *cells, "owned", "held", "receives", "sends", "data received")
+    yield show.Table(columns, [_row(node, cells) for node in plan["nodes"]])
     yield ""
+    yield from replicas_lines(plan)
+    yield usable_line(plan["usable"])
+    yield f"afterwards {plan['tolerance']}"
     yield from (f"warning: {warning}" for warning in plan["warnings"])
-    yield f"`dynamo commit {plan['plan']}` carries it out, `dynamo plan --clear` discards it"
+    if plan["refusal"]:
+        yield f"it can't be committed yet: {plan['refusal']}"
+    elif "+" in plan["plan"]:
+        yield f"`dynamo commit {plan['plan']}` carries it out; until then no data moves"
+    else:
+        yield f"`dynamo commit {plan['plan']}` carries it out, `dynamo plan --clear` discards it"
 
 
-def _ring(table: RingState) -> Ring:
-    """The ring after the change in progress, if any."""
-    return Ring(table.target or table.owners)
+def replicas_lines(plan: Mapping[str, Any]) -> Iterator[str]:
+    before, after = plan["replicas"]
+    if before != after and plan["replicas_by_default"]:
+        yield (
+            f"each key gets {after} replicas instead of {before}, because cluster.ini names no "
+            f"number; `replicas = {before}` there prevents this"
+        )
 
 
-def holders(ring: Ring, n: int) -> Counter[str]:
+def holders(ring: Ring) -> Counter[str]:
     """Of how many partitions each node has a copy."""
-    return Counter(node for p in range(len(ring.owners)) for node in ring.partition_owners(p, n))
+    return Counter(node for nodes in ring.preference_lists for node in nodes)
 
 
-def _row(node: Mapping[str, Any]) -> tuple[object, ...]:
+def _is_telling(nodes: Collection[Mapping[str, Any]], key: str) -> bool:
+    """True if the nodes differ in this part of their sites."""
+    return len({node[key] for node in nodes} - {None}) > 1
+
+
+def _row(node: Mapping[str, Any], cells: show.Cells) -> tuple[object, ...]:
+    site = show.row(cells, node) if node["host"] else [""] * len(cells)
     owned, held = (f"{before} -> {after}" for before, after in (node["owned"], node["held"]))
     size = show.size(node["gets_bytes"]) if node["gets"] else ""
-    return node["name"], node["address"], owned, held, node["gets"], node["gives"], size
+    return node["name"], node["address"], *site, owned, held, node["gets"], node["gives"], size
 
 
-def _quorum_warnings(members: int, config: ClusterConfig) -> Iterator[str]:
-    asked = (("gets", "R", config.read_quorum), ("puts", "W", config.write_quorum))
-    for requests, name, quorum in asked:
+def usable_line(usable: Mapping[str, Any]) -> str:
+    """
+    >>> usable_line({"bytes": 1 << 30, "percent": 75.0, "first_full": "n2"})
+    'usable space: 1.0 GiB of data, 75% of the capacity with its replicas; n2 is full first'
+    """
+    part = f"{usable['percent']:.0f}% of the capacity"
+    if usable["bytes"] is not None:
+        part = f"{show.size(usable['bytes'])} of data, {part} with its replicas"
+    limit = f"; {usable['first_full']} is full first" if usable["percent"] < 95 else ""
+    return f"usable space: {part}{limit}"
+
+
+def _quorum_warnings(present: Ring, target: Ring, r: int, w: int) -> Iterator[str]:
+    members = len(target.members)
+    for requests, name, quorum in (("gets", "R", r), ("puts", "W", w)):
         if quorum > members:
             yield f"{requests} will fail: {name}={quorum} can't be met by {members} members"
+    if target.replicas > present.replicas and r + w <= target.replicas:
+        yield (
+            f"a get may miss an acknowledged put: R + W = {r + w} is not more than "
+            f"{target.replicas} replicas; see read_quorum and write_quorum in cluster.ini"
+        )
+
+
+def _stale_quorums(present: Ring, target: Ring, statuses: Answers, r: int, w: int) -> str:
+    """Why the nodes must restart before the replicas grow, or "": `r` and `w` of cluster.ini would
+    overlap, but the quorums with which they were started would not."""
+    if target.replicas <= present.replicas or r + w <= target.replicas:
+        return ""
+    running = {
+        name: [target.quorum(configured) for configured in status["ring"]["configured_quorums"]]
+        for name, status in answered(statuses).items()
+    }
+    if not running or sum(map(min, zip(*running.values()))) > target.replicas:
+        return ""
+    stale = [name for name, (own_r, own_w) in running.items() if own_r < r or own_w < w]
+    return (
+        f"{', '.join(sorted(stale, key=in_natural_order))} still use quorums with which a get of "
+        f"{target.replicas} replicas could miss a put; restart them one by one with this file"
+    )
 
 
 def _down_warnings(after: RingState, statuses: Answers) -> Iterator[str]:

@@ -9,8 +9,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from typing import Any
 
-from dynamo.values.ring import Ring
-
 CENTRE = 300
 OUTER, INNER = 250, 150
 """Radii of the ring, in SVG user units (about a pixel)."""
@@ -72,11 +70,10 @@ def colour(place: int) -> str:
 
 def _pieces(ring: Mapping[str, Any], colours: Mapping[str, str]) -> Iterator[str]:
     owners: Sequence[str] = ring["owners"]
-    table = Ring(tuple(owners), ring["epoch"])
     letters = _letters(owners)
     border = 1.0 if len(owners) <= 128 else 0.0  # a border would cover narrow segments
     for partition, owner in enumerate(owners):
-        holders = ", ".join(table.partition_owners(partition, ring["replicas"]))
+        holders = ", ".join(ring["preference_lists"][partition])
         yield (
             f'<path d="{_piece(partition, len(owners))}" fill="{colours[owner]}" '
             f'stroke="white" stroke-width="{border}">'

@@ -9,7 +9,6 @@ from dynamo.cli.views.plan_view import Answers
 from dynamo.net.client.admin import ClusterReport
 from dynamo.values.cluster import Phase, RingState
 from dynamo.values.moves import moves
-from dynamo.values.ring import Ring
 
 PHASES = {
     Phase.BOOTSTRAPPING: ("bootstrapping", "new owners copy their partitions"),
@@ -155,8 +154,7 @@ def _state(name: str, table: RingState, answers: bool) -> str:
 
 def _gains(table: RingState, name: str) -> int:
     """The number of partitions of which a node gets a new copy."""
-    target = Ring(table.target or table.owners)
-    return sum(name in move.takers for move in moves(Ring(table.owners), target, table.n))
+    return sum(name in move.takers for move in moves(table.writing[0], table.final))
 
 
 def _waits(

@@ -24,8 +24,10 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar, Union
 
 import msgspec
 
-from dynamo.values.cluster import Change, ClusterState, Delta, RingVersion
+from dynamo.values.cluster import Change, ClusterState, Delta, Layout, RingVersion
 from dynamo.values.hashtree import Hashes
+from dynamo.values.rebalance import Lists
+from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
 
 
@@ -178,6 +180,11 @@ class GetRingReply(Reply, frozen=True):
     r: int
     w: int
     timeout_s: float
+    lists: Lists = ()
+
+    @property
+    def ring(self) -> Ring:
+        return Ring(self.owners, self.epoch, self.lists, self.n)
 
 
 class ErrorReason(StrEnum):
@@ -268,6 +275,8 @@ class CommitPlan(Request, frozen=True):
     """Carry out the plan, if the ring state still has the version `rank`."""
 
     rank: RingVersion
+    layout: Layout | None = None
+    """None leaves the number of replicas and the sites as they are."""
 
 
 class ClusterReply(Reply, frozen=True):

@@ -45,6 +45,7 @@ from dynamo.protocol.messages import (
 )
 from dynamo.protocol.repair.antientropy import AntiEntropy
 from dynamo.protocol.repair.corruption_repair import CorruptionRepair
+from dynamo.protocol.repair.ephemeral_handoff import EphemeralHandoff
 from dynamo.protocol.repair.hinted_handoff import HintedHandoff
 from dynamo.protocol.repair.ownership_handoff import OwnershipHandoff
 from dynamo.protocol.repair.reaper import Reaper
@@ -75,9 +76,9 @@ _NEEDS_SETTLED = frozenset(
 settled (`Gossiper.settled`)."""
 
 
-_REQUESTERS = 8
-"""The number of components that send requests. The remainder of a request's id identifies the
-component, so its reply can be dispatched."""
+_REQUESTERS = 16
+"""A power of two, at least the number of components that send requests. The remainder of a
+request's id identifies the component, so its reply can be dispatched."""
 
 
 class Ticker(Protocol):
@@ -171,6 +172,7 @@ class Node:
     ) -> None:
         self.name = name
         self.initial = initial
+        self._settings = settings
         self.read_only = read_only
         self.wall = 0.0
         """This machine's clock at the last step, in seconds since 1970."""
@@ -208,11 +210,13 @@ class Node:
             node,
             initial.members[name].address,
             begin_fill=antientropy.start_bootstrap,
+            catch_up=antientropy.catch_up,
             filling=lambda: bootstrap.pending,
             has_old_copies=lambda: self.ownership.has_old_copies,
             silent=failed,
         )
         self.ownership = OwnershipHandoff(node, antientropy.local, hints, self.gossip.depart)
+        self.ephemeral = EphemeralHandoff(node)
         self._requesters: tuple[FailureDetector | Requester, ...] = (
             self.members,
             self.hints,
@@ -222,6 +226,7 @@ class Node:
             self.reaper,
             self.gossip,
             self.ownership,
+            self.ephemeral,
         )
         """In the order of their ranges of request ids."""
         if lost_records:
@@ -234,7 +239,7 @@ class Node:
     def _tickers(self) -> tuple[Ticker, ...]:
         """The components with periodic or delayed work, in the order in which a step runs them."""
         writing: tuple[Ticker, ...] = (self.hints, self.expiry, self.antientropy, self.scrub)
-        writing += (self.ownership, self.corruption, self.reaper)
+        writing += (self.ownership, self.ephemeral, self.corruption, self.reaper)
         if self.deletes_only:  # anti-entropy would fetch the values that this node has refused
             writing = tuple(ticker for ticker in writing if ticker is not self.antientropy)
         elif self.read_only:
@@ -320,7 +325,8 @@ class Node:
             "phase": str(table.phase),
             "change": table.change,
             "partitions": len(ring.owners),
-            "replicas": table.n,
+            "replicas": ring.n,
+            "configured_quorums": [self._settings.r, self._settings.w],
             "owned": ring.owners.count(self.name),
             "is_member": self.name in table.members,
             "misconfigured": self.misconfigured,
@@ -329,17 +335,13 @@ class Node:
     @property
     def misconfigured(self) -> str:
         """How this node's configuration differs from the cluster's ring state; "" if it doesn't."""
-        table, own = self.view.table, self.initial.ring_state
-        numbers = (
-            ("partitions", len(own.owners), len(table.owners)),
-            ("replicas", own.n, table.n),
+        configured, used = len(self.initial.ring_state.owners), self.view.partitions
+        if configured == used:
+            return ""
+        return (
+            f"partitions is {configured} in {self.name}'s configuration, and {used} in the "
+            "cluster; the cluster's value is used"
         )
-        differing = [
-            f"{name} is {configured} in {self.name}'s configuration, and {used} in the cluster"
-            for name, configured, used in numbers
-            if configured != used
-        ]
-        return "; ".join([*differing, "the cluster's value is used"] if differing else [])
 
     @property
     def read_bytes(self) -> int:
@@ -372,7 +374,7 @@ class Node:
 
     def _on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         """Dispatch a reply to the component that sent the request."""
-        return self._requesters[envelope.message.id % _REQUESTERS].on_reply(envelope, now)
+        return self._requester_of(envelope.message.id).on_reply(envelope, now)
 
     def _on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         """Report a lost request to the component that sent it, and a silent peer to the failure
@@ -380,4 +382,7 @@ class Node:
         lost: RequestLost = envelope.message  # type: ignore[assignment]
         if lost.silent:
             self.members.mark_down(envelope.sender, now)
-        return self._requesters[lost.id % _REQUESTERS].on_lost(envelope, now)
+        return self._requester_of(lost.id).on_lost(envelope, now)
+
+    def _requester_of(self, id: int) -> FailureDetector | Requester:
+        return self._requesters[id % _REQUESTERS % len(self._requesters)]  # any id may arrive

@@ -10,6 +10,7 @@ from itertools import permutations
 
 from dynamo.protocol.messages import Condition
 from dynamo.protocol.overtaken import CONCURRENT_S
+from dynamo.protocol.settings import quorum
 from dynamo.simulation.history import History, Operation
 from dynamo.simulation.writes import Violation, Writes
 from dynamo.values.cluster import ClusterState, Phase
@@ -24,7 +25,8 @@ def check(
     reap_after_s: float = math.inf,
 ) -> list[Violation]:
     """Check a run. `owners` has the owners of each key; `copies` has the copy on each owner's disk
-    at the end, by key; `reap_after_s` is the minimum age of tombstones that are reaped."""
+    at the end, by key; `reap_after_s` is the minimum age of tombstones that are reaped. A `w` of 0
+    stands for a majority."""
     violations: list[Violation] = []
     keys = list(owners)
     for key in keys:
@@ -146,7 +148,7 @@ def _deleted(
     if put.written_at < delete.written_at:
         return True
     # If one node stored both, a client with a slow clock has learned of the put.
-    have_met = all(in_owners(op, owners, len(owners) // 2 + 1) for op in (put, delete))
+    have_met = all(in_owners(op, owners, w=0) for op in (put, delete))
     return have_met and not _may_yield(delete, put)
 
 
@@ -205,7 +207,9 @@ def _versions_read(
 def in_owners(op: Operation, owners: Sequence[str], w: int) -> bool:
     """True if owners alone were the quorum of an acknowledged write, in every member's view."""
     lists = op.lists or (owners,)
-    return all(sum(node in owners for node in op.nodes) >= min(w, len(owners)) for owners in lists)
+    return all(
+        sum(node in owners for node in op.nodes) >= quorum(w, len(owners)) for owners in lists
+    )
 
 
 def ended_before(op: Operation, other: Operation) -> bool:
@@ -228,7 +232,7 @@ def thin_writes(
         accounted = list(map(writes.accounted, reads))
         for number, op in enumerate(writes.all):
             owners = sum(mask >> number & 1 for mask in accounted)
-            if op.succeeded and op.durable and owners < min(w, len(copies)):
+            if op.succeeded and op.durable and owners < quorum(w, len(copies)):
                 text = (
                     f"{op} was acknowledged by {', '.join(op.nodes)}, but {owners} owners have it"
                 )

@@ -42,6 +42,7 @@ class Faults:
             "bit_flips": self._flip_bit,
             "full_disks": self._fill_disk,
             "old_disks": self._keep_old_disk,
+            "lost_domains": self._lose_domain,
         }
         for kind, strike in kinds.items():
             random = stream(world.plan.seed, kind)
@@ -194,6 +195,34 @@ class Faults:
             machine.disk.restore(snapshot)
             machine.note("gets an old copy of its disk")
 
+    def _lose_domain(self, random: Random) -> None:
+        """Take all disks of a host or zone, as soon as the store promises to survive that."""
+        world, plan = self._world, self._world.plan
+        kind = random.choice(("host", "zone")) if plan.zones else "host"
+        domain = getattr(plan.site(random.choice(self._names)), kind)
+        names = [name for name in self._names if getattr(plan.site(name), kind) == domain]
+        if not self._may_lose(names):
+            self._after(0.1, self._lose_domain, random)
+            return
+        is_for_good = random.random() < 0.4
+        for machine in (world.machines[name] for name in names):
+            self._losses.lose(machine.name, stored_copies(machine.disk))
+            self._stop(machine, 2 * random.random())
+            machine.disk.restore({})
+            machine.note(f"loses its disk with the {kind} {domain}")
+            if is_for_good:
+                machine.destroy()
+
+    def _may_lose(self, names: list[str]) -> bool:
+        world, state = self._world, self._world.cluster.ring_state
+        members = [world.machines[name] for name in names if name in state.live]
+        return (
+            not state.staged  # a commit may be in flight, whose rings are not known yet
+            and world.can_lose(names)
+            and all(world.would_detect_old_disk(machine, {}) for machine in members)
+            and self._losses.are_repaired()
+        )
+
 
 class Losses:
     """Data that disks have lost, and that some owner still lacks.
@@ -212,6 +241,9 @@ class Losses:
     def may_lose(self, name: str, stored: Iterable[bytes]) -> bool:
         """True if no other machine has an unrepaired loss of a key in these records."""
         return all(self._losers(key_of(disk_key)) <= {name} for disk_key in stored)
+
+    def are_repaired(self) -> bool:
+        return not any(map(self._losers, self._open))
 
     def lose(self, name: str, stored: dict[bytes, bytes]) -> None:
         """Record that `name` loses these records."""

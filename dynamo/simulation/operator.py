@@ -2,7 +2,8 @@
 
 This happens while clients work and faults strike. The operator makes one change after another, each
 when the one before is complete. It destroys a machine only if the other members can still store N
-replicas of each key, and if no other machine has lost data that this one has.
+replicas of each key, and if no other machine has lost data that this one has. It also removes the
+machines that faults have destroyed, and changes capacities and the number of replicas.
 """
 
 from collections.abc import Iterator
@@ -21,7 +22,7 @@ from dynamo.protocol.messages import (
 from dynamo.simulation.faults import Losses, stored_copies
 from dynamo.simulation.plan import stream
 from dynamo.simulation.world import Machine, World
-from dynamo.values.cluster import Change, ChangeKind, ClusterState, Phase
+from dynamo.values.cluster import Change, ChangeKind, ClusterState, Layout, Phase
 
 NAME = "operator"
 POLL_S = 0.3
@@ -41,14 +42,20 @@ class Operator:
         self._in_progress = False
         """True from a commit until the operator has seen that the change is complete."""
         world.network.receivers[NAME] = self.receive
-        if self._remaining:
+        if self._remaining or world.plan.lost_domains:
             begins_at = self._random.uniform(0.0, world.plan.faults_last_s)
             world.clock.after(begins_at, self._poll)
 
     @property
     def working(self) -> bool:
         """True until the operator has seen that all changes are complete."""
-        return self._remaining > 0 or self._in_progress
+        if self._remaining > 0 or self._in_progress:
+            return True
+        world = self._world
+        if not world.plan.lost_domains:
+            return False
+        dead = any(world.machines[name].destroyed for name in world.cluster.ring_state.live)
+        return dead or not world.network.calm
 
     def receive(self, envelope: Envelope) -> bool:
         message = envelope.message
@@ -83,8 +90,9 @@ class Operator:
         elif dead:  # the commit of its removal has lost against a concurrent one
             self._send(node, StageChange(0, Change(ChangeKind.REMOVE, dead[0])))
         elif not is_changing and ring_state.ring_version.epoch and self._remaining:
-            change = self._choose(cluster)
-            if change is None:
+            if self._world.plan.replicas and self._random.random() < 0.5:
+                self._begin(node, cluster, self._new_layout(cluster))
+            elif (change := self._choose(cluster)) is None:
                 self._remaining = 0
             else:
                 self._send(node, StageChange(0, change))
@@ -96,16 +104,31 @@ class Operator:
         ):
             self._send(node, ClearPlan(0))
             return
+        plan = self._world.plan
+        joins = plan.hosts and change.joins
+        self._begin(
+            node, cluster, Layout(cluster.ring_state.n, (plan.site(joins),)) if joins else None
+        )
+
+    def _new_layout(self, cluster: ClusterState) -> Layout:
+        plan, random = self._world.plan, self._random
+        sites = map(plan.site, cluster.ring_state.members)
+        weighted = tuple(site._replace(capacity=random.choice((1, 1, 3))) for site in sites)
+        return Layout(random.choice(plan.replicas), weighted)
+
+    def _begin(self, node: str, cluster: ClusterState, layout: Layout | None) -> None:
         self._remaining = max(self._remaining - 1, 0)
         self._in_progress = True
         self._world.history.changed_at.append(self._world.clock.now)
-        self._send(node, CommitPlan(0, cluster.ring_state.ring_version))
+        self._send(node, CommitPlan(0, cluster.ring_state.ring_version, layout))
 
     def _destroy(self, machine: Machine) -> bool:
         """Destroy a machine; return False if it has data that others have lost."""
         stored = stored_copies(machine.disk)
         if not machine.destroyed:
-            if not self._losses.may_lose(machine.name, stored):
+            if not self._losses.may_lose(machine.name, stored) or not self._world.can_lose(
+                [machine.name]
+            ):
                 return False
             self._losses.lose(machine.name, stored)
             self._world.history.crashed_at.append(self._world.clock.now)
@@ -115,13 +138,16 @@ class Operator:
     def _choose(self, cluster: ClusterState) -> Change | None:
         """A change that this cluster allows; None if there is none."""
         members, plan = cluster.ring_state.members, self._world.plan
+        machines = self._world.machines
         used = {*members, *cluster.ring_state.removed}
-        spare = [name for name in plan.spare_names if name not in used]
+        spare = [
+            name for name in plan.spare_names if name not in used and not machines[name].destroyed
+        ]
         kinds = [ChangeKind.JOIN, ChangeKind.REPLACE] if spare else []
-        if len(members) > plan.settings.n:
-            kinds += (
-                [ChangeKind.LEAVE, ChangeKind.REMOVE] if plan.settings.w > 1 else [ChangeKind.LEAVE]
-            )
+        if len(members) > cluster.ring_state.n:
+            kinds.append(ChangeKind.LEAVE)
+            if cluster.ring_state.final.quorum(plan.settings.w) > 1:
+                kinds.append(ChangeKind.REMOVE)
         if not kinds:
             return None
         kind, node = self._random.choice(kinds), self._random.choice(members)

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from dynamo.protocol.settings import Settings
+from dynamo.values.domains import Site
 
 FAULTS = {
     "loss": "envelopes never arrive",
@@ -24,7 +25,8 @@ FAULTS = {
     "bit_flips": "a bit of a stored copy changes",
     "full_disks": "a disk refuses every commit",
     "old_disks": "a machine restarts with an old copy of its disk",
-    "changes": "machines join, leave, are replaced, or are destroyed",
+    "changes": "machines join, leave, are replaced or destroyed, or the layout changes",
+    "lost_domains": "all machines of a host or zone lose their disks, or are destroyed",
     "clock_skew_s": "a client's clock is wrong",
     "careless": "writes ask for no fsync",
 }
@@ -32,6 +34,8 @@ FAULTS = {
 
 REAPING_EVERY = 25
 """One seed in this many reaps tombstones; the other runs are too short for that."""
+DOMAINS_EVERY = 7
+"""In one seed of this many the machines share hosts and zones."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -104,6 +108,13 @@ class Plan:
     full_disks: int = 0
     old_disks: int = 0
     changes: int = 0
+    lost_domains: int = 0
+    hosts: int = 0
+    """The machines are on so many hosts in turn; 0 if nothing is known of hosts."""
+    zones: int = 0
+    """The hosts are in so many zones in turn."""
+    replicas: tuple[int, ...] = ()
+    """The numbers of replicas among which changes choose; they also change capacities then."""
     outages: int = 0
     resets: float = 0.5
     """Share of requests to a node that is down which are reported as lost immediately."""
@@ -128,7 +139,7 @@ class Plan:
         """The plan that `python -m dynamo.simulation` runs for a seed."""
         plan = cls.drawn(seed)
         if seed % REAPING_EVERY:
-            return plan
+            return plan.in_domains() if seed % DOMAINS_EVERY == DOMAINS_EVERY - 1 else plan
         return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
 
     @classmethod
@@ -187,6 +198,28 @@ class Plan:
     def scrubbed(self) -> "Plan":
         """The same plan with frequent scrubs, which find corrupt copies that no client reads."""
         return replace(self, settings=replace(self.settings, scrub_interval_s=6.0))
+
+    def in_domains(self) -> "Plan":
+        """A plan in which whole hosts or zones are lost while members and replicas change."""
+        draw = stream(self.seed, "domains")
+        hosts, zones = draw.choice(((3, 0), (3, 0), (4, 0), (5, 3), (6, 3), (4, 2)))
+        return replace(
+            self,
+            nodes=draw.randint(hosts, 7),
+            hosts=hosts,
+            zones=zones,
+            lost_domains=draw.randint(1, 3),
+            changes=draw.randint(0, 3),
+            replicas=(1, 2, 3, 3, 3, 4, 5),
+            bit_flips=0,  # with one replica nothing could repair them
+            old_disks=0,
+            settings=replace(self.settings, r=0, w=0),
+        )
+
+    def site(self, name: str) -> Site:
+        """Where the machine `name` is."""
+        host = self.machine_names.index(name) % self.hosts
+        return Site(name, f"h{host + 1}", f"z{host % self.zones + 1}" if self.zones else "")
 
     def soon_reaped(self) -> "Plan":
         """A plan in which tombstones are reaped soon, and some nodes are down for longer. No

@@ -1,6 +1,6 @@
 """Virtual clients: each does one operation at a time, and tries other nodes after a timeout."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from itertools import count
 from random import Random
 
@@ -26,6 +26,7 @@ from dynamo.simulation.history import Operation
 from dynamo.simulation.operator import Operator
 from dynamo.simulation.plan import Plan, stream
 from dynamo.simulation.world import EPOCH_S, World
+from dynamo.values.cluster import RingState
 from dynamo.values.versions import Siblings
 
 REST_S = 20.0
@@ -258,13 +259,13 @@ def _choose(random: Random, key: str, value: bytes, plan: Plan, readings: Readin
     return Operation("delete", key, None, reading.context, saw, durable)
 
 
-def final_script(plan: Plan, members: Sequence[str]) -> Iterator[Operation]:
+def final_script(plan: Plan, state: RingState) -> Iterator[Operation]:
     """Read all copies of each key, then read each key again, then list the keys at each node."""
     for key in plan.key_names:
-        yield Operation("get", key, r=min(plan.settings.n, len(members)))
+        yield Operation("get", key, r=state.reading.replicas)
     for key in plan.key_names:
         yield Operation("get", key)
-    for name in members:
+    for name in state.members:
         yield Operation("list", "key", limit=2, at_node=name)
 
 
@@ -290,6 +291,6 @@ def work(world: World) -> None:
 def read_back(world: World) -> None:
     """Read every key without faults."""
     reader = VirtualClient("reader", world, count(READER_IDS), pause_s=0.0)
-    reader.follow(final_script(world.plan, world.cluster.ring_state.members))
+    reader.follow(final_script(world.plan, world.cluster.ring_state))
     world.clock.run(until=reader.has_ended)
     world.clock.run(for_s=REPAIR_S)

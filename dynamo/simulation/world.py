@@ -5,7 +5,7 @@ All randomness comes from generators seeded with the plan's seed. Nothing depend
 set or on memory addresses, so a seed always gives the same run.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from dynamo.disk import record
 from dynamo.disk.contract import MemoryDisk, copy_key
@@ -341,7 +341,11 @@ class World:
         return self._node_type(name, initial, plan.settings, disk, incarnation, read_only)
 
     def _initial_state(self, names: Sequence[str]) -> ClusterState:
-        return initial_state({name: name for name in names}, self._partitions, self.plan.settings.n)
+        plan = self.plan
+        sites = map(plan.site, names) if plan.hosts else ()
+        return initial_state(
+            {name: name for name in names}, self._partitions, plan.settings.n, sites
+        )
 
     @property
     def cluster(self) -> ClusterState:
@@ -353,11 +357,10 @@ class World:
 
     def write_lists(self, key: str) -> tuple[tuple[str, ...], ...]:
         """All preference lists of `key` that some member uses at this moment."""
-        n = self.plan.settings.n
         lists: dict[tuple[str, ...], None] = {}
         for name, machine in self.machines.items():
             if machine.view is not None and name in machine.view.members:
-                lists.update(dict.fromkeys(machine.view.write_preference_lists(key, n)))
+                lists.update(dict.fromkeys(machine.view.write_preference_lists(key)))
         return tuple(lists)
 
     @property
@@ -373,24 +376,36 @@ class World:
         disk.restore(snapshot)
         stored = load(WriteBatch(disk))
         version = stored.members[name].version if stored and name in stored.members else 0
-        views = [self.machines[one].view for one in self.cluster.ring_state.members if one != name]
+        views = [self.machines[one].view for one in self.cluster.ring_state.live if one != name]
         return all(
             view and name in view.members and view.cluster.members[name].version > version
             for view in views
         )
 
+    def can_lose(self, names: Collection[str]) -> bool:
+        """True if the store promises to survive the loss of these machines: one, or all of one host
+        or zone. They must have fewer than W replicas in each ring that a node uses."""
+        views = [machine.view for machine in self.machines.values() if machine.view]
+        tables = [self.cluster.ring_state, *(v.table for v in views if v.me in v.members)]
+        for ring in (ring for table in tables for ring in table.writing):
+            lost = ring.domains.extended((), (name for name in names if name in ring.members))
+            if len(lost) >= ring.quorum(self.plan.settings.w):
+                return False
+        return True
+
     def put_arrived(self, node: str, put: Put) -> None:
         """Count the writes of a put that `node` will coordinate: it owns the key in a ring that it
         uses, or may learn of before it handles the put."""
-        view, n = self.machines[node].view, self.plan.settings.n
+        view = self.machines[node].view
         rings = [*self.cluster.ring_state.writing, *([view.ring] if view else [])]
         for item in put.items:
-            if any(node in ring.preference_list(item.key, n) for ring in rings):
+            if any(node in ring.preference_list(item.key, ring.n) for ring in rings):
                 self.history.count_delivery(node, put, item)
 
     def owners(self, key: str) -> tuple[str, ...]:
         """The nodes that should store `key` now."""
-        return self.cluster.ring_state.reading.preference_list(key, self.plan.settings.n)
+        ring = self.cluster.ring_state.reading
+        return ring.preference_list(key, ring.n)
 
     def neighbour_of(self, key: str, *, same_partition: bool) -> str:
         """Another key with the same owners, which operations carry and nothing checks. It is of

@@ -1,6 +1,6 @@
-"""Membership changes: what operators stage and commit, and the phases that follow.
+"""Changes of members or layout: what operators stage and commit, and the phases that follow.
 
-A membership change moves partitions from their present owners to the `target` owners, in phases:
+A change moves partitions from their present owners to the `target` owners, in phases:
 
     STABLE          Reads and writes use the owners.
     BOOTSTRAPPING   Reads use the old owners. Writes need a quorum of the old owners and one of the
@@ -13,6 +13,9 @@ The quorums of one phase and the next intersect, those of phases further apart n
 begins only when all members have *seen* the one before it. `advance` decides that by a rule that
 gives the same result on every node. No leader is needed, and no two nodes can disagree.
 
+The number of replicas changes in the same way: the target lists are longer or shorter, and each
+ring has its own quorums. If they are shorter, the owners that stay catch up while BOOTSTRAPPING.
+
 A member that is down blocks a change until an operator declares it dead. The others then refuse its
 messages permanently. The change in progress still keeps its target, because a node may already be
 in the next phase and read from the target owners. The next change takes the partitions of the dead
@@ -22,22 +25,27 @@ Sources: the joint quorum is that of Raft's joint consensus (Ongaro and Ousterho
 Riak's ring gossip also waits until all members have seen a change.
 """
 
+import math
+from collections import Counter
 from collections.abc import Collection, Sequence
+from itertools import chain
 
-from dynamo.values import ring
 from dynamo.values.cluster import (
     Change,
     ChangeKind,
     ClusterState,
+    Layout,
     Member,
     Phase,
     RingState,
     RingVersion,
     all_have_seen,
     only_members,
+    sites_of,
     without,
 )
-from dynamo.values.ring import claim
+from dynamo.values.domains import Domains, Site
+from dynamo.values.rebalance import Lists, rebalance, shares
 
 _IN_PROGRESS = (
     "a membership change is in progress: see `dynamo transfers`, and wait until it is done"
@@ -67,17 +75,24 @@ def advance(cluster: ClusterState) -> ClusterState:
             return cluster
         ring_state = ring_state._replace(ring_version=next_version, phase=Phase.SWITCHING)
     elif ring_state.phase is Phase.SWITCHING:
-        gone = without(ring_state.dead, ring_state.target)
+        gone = without(ring_state.dead, ring_state.final.members)
         ring_state = ring_state._replace(
             ring_version=next_version,
             phase=Phase.STABLE,
+            n=ring_state.final.n,
             owners=ring_state.target,
+            lists=ring_state.target_lists,
             target=(),
+            target_lists=(),
+            target_n=0,
             members=without(ring_state.members, gone),
             dead=without(ring_state.dead, gone),
         )
     elif ring_state.dead:  # they were declared dead during another change
-        ring_state = _begin(ring_state, next_version, ring_state.owners)
+        ring_state = ring_state._replace(sites=sites_of(cluster, ring_state.members))
+        ring_state = _begin(
+            ring_state, next_version, ring_state.n, ring_state.final.preference_lists
+        )
     else:  # all initial members have seen each other
         ring_state = ring_state._replace(ring_version=next_version)
     return only_members(cluster._replace(ring_state=ring_state))
@@ -102,10 +117,13 @@ def _with_plan(ring_state: RingState, staged: tuple[Change, ...], proposer: str)
     return ring_state._replace(ring_version=ring_version, staged=staged)
 
 
-def commit(cluster: ClusterState, proposer: str) -> ClusterState:
-    """Begin all staged changes. Raises ValueError with the reason if that is not possible."""
+def commit(cluster: ClusterState, proposer: str, layout: Layout | None = None) -> ClusterState:
+    """Begin all staged changes, and the change to `layout`. Members without a site in it keep
+    theirs. Raises ValueError with the reason if that is not possible."""
     ring_state = cluster.ring_state
-    if not ring_state.staged:
+    if layout is not None:
+        _check_layout(cluster, layout)
+    elif not ring_state.staged:
         raise ValueError("nothing is staged; see `dynamo join --help` and `dynamo leave --help`")
     dead = {change.node for change in ring_state.staged if change.kind is ChangeKind.REMOVE}
     if ring_state.phase is not Phase.STABLE:
@@ -116,22 +134,28 @@ def commit(cluster: ClusterState, proposer: str) -> ClusterState:
         for change in ring_state.staged
         if change.kind in (ChangeKind.LEAVE, ChangeKind.REPLACE)
     }
-    present = ring_state.owners
-    for change in ring_state.staged:
-        if change.kind is ChangeKind.REPLACE:
-            present = ring.replace(present, change.node, change.by)
+    members = {**cluster.members, **{name: Member(at) for name, at in joining.items()}}
+    cluster, names = cluster._replace(members=members), sorted({*ring_state.members, *joining})
+    n, sites = layout or (ring_state.n, ())
+    given = {site.node: site for site in sites}
     wanted = ring_state._replace(
-        members=tuple(sorted({*ring_state.members, *joining})),
+        members=tuple(names),
+        sites=tuple(given.get(site.node, site) for site in sites_of(cluster, names)),
         leaving=tuple(sorted({*ring_state.leaving, *left} - dead)),
         dead=tuple(sorted({*ring_state.dead, *dead})),
         removed=tuple(sorted({*ring_state.removed, *dead} - set(joining))),
         staged=(),
     )
     ring_version = RingVersion(ring_state.ring_version.epoch + 1, proposer=proposer)
-    members = {**cluster.members, **{name: Member(at) for name, at in joining.items()}}
-    return only_members(
-        cluster._replace(ring_state=_begin(wanted, ring_version, present), members=members)
-    )
+    begun = _begin(wanted, ring_version, n, _with_replacements(ring_state))
+    return only_members(cluster._replace(ring_state=begun))
+
+
+def _with_replacements(ring_state: RingState) -> Lists:
+    """The present lists, in which each node that is to be replaced has its successor's name."""
+    by = {change.node: change.by for change in ring_state.staged if change.by}
+    lists = ring_state.final.preference_lists
+    return tuple(tuple(by.get(node, node) for node in nodes) for nodes in lists)
 
 
 def _declare_dead(ring_state: RingState, dead: Collection[str], proposer: str) -> RingState:
@@ -152,7 +176,7 @@ def _declare_dead(ring_state: RingState, dead: Collection[str], proposer: str) -
 def depart(cluster: ClusterState, name: str) -> ClusterState:
     """Remove a leaving member that owns no partition any more."""
     ring_state = cluster.ring_state
-    if name not in ring_state.leaving or name in (*ring_state.owners, *ring_state.target):
+    if name not in ring_state.leaving or any(name in ring.members for ring in ring_state.writing):
         raise ValueError(f"{name} is still in use and can't depart")
     left = ring_state._replace(
         ring_version=RingVersion(ring_state.ring_version.epoch + 1, proposer=name),
@@ -162,16 +186,20 @@ def depart(cluster: ClusterState, name: str) -> ClusterState:
     return only_members(cluster._replace(ring_state=left))
 
 
-def _begin(ring_state: RingState, ring_version: RingVersion, present: Sequence[str]) -> RingState:
-    """Begin to move the partitions of leaving and dead members to the others, and to new members.
+def _begin(ring_state: RingState, ring_version: RingVersion, n: int, present: Lists) -> RingState:
+    """Begin to move partitions, so that each has `n` replicas on the members that stay.
 
-    `present` has the owners to begin with. If nothing needs to move, the ring state stays stable.
+    `present` has the lists to begin with. If nothing needs to move, the ring state stays stable.
     """
-    stay = without(ring_state.live, ring_state.leaving)
-    target = claim(stay, len(ring_state.owners), ring_state.n, present)
-    if target != ring_state.owners:
+    stay = set(ring_state.live).difference(ring_state.leaving)
+    lists = _target(present, [site for site in ring_state.sites if site.node in stay], n)
+    if lists != ring_state.final.preference_lists or n != ring_state.n:
         return ring_state._replace(
-            ring_version=ring_version, phase=Phase.BOOTSTRAPPING, target=target
+            ring_version=ring_version,
+            phase=Phase.BOOTSTRAPPING,
+            target=tuple(nodes[0] for nodes in lists),
+            target_lists=lists,
+            target_n=0 if n == ring_state.n else n,
         )
     members = without(ring_state.members, ring_state.dead)
     return ring_state._replace(
@@ -179,9 +207,29 @@ def _begin(ring_state: RingState, ring_version: RingVersion, present: Sequence[s
     )
 
 
-def _check(cluster: ClusterState, change: Change, proposer: str) -> None:
-    """Raise ValueError, with the reason for the operator, if a change can't be made."""
-    ring_state, node = cluster.ring_state, change.node
+def _target(present: Lists, sites: Sequence[Site], n: int) -> Lists:
+    """The lists for the nodes at `sites`. The present ones stay if they are spread, and as balanced
+    as a walk around the ring can be: there each partition that a node owns gives it `n` copies."""
+    domains, wanted = Domains(sites, n), shares(present, sites, n)
+    held = Counter(chain.from_iterable(present))
+    is_good = (
+        held.keys() == wanted.keys()
+        and all(len(nodes) == domains.n and domains.is_spread(nodes) for nodes in present)
+        and all(abs(held[node] - share) < domains.n for node, share in wanted.items())
+    )
+    return present if is_good else rebalance(present, sites, n)
+
+
+def _check_layout(cluster: ClusterState, layout: Layout) -> None:
+    _check_connected(cluster)
+    if cluster.ring_state.phase is not Phase.STABLE:
+        raise ValueError(_IN_PROGRESS)
+    if layout.n < 1 or not all(0 < site.capacity < math.inf for site in layout.sites):
+        raise ValueError("the number of replicas and all capacities must be above 0")
+
+
+def _check_connected(cluster: ClusterState) -> None:
+    ring_state = cluster.ring_state
     if ring_state.ring_version.epoch == 0:
         seen_by = [
             name
@@ -190,6 +238,12 @@ def _check(cluster: ClusterState, change: Change, proposer: str) -> None:
         ]
         missing = ", ".join(without(ring_state.members, seen_by))
         raise ValueError(f"not all initial members have connected yet; missing: {missing}")
+
+
+def _check(cluster: ClusterState, change: Change, proposer: str) -> None:
+    """Raise ValueError, with the reason for the operator, if a change can't be made."""
+    ring_state, node = cluster.ring_state, change.node
+    _check_connected(cluster)
     if (
         ring_state.phase is not Phase.STABLE or ring_state.leaving
     ) and change.kind is not ChangeKind.REMOVE:
@@ -207,7 +261,7 @@ def _check(cluster: ClusterState, change: Change, proposer: str) -> None:
     if change.joins and taken:
         raise ValueError(f"{change.address} is the address of {taken[0]}")
     if change.kind is ChangeKind.JOIN:
-        if len(_staying(ring_state, (*ring_state.staged, change))) > len(ring_state.owners):
+        if len(staying(ring_state, (*ring_state.staged, change))) > len(ring_state.owners):
             raise ValueError(f"{len(ring_state.owners)} partitions can't be shared by more nodes")
         return
     if node not in ring_state.members:
@@ -222,7 +276,7 @@ def _check(cluster: ClusterState, change: Change, proposer: str) -> None:
 def _check_stay(ring_state: RingState, staged: Sequence[Change]) -> None:
     """Raise ValueError if the remaining members can't do without those that leave."""
     gone = [change for change in staged if change.kind is not ChangeKind.JOIN]
-    stay = _staying(ring_state, staged)
+    stay = staying(ring_state, staged)
     if not stay:
         raise ValueError(f"{gone[-1].node} is the last member; a cluster needs one")
     # With fewer than n members left, no other node takes over their copies, and the leaving nodes
@@ -235,7 +289,7 @@ def _check_stay(ring_state: RingState, staged: Sequence[Change]) -> None:
         )
 
 
-def _staying(ring_state: RingState, staged: Sequence[Change]) -> set[str]:
+def staying(ring_state: RingState, staged: Sequence[Change]) -> set[str]:
     """The members that share the partitions after the staged changes."""
     joining = {change.joins for change in staged}
     gone = {change.node for change in staged if change.kind is not ChangeKind.JOIN}

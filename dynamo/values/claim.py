@@ -1,25 +1,22 @@
-"""Assigns partitions to members, and adapts an assignment to new members by moving few partitions.
+"""Assigns the partitions of a new cluster to its members. `rebalance` makes all later changes.
 
 An assignment is a sequence with the owner of each partition. A good one is balanced: each member
-owns partitions // members of them, or one more. It is also *spread*: partitions fewer than N apart
+owns partitions // members of them, or one more. It is also *spaced*: partitions fewer than N apart
 around the ring have different owners, so the first N partitions of every preference list belong to
 N distinct nodes. Otherwise a list continues further around the ring, and the node that follows
 stores more than its share.
 
-A change has two steps. First the minimum moves: each member above its share gives partitions,
-evenly spaced around the ring, to members below theirs. Then pairs of partitions that are too close
-to each other for their common owner are separated by exchanging two owners. Each exchange is the
-one that separates most pairs and moves least (min-conflicts search with a tabu list: Minton et al.
-1992, Glover 1989). So the shares stay balanced, and more than the minimum moves only to separate
-such pairs.
+The members get partitions in rounds. Then pairs of partitions that are too close to each other for
+their common owner are separated by exchanging two owners. Each exchange is the one that separates
+most pairs and changes least (min-conflicts search with a tabu list: Minton et al. 1992, Glover
+1989).
 
 Nothing is random: every machine computes the same assignment.
 
 Source: the Dynamo paper, section 6.2, strategy 3; the invariants are those of Riak's claim.
 """
 
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from hashlib import blake2b
 
 PATIENCE = 40
@@ -28,46 +25,19 @@ TENURE = 7
 """A partition does not return to an owner that it has lost for this many exchanges."""
 
 
-def claim(
-    members: Sequence[str], partitions: int, n: int, present: Sequence[str] | None = None
-) -> tuple[str, ...]:
-    """An assignment for `members`, made from the `present` one by moving few partitions.
-
-    Each member owns partitions // len(members) partitions, or one more. Any `n` neighbours have
-    different owners if the members allow it. With few more than `n` members, that may move a few
-    more partitions than balance requires. With `n` members or fewer each stores every key, so a
-    change of owners moves no data, and the assignment may be completely new.
+def claim(members: Sequence[str], partitions: int, n: int) -> tuple[str, ...]:
+    """An assignment in which each member owns partitions // len(members) partitions, or one more.
+    Any `n` neighbours have different owners if the members allow it.
 
     >>> claim(["a", "b"], partitions=4, n=2)
     ('a', 'b', 'a', 'b')
-    >>> claim(["a", "b", "c"], partitions=8, n=2, present=["a", "b", "a", "b", "a", "b", "a", "b"])
-    ('a', 'c', 'a', 'b', 'c', 'b', 'a', 'b')
     """
     if not members:
         raise ValueError("a ring needs at least one member")
     order = sorted(set(members))
     if len(order) > partitions:
         raise ValueError(f"{len(order)} members can't share {partitions} partitions")
-    if present and len(present) != partitions:
-        raise ValueError(f"the present assignment has {len(present)} partitions, not {partitions}")
-    adapted = _adapted_assignment(order, n, present) if present else None
-    if adapted and not spacing_violations(adapted, n):
-        return adapted
-    new = _new_assignment(order, partitions, min(n, len(order)))
-    return min(adapted, new, key=lambda owners: spacing_violations(owners, n)) if adapted else new
-
-
-def replace(owners: Sequence[str], old: str, new: str) -> tuple[str, ...]:
-    """The assignment in which `new` owns exactly what `old` owns in `owners`.
-
-    >>> replace(["a", "b", "a", "c"], old="a", new="d")
-    ('d', 'b', 'd', 'c')
-    """
-    if old not in owners:
-        raise ValueError(f"{old} owns no partition, so it can't be replaced")
-    if new in owners:
-        raise ValueError(f"{new} owns partitions already, so it can't take over those of {old}")
-    return tuple(new if owner == old else owner for owner in owners)
+    return _new_assignment(order, partitions, min(n, len(order)))
 
 
 def spacing_violations(owners: Sequence[str], n: int) -> int:
@@ -99,7 +69,7 @@ def _new_assignment(order: Sequence[str], partitions: int, spacing: int) -> tupl
             chosen = next((member for member in allowed if member not in after), allowed[0])
             remaining.remove(chosen)
             owners.append(chosen)
-    return _spread(owners, owners, spacing)
+    return _spaced(owners, spacing)
 
 
 def _shuffled(order: Sequence[str], number: int) -> list[str]:
@@ -107,64 +77,7 @@ def _shuffled(order: Sequence[str], number: int) -> list[str]:
     return sorted(order, key=lambda member: blake2b(f"{number} {member}".encode()).digest())
 
 
-def _adapted_assignment(
-    order: Sequence[str], n: int, present: Sequence[str]
-) -> tuple[str, ...] | None:
-    """The `present` assignment after the minimum has moved and its neighbours are spread.
-
-    None if there are so few members that each stores every key, unless they are those of the
-    present assignment.
-    """
-    shares = _shares(order, len(present), present)
-    if len(order) <= n:
-        return tuple(present) if Counter(present) == shares else None
-    surplus = Counter(present)
-    surplus.subtract(shares)
-    assignment = _Assignment(present, n)
-    for index, taker in enumerate(order):
-        missing = -surplus[taker]
-        for number in range(missing):
-            # Each taker begins elsewhere. Otherwise members that take few would crowd in one place.
-            wanted = number * len(present) // missing + index * n
-            partition = _nearest_surplus(assignment, surplus, wanted % len(present), taker)
-            surplus[assignment.owners[partition]] -= 1
-            surplus[taker] += 1
-            assignment.owners[partition] = taker
-    return _spread(assignment.owners, present, n)
-
-
-def _shares(order: Sequence[str], partitions: int, present: Sequence[str]) -> Counter[str]:
-    """How many partitions each member should own. The remainder goes to those who own most now."""
-    owned = Counter(present)
-    base, remainder = divmod(partitions, len(order))
-    largest = set(sorted(order, key=lambda member: (-owned[member], member))[:remainder])
-    return Counter({member: base + (member in largest) for member in order})
-
-
-def _nearest_surplus(
-    assignment: "_Assignment", surplus: Counter[str], wanted: int, taker: str
-) -> int:
-    """The partition nearest to `wanted` whose owner has a surplus; if possible one that does not
-    conflict with other partitions of `taker`."""
-    conflicting = -1
-    for partition in _outward(wanted, len(assignment.owners)):
-        if surplus[assignment.owners[partition]] > 0:
-            if not assignment.conflicts(partition, taker):
-                return partition
-            conflicting = partition if conflicting < 0 else conflicting
-    return conflicting
-
-
-def _outward(start: int, count: int) -> Iterator[int]:
-    """All positions of a ring of `count`, the nearest to `start` first.
-
-    >>> list(_outward(1, 4))
-    [1, 2, 0, 3]
-    """
-    return ((start + (step + 1) // 2 * (1 if step % 2 else -1)) % count for step in range(count))
-
-
-def _spread(owners: Sequence[str], present: Sequence[str], spacing: int) -> tuple[str, ...]:
+def _spaced(owners: Sequence[str], spacing: int) -> tuple[str, ...]:
     """`owners` after the exchanges that separate partitions with the same owner."""
     assignment = _Assignment(owners, spacing)
     best, fewest = tuple(owners), spacing_violations(owners, spacing)
@@ -173,7 +86,7 @@ def _spread(owners: Sequence[str], present: Sequence[str], spacing: int) -> tupl
     while fewest and without_gain < PATIENCE:
         turn += 1
         partition = assignment.next_conflict(partition)
-        exchange = _best_exchange(assignment, present, partition, tabu, turn, fewest - conflicts)
+        exchange = _best_exchange(assignment, owners, partition, tabu, turn, fewest - conflicts)
         if exchange is None:
             without_gain += 1
             continue

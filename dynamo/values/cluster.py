@@ -6,12 +6,14 @@ the gossip. `changes` has the phases of a change.
 """
 
 import hashlib
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import StrEnum
 from functools import lru_cache
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
+from dynamo.values.domains import Domains, Site
+from dynamo.values.rebalance import Lists, rebalance
 from dynamo.values.ring import Ring, claim
 
 Entry = TypeVar("Entry")
@@ -53,6 +55,13 @@ class Change(NamedTuple):
     def joins(self) -> str:
         """The node that becomes a member; "" for none."""
         return self.node if self.kind is ChangeKind.JOIN else self.by
+
+
+class Layout(NamedTuple):
+    """What an operator asks of the placement: the number of replicas, and the nodes' sites."""
+
+    n: int
+    sites: tuple[Site, ...]
 
 
 class RingVersion(NamedTuple):
@@ -113,6 +122,14 @@ class RingState(NamedTuple):
     staged: tuple[Change, ...] = ()
     cluster_id: str = ""
     """Permanent; derived from the configuration of the initial members."""
+    # Stored states may end here, so new fields go last and have defaults.
+    lists: Lists = ()
+    """See `Ring.lists`."""
+    target_lists: Lists = ()
+    target_n: int = 0
+    """The number of replicas after the change in progress; 0 if it stays."""
+    sites: tuple[Site, ...] = ()
+    """The members' sites as of the last commit; empty in a state of an earlier version."""
 
     @property
     def live(self) -> tuple[str, ...]:
@@ -122,26 +139,38 @@ class RingState(NamedTuple):
     @property
     def change(self) -> str:
         """The change in progress, such as "join n4, leave n2"; "" for none."""
-        joining = sorted(set(self.target) - set(self.owners))
+        joining = without(self.final.members, set(self.writing[0].members))
         named = (
             (ChangeKind.JOIN, joining),
             (ChangeKind.LEAVE, self.leaving),
             (ChangeKind.REMOVE, self.dead),
         )
         words = [f"{kind} {node}" for kind, nodes in named for node in nodes]
+        if self.target_n:
+            words.append(f"replicas {self.n} -> {self.target_n}")
         return ", ".join(words) or ("move partitions" if self.target else "")
 
     @property
     def reading(self) -> Ring:
         """The ring that reads use."""
-        owners = self.target if self.phase is Phase.SWITCHING else self.owners
-        return _ring(owners, self.ring_version.epoch)
+        return self.final if self.phase is Phase.SWITCHING else self._present
 
     @property
     def writing(self) -> tuple[Ring, ...]:
         """The rings in which a write needs a quorum: two while partitions move."""
-        assignments = (self.owners, self.target) if self.target else (self.owners,)
-        return tuple(_ring(owners, self.ring_version.epoch) for owners in assignments)
+        return (self._present, self.final) if self.target else (self._present,)
+
+    @property
+    def final(self) -> Ring:
+        """The ring after the change in progress, if there is one."""
+        if not self.target:
+            return self._present
+        n = self.target_n or self.n
+        return _ring(self.target, self.ring_version.epoch, self.target_lists, n, self.sites)
+
+    @property
+    def _present(self) -> Ring:
+        return _ring(self.owners, self.ring_version.epoch, self.lists, self.n, self.sites)
 
 
 class ClusterState(NamedTuple):
@@ -163,7 +192,20 @@ class Delta(NamedTuple):
         return bool(self.ring_state or self.members or self.seen)
 
 
-def initial_state(addresses: Mapping[str, str], partitions: int, n: int) -> ClusterState:
+def site_at(name: str, address: str) -> Site:
+    """The site of a node of which only the address is known."""
+    return Site(name, address.rpartition(":")[0] or address)
+
+
+def sites_of(cluster: ClusterState, names: Iterable[str]) -> tuple[Site, ...]:
+    """The sites of these members."""
+    stored = {site.node: site for site in cluster.ring_state.sites}
+    return tuple(stored.get(name) or site_at(name, cluster.members[name].address) for name in names)
+
+
+def initial_state(
+    addresses: Mapping[str, str], partitions: int, n: int, sites: Iterable[Site] = ()
+) -> ClusterState:
     """The state of a new cluster. Each initial member computes it from the same configuration.
 
     Until all of them have seen each other (`advance`), it yields to the state of any existing
@@ -175,11 +217,16 @@ def initial_state(addresses: Mapping[str, str], partitions: int, n: int) -> Clus
     (0, ('n1', 'n2', 'n1', 'n2'))
     """
     members = tuple(sorted(addresses))
-    owners = claim(members, partitions, n)
-    text = repr((n, sorted(addresses.items()), owners))
+    owners, sites = claim(members, partitions, n), tuple(sorted(sites))
+    lists: Lists = ()
+    if Domains(sites, n).matter or len({site.capacity for site in sites}) > 1:
+        lists = rebalance(Ring(owners, n=n).preference_lists, sites, n)
+        owners = tuple(nodes[0] for nodes in lists)
+    text = repr((n, sorted(addresses.items()), owners, *sites))
     name = hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
+    version = RingVersion(0, -len(members), name)
     ring_state = RingState(
-        RingVersion(0, -len(members), name), Phase.STABLE, n, members, owners, cluster_id=name
+        version, Phase.STABLE, n, members, owners, cluster_id=name, lists=lists, sites=sites
     )
     return ClusterState(
         ring_state, {name: Member(address) for name, address in addresses.items()}, {}
@@ -240,9 +287,11 @@ def only_members(cluster: ClusterState) -> ClusterState:
 
 
 @lru_cache(maxsize=8)
-def _ring(owners: tuple[str, ...], epoch: int) -> Ring:
+def _ring(
+    owners: tuple[str, ...], epoch: int, lists: Lists, n: int, sites: tuple[Site, ...]
+) -> Ring:
     """A ring shared by all users of the same owners, because it caches what it computes."""
-    return Ring(owners, epoch)
+    return Ring(owners, epoch, lists, n, sites)
 
 
 def _changed(mine: Mapping[str, Entry], known: Mapping[str, Entry]) -> dict[str, Entry]:

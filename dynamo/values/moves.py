@@ -5,9 +5,10 @@ partitions.
 """
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection
 from dataclasses import dataclass
 
+from dynamo.values.domains import Domains, Site
 from dynamo.values.ring import Ring
 
 
@@ -24,8 +25,8 @@ class Move:
     givers: tuple[str, ...]
 
 
-def moves(present: Ring, target: Ring, n: int) -> list[Move]:
-    """The partitions whose `n` owners change.
+def moves(present: Ring, target: Ring, n: int = 0) -> list[Move]:
+    """The partitions whose `n` owners change; by default each ring has its own number.
 
     This compares whole preference lists: a partition with a new first owner may move no data, and
     one that keeps its first owner may move some.
@@ -42,8 +43,8 @@ def moves(present: Ring, target: Ring, n: int) -> list[Move]:
         )
     changed = []
     for partition in range(len(present.owners)):
-        before = present.partition_owners(partition, n)
-        after = target.partition_owners(partition, n)
+        before = present.partition_owners(partition, n or present.n)
+        after = target.partition_owners(partition, n or target.n)
         takers = tuple(node for node in after if node not in before)
         givers = tuple(node for node in before if node not in after)
         if takers or givers:
@@ -51,42 +52,39 @@ def moves(present: Ring, target: Ring, n: int) -> list[Move]:
     return changed
 
 
-def warnings(ring: Ring, n: int, hosts: Mapping[str, str]) -> list[str]:
-    """Problems of a ring that an operator should know before its use, one line each.
+def warnings(ring: Ring, sites: Collection[Site]) -> list[str]:
+    """Problems of a ring whose members are at `sites`, one line each.
 
-    `hosts` has the machine of each member. An owner that is missing in it counts as one on a
-    machine of its own.
-
-    >>> warnings(Ring(("n1", "n2")), 3, {"n1": "10.0.0.1", "n2": "10.0.0.1"})
+    >>> warnings(Ring(("n1", "n2"), n=3), [Site("n1", "10.0.0.1"), Site("n2", "10.0.0.1")])
     ['every key has 2 replicas, not 3: only 2 members own partitions']
     """
-    # Members without a partition coordinate requests, but store no data.
-    idle = [f"{node} owns no partition" for node in sorted(set(hosts) - set(ring.members))]
-    return [*_too_few(ring, n), *_sharing_hosts(ring, n, hosts), *idle]
+    return [*_too_few(ring), *filter(None, [crowding(ring, sites)])]
 
 
-def _too_few(ring: Ring, n: int) -> list[str]:
+def _too_few(ring: Ring) -> list[str]:
     count = len(ring.members)
-    if count >= n:
+    if count >= ring.n:
         return []
     replicas = "1 replica" if count == 1 else f"{count} replicas"
     members = "1 member owns" if count == 1 else f"{count} members own"
-    return [f"every key has {replicas}, not {n}: only {members} partitions"]
+    return [f"every key has {replicas}, not {ring.n}: only {members} partitions"]
 
 
-def _sharing_hosts(ring: Ring, n: int, hosts: Mapping[str, str]) -> list[str]:
-    """A warning if a partition has several replicas on one host while another host has none."""
-    host_count = len({hosts.get(member, member) for member in (*ring.members, *hosts)})
-    sharing = []
-    for partition in range(len(ring.owners)):
-        owners = ring.partition_owners(partition, n)
-        host, replicas = Counter(hosts.get(o, o) for o in owners).most_common(1)[0]
-        if replicas > 1 and len({hosts.get(o, o) for o in owners}) < host_count:
-            sharing.append((partition, host, replicas))
-    if not sharing:
-        return []
-    partition, host, replicas = sharing[0]
-    return [
-        f"{len(sharing)} of {len(ring.owners)} partitions have two or more replicas on one host "
-        f"though there are {host_count} hosts: partition {partition} has {replicas} on {host}"
-    ]
+def crowding(ring: Ring, sites: Collection[Site]) -> str:
+    """A warning if the replicas of some partitions are not spread; "" if all are."""
+    domains = Domains(sites, ring.n)
+    lists = ring.preference_lists
+    crowded = [p for p, nodes in enumerate(lists) if not domains.is_spread(nodes)]
+    if not crowded:
+        return ""
+    owners = [site for site in sites if site.node in lists[crowded[0]]]
+    [(zone, in_zone)] = Counter(site.zone for site in owners).most_common(1)
+    [(host, on_host)] = Counter(site.host for site in owners).most_common(1)
+    if in_zone > domains.zone_limit:
+        domain, example = "in one zone", f"{in_zone} in {zone or 'the one without a name'}"
+    else:
+        domain, example = "on one host", f"{on_host} on {host}"
+    return (
+        f"{len(crowded)} of {len(lists)} partitions have more replicas {domain} than necessary "
+        f"(partition {crowded[0]} has {example})"
+    )

@@ -1,19 +1,22 @@
 """The consistent-hash ring: which nodes store a key.
 
 The hash space is divided into Q equal partitions, and each has one owner (strategy 3 in section 6.2
-of the Dynamo paper). A key's *preference list* is the owner of its partition and the next N-1
-distinct nodes around the ring. It depends on nothing but the owners of the partitions.
+of the Dynamo paper). A key's *preference list* has the N nodes that store its partition. In the
+paper these are the owner and the next N-1 distinct nodes around the ring, and so they are in a new
+cluster of equal nodes. Such lists can't follow hosts, zones and capacities, so a ring may also have
+explicit ones: see `rebalance`.
 """
 
 import hashlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from itertools import chain, islice
 from typing import NamedTuple
 
 from dynamo.values.claim import claim as claim
-from dynamo.values.claim import replace as replace
+from dynamo.values.domains import Domains, Site
+from dynamo.values.rebalance import Lists
 
 
 class Placement(NamedTuple):
@@ -58,6 +61,12 @@ class Ring:
 
     owners: tuple[str, ...]
     epoch: int = 1
+    lists: Lists = ()
+    """The preference list of each partition, its owner first; () if they follow from `owners`."""
+    n: int = 3
+    """The number of replicas of a key whose request names none."""
+    sites: tuple[Site, ...] = ()
+    """Empty if they are not known."""
 
     def __post_init__(self) -> None:
         count = len(self.owners)
@@ -66,13 +75,38 @@ class Ring:
 
     @cached_property
     def members(self) -> tuple[str, ...]:
-        """The nodes that own at least one partition, in order of name."""
-        return tuple(sorted(set(self.owners)))
+        """The nodes that store at least one partition, in order of name."""
+        return tuple(sorted({*self.owners, *chain.from_iterable(self.lists)}))
+
+    @cached_property
+    def replicas(self) -> int:
+        """How many copies a key really has: `n`, unless there are fewer members."""
+        return min(self.n, len(self.members))
+
+    @cached_property
+    def domains(self) -> Domains:
+        members = set(self.members)
+        return Domains((site for site in self.sites if site.node in members), self.n)
+
+    @cached_property
+    def preference_lists(self) -> Lists:
+        """The `n` owners of each partition."""
+        return tuple(self.partition_owners(p, self.n) for p in range(len(self.owners)))
+
+    def quorum(self, configured: int, n: int = 0) -> int:
+        """R or W: the `configured` one, or for 0 a majority of the replicas. `n` is that of a
+        request.
+
+        >>> ring = Ring(("a", "b", "c", "d"), n=4)
+        >>> ring.quorum(0), ring.quorum(2), ring.quorum(0, n=1)
+        (3, 2, 1)
+        """
+        return min(configured or self.replicas // 2 + 1, n or self.n)
 
     @cached_property
     def _walks(self) -> list[tuple[str, ...]]:
         """Cache: for each partition, the first nodes of a walk around the ring from it."""
-        return [()] * len(self.owners)
+        return list(self.lists) or [()] * len(self.owners)
 
     @cached_property
     def _partitions(self) -> dict[int, dict[str, tuple[int, ...]]]:
@@ -116,9 +150,10 @@ class Ring:
         return cached[:count]
 
     def _walk(self, partition: int) -> Iterator[str]:
-        """All members, in the order of a walk around the ring from `partition`."""
+        """All members, in the order of a walk around the ring from `partition`; its list first."""
         visited: set[str] = set()
-        for owner in chain(islice(self.owners, partition, None), islice(self.owners, partition)):
+        around = islice(self.owners, partition, None), islice(self.owners, partition)
+        for owner in chain(self.lists[partition] if self.lists else (), *around, self.members):
             if owner not in visited:
                 visited.add(owner)
                 yield owner
@@ -138,16 +173,37 @@ class Ring:
     def placements(self, key: str, n: int, up: Collection[str]) -> list[Placement]:
         """The `n` nodes that take part in a request while only the nodes in `up` answer.
 
-        Each owner that is down is replaced by a fallback, the next node around the ring that is up
-        (the paper's sloppy quorum, section 4.6). With too few nodes up the list is shorter.
+        Each owner that is down is replaced by a fallback (the paper's sloppy quorum, section 4.6).
+        With too few nodes up the list is shorter.
         """
         partition = self.partition_of(key)
-        owners = self.partition_owners(partition, n)
+        return self.with_fallbacks(partition, self.partition_owners(partition, n), up)
+
+    def with_fallbacks(
+        self, partition: int, owners: Sequence[str], up: Collection[str]
+    ) -> list[Placement]:
+        """`owners`, with a fallback for each one that is down: the next node around the ring that
+        is up, of those with the fewest other copies in their zone and on their host."""
         if all(map(up.__contains__, owners)):  # the usual case
             return list(map(Placement, owners))
-        fallbacks = (node for node in self._nodes_after(partition, n) if node in up)
-        placements = (
-            Placement(owner) if owner in up else Placement(next(fallbacks, ""), hint_for=owner)
-            for owner in owners
+        chosen = [owner for owner in owners if owner in up]
+        placements = []
+        for owner in owners:
+            if owner in up:
+                placements.append(Placement(owner))
+            elif fallback := self._fallback(partition, owners, chosen, up):
+                placements.append(Placement(fallback, hint_for=owner))
+                chosen.append(fallback)
+        return placements
+
+    def _fallback(
+        self, partition: int, owners: Sequence[str], chosen: Sequence[str], up: Collection[str]
+    ) -> str:
+        free = (
+            node
+            for node in self._nodes_after(partition, 0)
+            if node in up and node not in owners and node not in chosen
         )
-        return [placement for placement in placements if placement.node]
+        if not self.domains.matter:
+            return next(free, "")
+        return min(free, key=lambda node: self.domains.crowding(node, chosen), default="")

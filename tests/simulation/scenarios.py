@@ -26,7 +26,8 @@ from dynamo.simulation.workload import VirtualClient
 from dynamo.simulation.world import World
 from dynamo.values.cluster import Change, ChangeKind, Phase, RingState
 from dynamo.values.contexts import MARK
-from dynamo.values.ring import Ring, claim
+from dynamo.values.domains import Site
+from dynamo.values.rebalance import rebalance
 from dynamo.values.versions import NOTHING_SEEN, Context
 
 OPERATOR = "operator"
@@ -218,10 +219,10 @@ def anti_entropy() -> Stage:
 
 def join() -> Stage:
     stage = Stage(operator=True)
-    present = stage.table.owners
-    target = Ring(claim(["n1", "n2", "n3", "n4"], len(present), 3, present))
+    sites = [Site(name, name) for name in ("n1", "n2", "n3", "n4")]
+    target = rebalance(stage.table.reading.preference_lists, sites, 3)
     keys = (f"cart{number}" for number in range(1, 1000))
-    stage.key = next(key for key in keys if "n4" in target.preference_list(key, 3))
+    stage.key = next(key for key in keys if "n4" in target[stage.table.reading.partition_of(key)])
     stage.do(stage.put("n1", b"book"))
     stage.run(0.1)
     stage.send("n1", StageChange(1, Change(ChangeKind.JOIN, "n4", address="n4")))

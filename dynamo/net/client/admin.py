@@ -25,7 +25,7 @@ from dynamo.protocol.messages import (
     Request,
     StageChange,
 )
-from dynamo.values.cluster import Change, ClusterState, RingVersion, merge
+from dynamo.values.cluster import Change, ClusterState, Layout, RingVersion, merge
 
 GIVE_UP_S = 5.0
 """How long `give_up` retries. A node needs about this long for an attempt to repair the copy."""
@@ -96,10 +96,16 @@ def clear(report: ClusterReport, timeout_s: float = TIMEOUT_S) -> ClusterState:
     return _request(report, ClearPlan(REQUEST_ID), [], timeout_s)
 
 
-def commit(report: ClusterReport, rank: RingVersion, timeout_s: float = TIMEOUT_S) -> ClusterState:
-    """Carry out the plan if the ring still has version `rank`, else raise `RequestError`."""
+def commit(
+    report: ClusterReport,
+    rank: RingVersion,
+    timeout_s: float = TIMEOUT_S,
+    layout: Layout | None = None,
+) -> ClusterState:
+    """Carry out the plan, and the change to `layout`, if the ring still has version `rank`; else
+    raise `RequestError`."""
     leaving = [change.node for change in report.cluster.ring_state.staged]
-    return _request(report, CommitPlan(REQUEST_ID, rank), leaving, timeout_s)
+    return _request(report, CommitPlan(REQUEST_ID, rank, layout), leaving, timeout_s)
 
 
 def give_up(key: str, owners: Mapping[str, str], timeout_s: float = GIVE_UP_S) -> str:

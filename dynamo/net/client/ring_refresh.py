@@ -133,7 +133,7 @@ class RingRefresh:
     def _update(self, reply: GetRingReply) -> None:
         """Adopt the ring of a reply, unless it is older than the known one."""
         self.refused = None
-        ring = Ring(reply.owners, reply.epoch)
+        ring = reply.ring
         if self.known and ring.epoch < self.known[0].epoch:
             return
         changed = self._relink(reply.addresses) or self.known != (ring, reply.n)

@@ -16,11 +16,12 @@ from dynamo.disk.contract import CLUSTER, Disk, Write
 from dynamo.disk.engines import disk_class, engine_of
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import ConfigError, RequestError
+from dynamo.net.layout import first_state
 from dynamo.net.transport.link import SILENCE_S
 from dynamo.net.transport.probe import statuses_of
 from dynamo.net.transport.sockets import shared
 from dynamo.protocol.cluster.gossip import load
-from dynamo.values.cluster import ClusterState, initial_state
+from dynamo.values.cluster import ClusterState
 
 
 def check_address(config: ClusterConfig, name: str, disk: Disk) -> None:
@@ -82,7 +83,7 @@ def _detached(config: ClusterConfig, stored: ClusterState) -> ClusterState:
             "each member, also for those that you will not start"
         )
     if not stored.ring_state.ring_version.epoch:  # its nodes have never met
-        return initial_state(addresses, config.partitions, config.replicas)
+        return first_state(config)
     origin = repr((stored.ring_state.cluster_id, sorted(addresses.items())))
     cluster_id = hashlib.blake2b(origin.encode(), digest_size=8).hexdigest()
     return stored._replace(

@@ -220,7 +220,7 @@ def _changes(before: RingState, ring: RingState) -> str:
     """The changes from one ring state to the next, in words."""
     if ring.phase is not Phase.STABLE:
         return f"{ring.phase} for {ring.change}"
-    joined = sorted(set(ring.owners) - set(before.owners))
+    joined = sorted(set(ring.final.members) - set(before.writing[0].members))
     left = [name for name in before.members if name not in ring.members]
     changes: list[str] = []
     if before.ring_version.epoch:  # else this is the first ring state that the node receives

@@ -68,7 +68,8 @@ class Gossiper(Requester):
     `silent` node reports nothing about itself, because it can't store what it would report, so
     membership changes wait for it. A removed node that still has its old copies (`has_old_copies`)
     does not join again, because deleted keys would come back with them. `begin_fill` starts the
-    bootstrap of partitions; `filling` returns those that are still incomplete.
+    bootstrap of partitions, and `catch_up` that of complete ones; `filling` returns those that have
+    not ended.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class Gossiper(Requester):
         node: NodeContext,
         address: str,
         begin_fill: Callable[[Iterable[int]], None],
+        catch_up: Callable[[Iterable[int]], None],
         filling: Callable[[], Collection[int]],
         has_old_copies: Callable[[], bool],
         silent: bool = False,
@@ -84,6 +86,7 @@ class Gossiper(Requester):
         self._random = Random(node.incarnation)
         self._interval_s = node.settings.gossip_s or math.inf
         self._start_bootstrap = begin_fill
+        self._catch_up = catch_up
         self._bootstrapping = filling
         self._has_old_copies = has_old_copies
         self._silent = silent
@@ -251,7 +254,7 @@ class Gossiper(Requester):
             and mine.version >= self._own_entry.version
         ):
             self._own_entry = self._own_entry._replace(version=mine.version + 1)
-            self._start_bootstrap(_owned(merged.ring_state.writing, merged.ring_state.n, me))
+            self._start_bootstrap(_owned(merged.ring_state.writing, me))
         self._update(merged)
         if self._view.cluster != before:
             self._schedule_rumours(now)
@@ -352,6 +355,7 @@ class Gossiper(Requester):
         if self._bootstrapped_for != ring_state.ring_version and states.all_have_seen(cluster):
             self._bootstrapped_for = ring_state.ring_version
             self._start_bootstrap(_gained(ring_state, me))
+            self._catch_up(_to_catch_up(ring_state, me))
 
     def _is_ready(self, cluster: ClusterState) -> bool:
         """True if this node has all copies that it should store. It can't retract such a report."""
@@ -368,10 +372,11 @@ class Gossiper(Requester):
         return self._change(envelope, now, lambda known, me: changes.stage(known, change, me))
 
     def _on_commit(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        if envelope.message.rank != self._view.table.ring_version:  # type: ignore[union-attr]
+        plan: CommitPlan = envelope.message  # type: ignore[assignment]
+        if plan.rank != self._view.table.ring_version:
             detail = "the plan has changed since it was shown; see `dynamo plan`, then commit that"
             return envelope.refuse(ErrorReason.REQUEST, detail)
-        return self._change(envelope, now, changes.commit)
+        return self._change(envelope, now, lambda known, me: changes.commit(known, me, plan.layout))
 
     def depart(self, now: float) -> None:
         """Leave the cluster: this node was leaving, and is not needed any more."""
@@ -406,11 +411,20 @@ def load(staging: WriteBatch) -> ClusterState | None:
         return None
 
 
-def _owned(rings: Iterable[Ring], n: int, me: str) -> set[int]:
-    return {partition for ring in rings for partition in ring.held_by(me, n)}
+def _owned(rings: Iterable[Ring], me: str) -> set[int]:
+    return {partition for ring in rings for partition in ring.held_by(me, ring.n)}
 
 
 def _gained(ring_state: RingState, me: str) -> list[int]:
     """The partitions that `me` owns only after the change in progress."""
     before, after = ring_state.writing
-    return sorted(_owned([after], ring_state.n, me) - _owned([before], ring_state.n, me))
+    return sorted(_owned([after], me) - _owned([before], me))
+
+
+def _to_catch_up(ring_state: RingState, me: str) -> list[int]:
+    """The partitions that `me` keeps while their lists get shorter. A read quorum of the new owners
+    may then lack a write that a quorum of the old ones has."""
+    before, after = ring_state.writing
+    if after.replicas >= before.replicas:
+        return []
+    return sorted(_owned([after], me) & _owned([before], me))

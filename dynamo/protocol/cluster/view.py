@@ -11,7 +11,8 @@ class View:
     """The cluster as the node `me` sees it. Components keep the same `View`, which is updated.
 
     While partitions move there are two rings (see `dynamo.values.cluster`): reads use one of them,
-    writes need a quorum in each.
+    writes need a quorum in each. They may differ in their number of replicas; an `n` of 0 stands
+    for that of each ring.
     """
 
     def __init__(self, me: str, cluster: ClusterState) -> None:
@@ -48,7 +49,7 @@ class View:
         self.members: Collection[str] = dict.fromkeys(ring_state.live).keys()
         """The live members in order of name, with fast `in`. This node is among them, unless it has
         not joined yet or has left."""
-        held = (ring.held_by(self.me, ring_state.n) for ring in self.rings)
+        held = (ring.held_by(self.me, ring.n) for ring in self.rings)
         self.local_partitions: tuple[int, ...] = tuple(sorted({*chain.from_iterable(held)}))
         """The partitions that this node should store, now or after the change in progress."""
 
@@ -57,19 +58,18 @@ class View:
 
     def replicas(self, partition: int) -> tuple[str, ...]:
         """The nodes that should store a partition, now or after the change in progress."""
-        n = self.table.n
-        lists = (ring.partition_owners(partition, n) for ring in self.rings)
+        lists = (ring.partition_owners(partition, ring.n) for ring in self.rings)
         return tuple(dict.fromkeys(node for owners in lists for node in owners))
 
-    def write_preference_lists(self, key: str, n: int) -> tuple[tuple[str, ...], ...]:
+    def write_preference_lists(self, key: str, n: int = 0) -> tuple[tuple[str, ...], ...]:
         """The preference lists of `key`; a write needs a quorum in each."""
-        return tuple([ring.preference_list(key, n) for ring in self.rings])
+        return tuple([ring.preference_list(key, n or ring.n) for ring in self.rings])
 
     def representatives(self, keys: Iterable[str], n: int) -> tuple[str, ...]:
-        """One key for each set of owners among `keys`."""
+        """One key for each set of owners among `keys`; with two rings, for each pair of sets."""
         by_partition = {self.partition_of(key): key for key in keys}
         by_owners = {
-            frozenset(chain.from_iterable(self.write_preference_lists(key, n))): key
+            tuple(map(frozenset, self.write_preference_lists(key, n))): key
             for key in by_partition.values()
         }
         return tuple(by_owners.values())
@@ -77,17 +77,9 @@ class View:
     def placements(self, key: str, n: int, up: Collection[str]) -> list[Placement]:
         """The nodes that take part in a write while only those in `up` answer.
 
-        Each owner that is down is replaced by a fallback, the next node around the ring that is up
-        (the Dynamo paper, section 4.6).
+        Each owner that is down is replaced by a fallback: see `Ring.with_fallbacks`.
         """
         if len(self.rings) == 1:
-            return self.ring.placements(key, n, up)
-        owners = list(
-            dict.fromkeys(node for owners in self.write_preference_lists(key, n) for node in owners)
-        )
-        fallbacks = (node for node in self.ring.walk(key) if node in up and node not in owners)
-        placements = (
-            Placement(owner) if owner in up else Placement(next(fallbacks, ""), hint_for=owner)
-            for owner in owners
-        )
-        return [placement for placement in placements if placement.node]
+            return self.ring.placements(key, n or self.ring.n, up)
+        owners = dict.fromkeys(chain.from_iterable(self.write_preference_lists(key, n)))
+        return self.ring.with_fallbacks(self.partition_of(key), tuple(owners), up)

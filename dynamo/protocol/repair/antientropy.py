@@ -65,10 +65,17 @@ class AntiEntropy(Requester):
 
     def start_bootstrap(self, partitions: Iterable[int]) -> None:
         """Copy these partitions from their other owners, because this node may lack any key."""
-        partitions = list(partitions)
-        if not partitions:
-            return
-        self._bootstrap.start(partitions)
+        if partitions := list(partitions):
+            self._bootstrap.start(partitions)
+            self._compare_anew()
+
+    def catch_up(self, partitions: Iterable[int]) -> None:
+        """The same for partitions that go on serving reads."""
+        if partitions := list(partitions):
+            self._bootstrap.catch_up(partitions)
+            self._compare_anew()
+
+    def _compare_anew(self) -> None:
         if self._exchange is not None:  # what it has compared is outdated
             self._exchange.fail("a bootstrap has begun")
             self._exchange.compared.clear()
@@ -162,7 +169,7 @@ class AntiEntropy(Requester):
         return [
             partition
             for partition in self._shared.get(peer, ())
-            if not bootstrap.is_complete(partition) and peer not in bootstrap.synced_with(partition)
+            if partition in bootstrap.pending and peer not in bootstrap.synced_with(partition)
         ]
 
     def _wait_s(self, peer: str) -> float:
@@ -230,10 +237,10 @@ class AntiEntropy(Requester):
     def _finish_bootstraps(self) -> None:
         for partition in list(self._bootstrap.pending):
             view = self._view
-            owners = view.ring.partition_owners(partition, view.table.n)
+            owners = view.ring.partition_owners(partition, view.ring.n)
             # A removed member can't be a source; writes that only it had have been given up.
             sources = [owner for owner in owners if owner != view.me and owner in view.members]
-            self._bootstrap.finish_if_complete(partition, sources, view.table.n)
+            self._bootstrap.finish_if_complete(partition, sources, len(owners))
 
     # Status --------------------------------------------------------------------------------------
 

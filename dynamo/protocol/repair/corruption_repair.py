@@ -149,10 +149,10 @@ class CorruptionRepair(Requester):
 
     def _begin(self, key: str, now: float) -> Iterable[Envelope]:
         view = self._view
-        owners = view.ring.partition_owners(view.partition_of(key), view.table.n)
+        owners = view.ring.partition_owners(view.partition_of(key), view.ring.n)
         # A removed member does not reply; writes that only it had have been given up.
         others = [owner for owner in owners if owner != view.me and owner in view.members]
-        needed = min(len(others), view.table.n - self._settings.w + 1)
+        needed = min(len(others), len(owners) - self._settings.write_quorum(len(owners)) + 1)
         id = self._next_id()
         repair = self._in_progress[id] = _Repair(view.me, id, key, others, needed, now)
         self._waits_for[key] = "the other replicas to answer"

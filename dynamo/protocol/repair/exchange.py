@@ -271,9 +271,7 @@ class Exchange:
     def _max_age_s(self, now: float) -> float:
         """Maximum age of the trees. Those of a bootstrap must be newer than its start."""
         bootstrap = self._local.bootstrap
-        began = [
-            bootstrap.began_at(p, now) for p in self._uncompared if not bootstrap.is_complete(p)
-        ]
+        began = [bootstrap.began_at(p, now) for p in self._uncompared if p in bootstrap.pending]
         oldest = max([self._trees_from, *began])
         return min(self._local.settings.anti_entropy_s, now - oldest)
 

@@ -9,7 +9,7 @@ An ephemeral put is refused if the key has persistent data. A blind one checks t
 one with a context reads a quorum, because it must know what it replaces.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 import msgspec
 
@@ -40,17 +40,13 @@ class PendingConditionalPut(PendingRead):
     """A conditional put whose coordinator has a replica: read `r` copies, check the condition, then
     write.
 
-    `put` makes the ordinary put that does the write. Before that the request in the context gets a
-    causal context that covers what was read.
+    An ordinary put does the write, with a causal context that covers what was read.
     """
 
-    def __init__(
-        self, ctx: RequestContext, n: int, r: int, put: Callable[[RequestContext], PendingPut]
-    ) -> None:
+    def __init__(self, ctx: RequestContext, n: int, r: int) -> None:
         self._request: Put = ctx.request.message  # type: ignore[assignment]
         (self._item,) = self._request.items
         super().__init__(ctx, [self._item.key], n, r)
-        self._make_put = put
 
     @property
     def held_bytes(self) -> int:
@@ -90,7 +86,7 @@ class PendingConditionalPut(PendingRead):
             item = msgspec.structs.replace(item, context=context)
             request = msgspec.structs.replace(request, items=(item,))
         self._ctx.request = msgspec.structs.replace(self._ctx.request, message=request)
-        self.successor = self._make_put(self._ctx)
+        self.successor = PendingPut(self._ctx)
         return self.successor.start(now)
 
     def _refusal(self, current: Siblings) -> ErrorReply | None:

@@ -77,8 +77,18 @@ class Coordinator(Requester):
         """The ring state has changed: pending requests use the new one."""
         sent: list[Envelope] = []
         for id, pending in list(self._pending.items()):
-            sent += self._track(id, pending, pending.wake_at, pending.on_ring_change(now))
+            if pending.is_outdated:
+                sent += self._begin_again(id, pending, now)
+            else:
+                sent += self._track(id, pending, pending.wake_at, pending.on_ring_change(now))
         return sent
+
+    def _begin_again(self, id: int, pending: PendingRequest, now: float) -> Iterable[Envelope]:
+        """Handle a request anew, with another id, so that no earlier reply counts."""
+        pending.wake_at = None
+        self._track(id, pending, None, [])
+        request = pending.remaining_request(now)
+        return self.handlers[type(request.message)](request, now)
 
     def on_repaired(self, key: str) -> None:
         """A corrupt local copy was replaced by those of other owners."""
@@ -88,31 +98,27 @@ class Coordinator(Requester):
 
     def _on_put(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         put: Put = envelope.message  # type: ignore[assignment]
-        n = put.n or self._view.table.n
-        w = put.w or min(self._settings.w, n)
+        ring = self._view.ring
+        n, w = put.n or ring.n, put.w or ring.quorum(self._settings.w, put.n)
         reads_first = needs_read(put)
-        if len(put.items) != 1 and (refusal := self._refuse_puts(put, n, reads_first)):
+        if len(put.items) != 1 and (refusal := self._refuse_puts(put, reads_first)):
             return envelope.refuse(*refusal)
 
-        def plain(ctx: RequestContext) -> PendingPut:
-            return PendingPut(ctx, n, w)
-
         def conditional(ctx: RequestContext) -> PendingRequest:
-            r = min(self._settings.r, n)
-            return PendingConditionalPut(ctx, n, r, plain)
+            return PendingConditionalPut(ctx, n, ring.quorum(self._settings.r, n))
 
-        coordinate = conditional if reads_first else plain
+        coordinate = conditional if reads_first else PendingPut
         return self._coordinate(envelope, ("w", w, n), coordinate, now)
 
     def _on_get(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         get: Get = envelope.message  # type: ignore[assignment]
-        n = get.n or self._view.table.n
-        r = get.r or min(self._settings.r, n)
+        ring = self._view.ring
+        n, r = get.n or ring.n, get.r or ring.quorum(self._settings.r, get.n)
         if len(get.keys) != 1 and (refusal := self._refuse_gets(get.keys)):
             return envelope.refuse(ErrorReason.REQUEST, refusal)
         return self._coordinate(envelope, ("r", r, n), lambda ctx: PendingGet(ctx, n, r), now)
 
-    def _refuse_puts(self, put: Put, n: int, only_one: bool) -> tuple[ErrorReason, str] | None:
+    def _refuse_puts(self, put: Put, only_one: bool) -> tuple[ErrorReason, str] | None:
         """Why this put can't have several keys, or None. If their owners differ, the client uses
         another ring state; it then sends each key alone."""
         count = len(put.items)
@@ -120,7 +126,7 @@ class Coordinator(Requester):
             return ErrorReason.REQUEST, f"a put with a condition takes one key, not {count:,}"
         if not count:
             return ErrorReason.REQUEST, "a put must have a key"
-        groups = len(self._view.representatives(put.keys, n))
+        groups = len(self._view.representatives(put.keys, put.n))
         if groups == 1:
             return None
         detail = f"these {count:,} have {groups} different sets of owners"
@@ -185,20 +191,20 @@ class Coordinator(Requester):
         if not 1 <= wanted.limit <= PAGE_LIMIT:
             detail = f"a page holds 1 to {PAGE_LIMIT} keys, not {wanted.limit}"
             return envelope.refuse(ErrorReason.REQUEST, detail)
-        n = wanted.n or self._view.table.n
-        r = wanted.r or min(self._settings.r, n)
-        if not 1 <= r <= min(n, len(self._view.ring.members)):
+        ring = self._view.ring
+        n, r = wanted.n or ring.n, wanted.r or ring.quorum(self._settings.r, wanted.n)
+        if not 1 <= r <= min(n, len(ring.members)):
             return envelope.refuse(ErrorReason.REQUEST, self._unmet("r", r, n))
         ctx = self._request_context(envelope, wanted.timeout_s, now)
         if ctx.me not in self._view.members:  # its ring state is not updated any more
             return self._forward(ctx, self._view.members, ErrorReason.BOOTSTRAPPING, "", now)
-        return self._begin(ctx, PendingListing(ctx), now)
+        return self._begin(ctx, PendingListing(ctx, n, r), now)
 
     def _on_ring(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         ring, settings = self._view.ring, self._settings
-        numbers = (self._view.table.n, settings.r, settings.w, settings.timeout_s)
+        numbers = (ring.n, ring.quorum(settings.r), ring.quorum(settings.w), settings.timeout_s)
         done = GetRingReply(
-            envelope.message.id, ring.owners, ring.epoch, self._view.addresses, *numbers
+            envelope.message.id, ring.owners, ring.epoch, self._view.addresses, *numbers, ring.lists
         )
         return [envelope.reply(done)]
 

@@ -18,7 +18,12 @@ class PendingRead(PendingRequest):
         super().__init__(ctx)
         self._keys = keys
         self._n = n
+        self._replicas = ctx.view.ring.replicas
         self._reads = ReplicaReads(ctx.me, ctx.id, keys, self._owners, r)
+
+    @property
+    def is_outdated(self) -> bool:
+        return self._replicas != self._view.ring.replicas and not self._reads.enough
 
     @property
     def _owners(self) -> tuple[str, ...]:

@@ -23,14 +23,19 @@ class PendingListing(PendingRequest):
     count.
     """
 
-    def __init__(self, ctx: RequestContext) -> None:
+    def __init__(self, ctx: RequestContext, n: int, r: int) -> None:
         super().__init__(ctx)
         self._list: ListKeys = ctx.request.message  # type: ignore[assignment]
-        self._n = self._list.n or ctx.view.table.n
-        self._r = self._list.r or min(ctx.settings.r, self._n)
+        self._n = n
+        self._r = r
+        self._replicas = ctx.view.ring.replicas
         self._pages: dict[str, ListCopiesReply] = {}
         """The last page of each member. Members that are bootstrapping partitions are asked
         again."""
+
+    @property
+    def is_outdated(self) -> bool:
+        return self._replicas != self._view.ring.replicas
 
     def start(self, now: float) -> Iterable[Envelope]:
         return self._continue(now)

@@ -100,6 +100,18 @@ class PendingRequest:
         """Size of the values that the request keeps in memory."""
         return self._put_bytes
 
+    @property
+    def is_outdated(self) -> bool:
+        """True if the request must begin again, because its read quorum is that of another number
+        of replicas."""
+        return False
+
+    def remaining_request(self, now: float) -> Envelope:
+        """The client's request, with the time that is left."""
+        request, timeout_s = self._ctx.request, max(self._ctx.deadline - now, 1e-3)
+        message = msgspec.structs.replace(request.message, timeout_s=timeout_s)
+        return msgspec.structs.replace(request, message=message)
+
     def start(self, now: float) -> Iterable[Envelope]:
         raise NotImplementedError
 

@@ -24,7 +24,7 @@ from dynamo.protocol.requests.pending import (
     is_corrupt,
     is_read_only,
 )
-from dynamo.protocol.requests.quorum import WriteQuorum
+from dynamo.protocol.requests.quorum import Owners, WriteQuorum
 from dynamo.values.ring import Placement
 from dynamo.values.versions import Siblings, is_ephemeral
 
@@ -32,21 +32,21 @@ from dynamo.values.versions import Siblings, is_ephemeral
 class PendingPut(PendingRequest):
     """A put whose coordinator has a replica of the key.
 
-    If an owner is down, the next node on the ring stores the copy with a hint (a fallback). After
+    If an owner is down, another node on the ring stores the copy with a hint (a fallback). After
     the reply the put stays pending until every owner that is up has its copy, and each other one a
     hint: an owner may fail with the copy in flight.
 
     A node with a read-only disk counts as down for this put, though it answers.
     """
 
-    def __init__(self, ctx: RequestContext, n: int, w: int) -> None:
+    def __init__(self, ctx: RequestContext) -> None:
         super().__init__(ctx)
         self._put: Put = ctx.request.message  # type: ignore[assignment]
-        self._n = n
+        self._n = self._put.n
         self._keys: tuple[str, ...] = (self._put.key,)
         """One key for each set of owners. All keys have the same owners when the put begins, but
         the ring may change."""
-        self._quorum = WriteQuorum(self._preference_lists(), w)
+        self._quorum = WriteQuorum(self._preference_lists())
         self._asked: dict[tuple[str, str], None] = {}
         """(node, hint_for) for each copy that was sent; `hint_for` is "" if the node is an
         owner."""
@@ -60,9 +60,14 @@ class PendingPut(PendingRequest):
         self._overtakers: list[Overtaker] = []
         self._rejected: tuple[str, ...] = ()
 
-    def _preference_lists(self) -> list[tuple[str, ...]]:
-        lists = [self._view.write_preference_lists(key, self._n) for key in self._keys]
-        return [owners for of_key in lists for owners in of_key]
+    def _preference_lists(self) -> list[Owners]:
+        lists = []
+        for ring in self._view.rings:
+            needed = self._put.w or ring.quorum(self._ctx.settings.w, self._n)
+            for key in self._keys:
+                nodes = ring.preference_list(key, self._n or ring.n)
+                lists.append(Owners(nodes, min(needed, len(nodes)), ring.domains))
+        return lists
 
     def _placements(self, up: Collection[str]) -> list[Placement]:
         """The nodes that store the copies while only those in `up` answer."""
@@ -78,9 +83,10 @@ class PendingPut(PendingRequest):
 
     def start(self, now: float) -> Iterable[Envelope]:
         if self._cannot_reach(now):
+            needed = self._quorum.shortfall(self._writable)[0]
             silent = tuple(owner for owner in self._quorum.silent if owner != self._ctx.me)
             return self._end(
-                self._ctx.quorum_failed(self._quorum.needed, (), silent, now, "nothing was written")
+                self._ctx.quorum_failed(needed, (), silent, now, "nothing was written")
             )
         try:
             refusal = self._write()
@@ -161,12 +167,11 @@ class PendingPut(PendingRequest):
         if not down and not self._refusals:
             return False
         places = self._placements(up - self._refusals.keys())
-        left = {place.node for place in places}.union(quorum.answered)
-        return self._ctx.cannot_reach(quorum.needed - len(left), down, now)
+        return self._ctx.cannot_reach(quorum.missing(places), down, now)
 
     def _quorum_failed(self, now: float) -> Envelope:
         quorum, why = self._quorum, "; ".join(self._refusals.values())
-        return self._ctx.quorum_failed(quorum.needed, *quorum.shortfall(self._writable), now, why)
+        return self._ctx.quorum_failed(*quorum.shortfall(self._writable), now, why)
 
     def on_wake(self, now: float) -> Iterable[Envelope]:
         quorum = self._quorum

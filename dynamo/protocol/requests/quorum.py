@@ -1,50 +1,62 @@
 """Quorums of writes and reads: accumulators of replies.
 
 A write quorum counts owners only, as long as enough of them are up. Otherwise it also counts
-fallbacks (a sloppy quorum; the Dynamo paper, section 4.6). A read quorum always counts owners only:
-a fallback has no writes from before the owner went down, so its answer could hide an acknowledged
-one.
+fallbacks (a sloppy quorum; the Dynamo paper, section 4.6), but only those that leave the copies as
+well spread as on owners: otherwise one host could take all copies of a write with it.
+
+A read quorum always counts owners only: a fallback has no writes from before the owner went down,
+so its answer could hide an acknowledged one.
 """
 
 from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
 
 from dynamo.protocol.messages import Envelope, FetchCopies, FetchCopiesReply
 from dynamo.protocol.requests.pending import is_corrupt
+from dynamo.values.domains import UNKNOWN, Domains
+from dynamo.values.ring import Placement
 from dynamo.values.versions import Siblings, reconcile, values_bytes
 
 Copies = tuple[Siblings, ...]
 """One replica's copies of the first keys of a batch."""
 
 
+class Owners(NamedTuple):
+    """A preference list, how many of its nodes a write needs, and the domains of its ring."""
+
+    nodes: Sequence[str]
+    needed: int
+    domains: Domains = UNKNOWN
+
+
 class WriteQuorum:
-    """Counts the nodes that have stored a write. It needs `needed` of each preference list.
+    """Counts the nodes that have stored a write. It needs a quorum of each preference list.
 
     There is one list, or two while partitions move to other nodes.
 
-    >>> quorum = WriteQuorum([["a", "b", "c"]], needed=2)
+    >>> quorum = WriteQuorum([Owners(["a", "b", "c"], needed=2)])
     >>> quorum.add("a"), quorum.add("a"), quorum.enough(up=["a", "b", "c"])
     (None, None, False)
     >>> quorum.add("c"); quorum.enough(up=["a", "b", "c"]), quorum.answered, quorum.silent
     (True, ('a', 'c'), ('b',))
-    >>> alone = WriteQuorum([["a", "b", "c"]], needed=2)
+    >>> alone = WriteQuorum([Owners(["a", "b", "c"], needed=2)])
     >>> alone.add("a"); alone.add("d", hint_for="b")
     >>> alone.enough(up=["a", "c", "d"]), alone.enough(up=["a", "d"])
     (False, True)
     """
 
-    def __init__(self, lists: Sequence[Sequence[str]], needed: int) -> None:
-        self.needed = needed
+    def __init__(self, lists: Sequence[Owners]) -> None:
         self._stored: set[str] = set()
         self._fallbacks: dict[str, str] = {}
         self.set_owners(lists)
 
-    def set_owners(self, lists: Sequence[Sequence[str]]) -> None:
+    def set_owners(self, lists: Sequence[Owners]) -> None:
         """Replace the preference lists. Earlier acknowledgements still count."""
         self._lists = lists
         if len(lists) == 1:
-            self._owners = tuple(lists[0])
+            self._owners = tuple(lists[0].nodes)
         else:
-            self._owners = tuple(dict.fromkeys(owner for owners in lists for owner in owners))
+            self._owners = tuple(dict.fromkeys(node for owners in lists for node in owners.nodes))
 
     def add(self, node: str, hint_for: str = "") -> None:
         """Count an acknowledgement of `node`: as an owner, or as the fallback for `hint_for`.
@@ -71,27 +83,37 @@ class WriteQuorum:
         """True if the write can be acknowledged, given the nodes that are `up`."""
         return all(self._enough_of(owners, up) for owners in self._lists)
 
-    def shortfall(self, up: Collection[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """The counted nodes and the silent owners of the preference list that lacks a quorum."""
-        owners = next((o for o in self._lists if not self._enough_of(o, up)), self._owners)
-        silent = tuple([node for node in owners if node not in self._stored])
-        return tuple(dict.fromkeys(self._counted(owners, up))), silent
+    def missing(self, places: Collection[Placement]) -> int:
+        """How many nodes the quorum would still lack if all of `places` stored the write."""
+        stored = self._stored.union(place.node for place in places if not place.hint_for)
+        fallbacks = [*self._fallbacks.values(), *(place.node for place in places if place.hint_for)]
+        return max(
+            needed - len(domains.extended(filter(stored.__contains__, nodes), fallbacks))
+            for nodes, needed, domains in self._lists
+        )
 
-    def _enough_of(self, owners: Sequence[str], up: Collection[str]) -> bool:
-        needed = min(self.needed, len(owners))
-        stored = len([node for node in owners if node in self._stored])
-        if stored >= needed or not self._fallbacks:
-            return stored >= needed
-        return len(self._counted(owners, up)) >= needed
+    def shortfall(self, up: Collection[str]) -> tuple[int, tuple[str, ...], tuple[str, ...]]:
+        """Of the preference list that lacks a quorum: how many nodes it needs, the counted ones,
+        and the silent owners."""
+        owners = next((o for o in self._lists if not self._enough_of(o, up)), self._lists[0])
+        silent = tuple([node for node in owners.nodes if node not in self._stored])
+        return owners.needed, tuple(self._counted(owners, up)), silent
 
-    def _counted(self, owners: Sequence[str], up: Collection[str]) -> list[str]:
+    def _enough_of(self, owners: Owners, up: Collection[str]) -> bool:
+        stored = len([node for node in owners.nodes if node in self._stored])
+        if stored >= owners.needed or not self._fallbacks:
+            return stored >= owners.needed
+        return len(self._counted(owners, up)) >= owners.needed
+
+    def _counted(self, owners: Owners, up: Collection[str]) -> list[str]:
         """The owners that have stored the write, and also the fallbacks if too few owners are
         up."""
-        stored = [node for node in owners if node in self._stored]
-        silent = [node for node in owners if node not in self._stored]
-        if len(stored) + sum(node in up for node in silent) >= min(self.needed, len(owners)):
+        stored = [node for node in owners.nodes if node in self._stored]
+        silent = [node for node in owners.nodes if node not in self._stored]
+        if len(stored) + sum(node in up for node in silent) >= owners.needed:
             return stored
-        return stored + [self._fallbacks[node] for node in silent if node in self._fallbacks]
+        fallbacks = [self._fallbacks[node] for node in silent if node in self._fallbacks]
+        return owners.domains.extended(stored, fallbacks)
 
 
 class ReadQuorum:

@@ -286,11 +286,8 @@ def test_the_numbers_of_the_cluster_hold_and_a_difference_is_told(restarting: Gr
     restarting.path.write_text(text.replace("[cluster]", "[cluster]\nreplicas = 2"))
     restarting.signal("n3", signal.SIGTERM)
     restarting.up()
-    expected = (
-        "replicas is 2 in n3's configuration, and 3 in the cluster; the cluster's value is used"
-    )
-    assert f"warning: {expected}" in restarting.call("status").stdout
-    assert f"n3: {expected}" in restarting.log("n3")
+    expected = "warning: replicas is 3 in the cluster, but cluster.ini says 2; see `dynamo plan`"
+    assert expected in restarting.call("status").stdout
     assert restarting.found("ring")["replicas"] == 3
     n3 = {"n3": restarting.config.node_addresses["n3"]}
     put = Put(inspect.REQUEST_ID, (Item("by n3", b""),), 1.0, w=3)

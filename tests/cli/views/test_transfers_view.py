@@ -1,10 +1,12 @@
 """What `dynamo transfers` and `dynamo plan` say of states that are given."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from dynamo.cli.store.planning import Plan
 from dynamo.cli.views import plan_view, transfers_view
 from dynamo.config import ClusterConfig
 from dynamo.net.client.admin import ClusterReport
@@ -122,25 +124,27 @@ def test_a_member_that_leaves_may_be_stopped_when_it_is_none_any_more() -> None:
     assert "n2 is not a member and may be stopped now" in told["summary"]
 
 
-@pytest.mark.parametrize("hosts", [("10.0.0.1", True), ("10.0.0.9", False)])
-def test_a_plan_warns_of_two_replicas_on_one_host(
-    hosts: tuple[str, bool], config: ClusterConfig
-) -> None:
-    host, warned = hosts
+def planned(cluster, statuses, config):
+    return plan_view.describe(Plan("1.1-n1", [], None), cluster, statuses, config)
+
+
+def test_a_plan_puts_no_two_replicas_on_one_host(config: ClusterConfig) -> None:
     cluster = initial_state({f"n{k}": f"10.0.0.{k}:7400" for k in range(1, 5)}, 8, 2)
     cluster = advance(seen_by(cluster, "n1", "n2", "n3", "n4"))
-    cluster = stage(cluster, Change(ChangeKind.JOIN, "n5", address=f"{host}:7500"), "n1")
+    cluster = stage(cluster, Change(ChangeKind.JOIN, "n5", address="10.0.0.1:7500"), "n1")
     statuses = {name: {**STATUS, "members": {}} for name in (*cluster.members, "n5")}
-    plan = plan_view.describe(cluster, statuses, config)
-    assert any("two or more replicas on one host" in line for line in plan["warnings"]) is warned
+    plan = planned(cluster, statuses, config)
+    assert plan["tolerance"].startswith("any one host may be lost without losing data")
+    assert plan["warnings"] == []
 
 
 def test_a_plan_warns_of_quorums_that_can_not_be_met(config: ClusterConfig) -> None:
+    config = replace(config, given=frozenset({"read_quorum"}))
     cluster = initial_state({f"n{k}": f"10.0.0.{k}:7400" for k in (1, 2)}, 8, 3)
     cluster = advance(seen_by(cluster, "n1", "n2"))
     cluster = stage(cluster, Change(ChangeKind.LEAVE, "n2"), "n1")
     statuses = {name: {**STATUS, "members": {}} for name in cluster.members}
-    warnings = "\n".join(plan_view.describe(cluster, statuses, config)["warnings"])
+    warnings = "\n".join(planned(cluster, statuses, config)["warnings"])
     assert "every key has 1 replica, not 3: only 1 member owns partitions" in warnings
     assert "gets will fail: R=2 can't be met by 1 members" in warnings
 
@@ -150,7 +154,7 @@ def test_bytes_are_those_of_the_partitions_that_a_node_gets(config: ClusterConfi
     sizes = [1000 * (partition + 1) for partition in range(8)]
     known = {"disk": {"partition_bytes": sizes, "used_bytes": sum(sizes)}}
     statuses: dict[str, Any] = {name: {**known, "members": {}} for name in NAMES}
-    plan = plan_view.describe(cluster, statuses, config)
+    plan = planned(cluster, statuses, config)
     taken = [move["partition"] for move in plan["moves"] if "n4" in move["takers"]]
     assert len(taken) == 6
     assert plan["bytes"] == sum(sizes[partition] for partition in taken)

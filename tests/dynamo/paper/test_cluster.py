@@ -7,8 +7,10 @@ from dynamo.protocol.messages import CommitPlan, Gossip, Pong, RequestLost, Stag
 from dynamo.values.changes import commit, stage
 from dynamo.values.claim import claim
 from dynamo.values.cluster import Change, ChangeKind, Phase, initial_state, merge
+from dynamo.values.domains import Site
 from dynamo.values.hashtree import HashTree, differing_children
-from dynamo.values.moves import moves, warnings
+from dynamo.values.moves import moves
+from dynamo.values.rebalance import rebalance
 from dynamo.values.ring import Ring
 from tests.dynamo.protocol.bench import SETTINGS, Bench, cluster_of, key_owned_by, ring_of
 from tests.dynamo.protocol.benches import COMPARING, Benches, version
@@ -157,9 +159,8 @@ def test_who_is_down_is_asked_now_and_then_and_found_again() -> None:
 
 def test_a_new_node_is_given_its_ranges_by_those_who_held_them() -> None:
     """4.9: existing nodes hand over keys of which they are no longer in charge, and no others."""
-    before = Ring(claim(["n1", "n2", "n3", "n4"], 64, 3))
-    after = Ring(claim(["n1", "n2", "n3", "n4", "n5"], 64, 3, present=before.owners), epoch=2)
-    found_moves = moves(before, after, 3)
+    cluster = cluster_of(Ring(claim(["n1", "n2", "n3", "n4"], 64, 3)))
+    found_moves = moves(*commit(stage(cluster, JOIN, "n1"), "n1").ring_state.writing)
     assert {taker for move in found_moves for taker in move.takers} == {"n5"}
     assert all(set(move.givers) <= {"n1", "n2", "n3", "n4"} for move in found_moves)
 
@@ -197,18 +198,17 @@ def test_the_hash_space_is_cut_into_equal_partitions() -> None:
 def test_each_of_s_nodes_owns_q_over_s_partitions_whoever_comes_and_goes() -> None:
     """6.2, strategy 3: a node that leaves gives its partitions to the others, one that joins takes
     from them, so that each has Q/S."""
-    owners = claim(["n1", "n2", "n3", "n4"], 64, 3)
+    lists = Ring(claim(["n1", "n2", "n3", "n4"], 64, 3)).preference_lists
     for members in (["n1", "n2", "n3"], ["n1", "n2", "n3", "n5", "n6"]):
-        owners = claim(members, 64, 3, present=owners)
-        shares = Counter(owners)
+        lists = rebalance(lists, [Site(name, name) for name in members], 3)
+        shares = Counter(nodes[0] for nodes in lists)
         assert sorted(shares) == members
         assert max(shares.values()) - min(shares.values()) <= 1
 
 
-def test_replicas_on_one_host_are_warned_of() -> None:
-    """4.6: a preference list spans several data centres. Here a plan warns where two replicas would
-    be on one host, and leaves it to who made the plan."""
-    ring = Ring(claim(["n1", "n2", "n3", "n4"], 8, 3))
-    one_host = {"n1": "a", "n2": "a", "n3": "b", "n4": "c"}
-    assert warnings(ring, 3, one_host)
-    assert warnings(ring, 3, {name: name for name in one_host}) == []
+def test_a_preference_list_spans_several_data_centres() -> None:
+    """4.6: so the loss of a whole data centre loses no data."""
+    sites = [Site(f"n{number}", f"h{number}", zone) for number, zone in enumerate("aaabbc")]
+    zones = {site.node: site.zone for site in sites}
+    ring = initial_state({site.node: site.host for site in sites}, 8, 3, sites).ring_state.reading
+    assert all({zones[node] for node in nodes} == {*"abc"} for nodes in ring.preference_lists)

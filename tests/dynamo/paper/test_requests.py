@@ -24,7 +24,7 @@ from dynamo.protocol.messages import (
     StoreCopies,
     StoreCopiesReply,
 )
-from dynamo.protocol.requests.quorum import ReadQuorum, WriteQuorum
+from dynamo.protocol.requests.quorum import Owners, ReadQuorum, WriteQuorum
 from dynamo.values.ring import Placement, Ring
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, reconcile, update
 from tests.dynamo.protocol.bench import Bench, key_owned_by, receivers, ring_of
@@ -161,7 +161,7 @@ def test_a_write_goes_on_though_owners_are_down() -> None:
     Here they do so only where too few owners are left to be waited for: a get that follows could
     otherwise miss a write though all of its owners are alive.
     """
-    quorum = WriteQuorum([["n1", "n2", "n3"]], needed=2)
+    quorum = WriteQuorum([Owners(["n1", "n2", "n3"], needed=2)])
     quorum.add("n1")
     quorum.add("n4", hint_for="n2")
     assert not quorum.enough(up=["n1", "n3", "n4"])

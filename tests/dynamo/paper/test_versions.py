@@ -6,6 +6,8 @@ from dynamo.protocol.messages import Item, Put, PutReply, StoreCopies, StoreCopi
 from dynamo.store import MemoryStore
 from dynamo.values.claim import claim
 from dynamo.values.cluster import initial_state
+from dynamo.values.domains import Site
+from dynamo.values.rebalance import rebalance
 from dynamo.values.ring import Ring
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, Dot, join, reconcile, seen, update
 from tests.dynamo.protocol.bench import Bench, key_owned_by, receivers, ring_of
@@ -66,11 +68,16 @@ def test_the_hash_of_a_key_decides_who_holds_it() -> None:
 # 4.2 Partitioning --------------------------------------------------------------------------------
 
 
+def takers_of_change(members: list[str]) -> set[str]:
+    """The nodes that get copies when five members become these."""
+    before = Ring(claim(FIVE, 64, 3)).preference_lists
+    after = rebalance(before, [Site(name, name) for name in members], 3)
+    return {node for old, new in zip(before, after) for node in new if node not in old}
+
+
 def test_a_node_that_joins_changes_nothing_between_the_others() -> None:
     """4.2: arrival of a node concerns those it takes from; the others keep what they have."""
-    before = claim(FIVE, 64, 3)
-    after = claim([*FIVE, "n6"], 64, 3, present=before)
-    assert {new for old, new in zip(before, after) if old != new} == {"n6"}
+    assert takers_of_change([*FIVE, "n6"]) == {"n6"}
 
 
 def test_a_node_has_many_places_on_the_ring() -> None:
@@ -81,17 +88,14 @@ def test_a_node_has_many_places_on_the_ring() -> None:
 
 def test_who_goes_leaves_its_load_to_many() -> None:
     """4.2: the load of a node that is gone is dispersed over those that remain."""
-    before = claim(FIVE, 64, 3)
-    after = claim(FIVE[1:], 64, 3, present=before)
-    takers = {new for old, new in zip(before, after) if old == "n1"}
-    assert takers == {"n2", "n3", "n4", "n5"}
+    assert takers_of_change(FIVE[1:]) == {"n2", "n3", "n4", "n5"}
 
 
-def test_all_nodes_have_equal_shares() -> None:
-    """4.2: a node's number of places may follow its capacity. Here all have equal shares, within
-    one partition: what a plan says is then easy to check."""
-    shares = Counter(claim([f"n{number}" for number in range(7)], 64, 3)).values()
-    assert max(shares) - min(shares) <= 1
+def test_the_share_of_a_node_follows_its_capacity() -> None:
+    """4.2: a node's number of places is decided by its capacity."""
+    sites = [Site("n1", "h1", capacity=2), Site("n2", "h2"), Site("n3", "h3")]
+    state = initial_state({site.node: f"{site.host}:1" for site in sites}, 64, 1, sites).ring_state
+    assert Counter(state.owners) == {"n1": 32, "n2": 16, "n3": 16}
 
 
 # 4.3 Replication ---------------------------------------------------------------------------------

@@ -62,11 +62,13 @@ class Node:
         self.view = View(self.name, load(staging) or self.founding)
         ids, life = count(1).__next__, self.random.getrandbits(38)
         members = FailureDetector(self.name, self.view.members, SETTINGS, ids)
+        self.catching_up: set[int] = set()
         self.gossip = Gossiper(
             NodeContext(self.view, staging, SETTINGS, members, life, lambda: 0.0, iter([ids])),
             f"{self.name}:1",
             begin_fill=self.filling.update,
-            filling=lambda: self.filling,
+            catch_up=self.catching_up.update,
+            filling=lambda: self.filling | self.catching_up,
             has_old_copies=lambda: False,
         )
         self.step([], now)
@@ -268,10 +270,11 @@ class World:
     def fill(self) -> None:
         """A node that fills does so from as many owners as meet every write quorum."""
         for node in self.live():
-            if node.running and PARTITION in node.filling:
+            if node.running and PARTITION in node.filling | node.catching_up:
                 self.fill_from_others(node)
             elif node.running:
                 node.filling.clear()
+                node.catching_up.clear()
 
     def fill_from_others(self, node: Node) -> None:
         owners = node.view.ring.partition_owners(PARTITION, N)
@@ -282,6 +285,7 @@ class World:
             for other in self.random.sample(whole, needed):
                 node.held |= self.nodes[other].held
             node.filling.clear()
+            node.catching_up.clear()
 
     def answers(self, other: str, asker: str) -> bool:
         return asker not in self.nodes[other].view.table.removed

@@ -64,6 +64,19 @@ def test_a_write_from_before_a_restart_never_counts_as_a_new_arrival():
     assert [one.held_s for one in reply_to(bench, PUT).overtakers] == [math.inf]
 
 
+@pytest.mark.parametrize(("began_at", "unknown"), [(2.9, True), (-0.1, False)])
+def test_a_third_write_does_not_hide_the_one_that_came_before_a_put(began_at, unknown):
+    bench = holding(name="n2")
+    third = update(EMPTY, None, "", b"ajar", 203.0)
+    bench.hears(store_copies(2, (("door", third),)), sender="n3")
+    [store, _] = Bench("n1").hears(PUT)
+    [reply] = bench.hears(store.message, sender="n1")
+    writer = OvertakenPut(PUT.written_at, began_at, chance=lambda: 0.5)
+    writer.sent_at = 2.95
+    assert writer.next_round(PUT, PutReply(1, (), reply.message.overtakers), 3.1, 100.2) is None
+    assert bool(writer.unknown) == unknown
+
+
 def test_old_arrivals_are_forgotten(monkeypatch):
     monkeypatch.setattr(arrivals, "REMEMBERED", 2)
     known = arrivals.Arrivals(lambda: 7.0)

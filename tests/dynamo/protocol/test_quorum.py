@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dynamo.protocol.requests.quorum import ReadQuorum, WriteQuorum
+from dynamo.protocol.requests.quorum import Owners, ReadQuorum, WriteQuorum
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, reconcile, update
 
 KEY = "colour"
@@ -15,7 +15,7 @@ BESIDE = update(EMPTY, NOTHING_SEEN, "b-1", b"beside", 3.0)
 
 @given(st.lists(st.sampled_from((*NODES, "stranger"))), st.integers(1, 3))
 def test_a_write_is_counted_once_for_each_node_that_was_asked(acks: list[str], w: int) -> None:
-    quorum = WriteQuorum([NODES], w)
+    quorum = WriteQuorum([Owners(NODES, w)])
     for node in acks:
         quorum.add(node)
     assert set(quorum.answered) == set(acks) & set(NODES)
@@ -24,18 +24,18 @@ def test_a_write_is_counted_once_for_each_node_that_was_asked(acks: list[str], w
 
 
 def test_a_substitute_counts_only_when_too_few_owners_are_left_to_wait_for() -> None:
-    quorum = WriteQuorum([NODES], 2)
+    quorum = WriteQuorum([Owners(NODES, 2)])
     quorum.add("a")
     quorum.add("d", hint_for="b")
     assert not quorum.enough(up=("a", "c", "d"))  # c may yet answer
-    assert quorum.shortfall(up=("a", "c", "d")) == (("a",), ("b", "c"))
+    assert quorum.shortfall(up=("a", "c", "d")) == (2, ("a",), ("b", "c"))
     assert quorum.enough(up=("a", "d"))
     assert quorum.answered == ("a", "d")
     assert quorum.silent == ("b", "c")
 
 
 def test_two_substitutes_for_one_owner_count_as_one() -> None:
-    quorum = WriteQuorum([NODES], 2)
+    quorum = WriteQuorum([Owners(NODES, 2)])
     quorum.add("d", hint_for="b")
     quorum.add("e", hint_for="b")
     assert not quorum.enough(up=("d", "e"))
@@ -44,7 +44,7 @@ def test_two_substitutes_for_one_owner_count_as_one() -> None:
 
 
 def test_an_owner_that_has_answered_makes_its_substitute_superfluous() -> None:
-    quorum = WriteQuorum([NODES], 3)
+    quorum = WriteQuorum([Owners(NODES, 3)])
     for node, hint_for in (("a", ""), ("d", "b"), ("b", "")):
         quorum.add(node, hint_for)
     assert not quorum.enough(up=("a", "b", "d"))  # a and b, and d only again for b
@@ -102,12 +102,12 @@ def test_strangers_and_second_copies() -> None:
 
 
 def test_while_partitions_move_a_write_needs_a_quorum_of_both_tables() -> None:
-    quorum = WriteQuorum([("a", "b", "c"), ("b", "c", "d")], 2)
+    quorum = WriteQuorum([Owners("abc", 2), Owners("bcd", 2)])
     up = ("a", "b", "c", "d")
     quorum.add("a")
     quorum.add("b")
     assert not quorum.enough(up)  # enough of the old owners, one of the new
-    assert quorum.shortfall(up) == (("b",), ("c", "d"))
+    assert quorum.shortfall(up) == (2, ("b",), ("c", "d"))
     quorum.add("d")
     assert quorum.enough(up)
     assert quorum.answered == ("a", "b", "d")
@@ -115,12 +115,12 @@ def test_while_partitions_move_a_write_needs_a_quorum_of_both_tables() -> None:
 
 
 def test_what_was_counted_stays_counted_when_other_nodes_become_owners() -> None:
-    write, read = WriteQuorum([("a", "b", "c")], 2), ReadQuorum([KEY], ("a", "b", "c"), 2)
+    write, read = WriteQuorum([Owners("abc", 2)]), ReadQuorum([KEY], ("a", "b", "c"), 2)
     write.add("a")
     write.add("c")
     read.add("a", (OLD,))
     read.add("c", (NEW,))
-    write.set_owners([("a", "b", "d")])
+    write.set_owners([Owners("abd", 2)])
     read.set_owners(("a", "b", "d"))
     assert not write.enough(up=("a", "b", "c", "d")) and write.answered == ("a",)
     assert not read.enough and read.answered == ("a",)

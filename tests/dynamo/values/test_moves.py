@@ -1,12 +1,10 @@
 """Which partitions a change of the ring moves, and the warnings for operators."""
 
-from collections import Counter
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dynamo.values.claim import claim
+from dynamo.values.domains import Site
 from dynamo.values.moves import Move, moves, warnings
 from dynamo.values.ring import Ring
 
@@ -47,13 +45,10 @@ def test_with_more_replicas_than_before_no_owner_loses_a_partition() -> None:
     ]
 
 
-def test_a_new_member_gets_its_share_of_all_replicas() -> None:
-    names = [f"n{number}" for number in range(1, 9)]
-    present = Ring(claim(names[:7], 64, 3))
-    target = Ring(claim(names, 64, 3, present.owners))
-    changed = moves(present, target, 3)
-    assert Counter(node for move in changed for node in move.takers) == {"n8": 24}
-    assert sum(len(move.givers) for move in changed) == 24
+def test_each_ring_has_its_own_number_of_replicas() -> None:
+    one, two = Ring(("a", "b"), n=1), Ring(("a", "b"), n=2)
+    assert moves(one, two) == [Move(0, ("b",), ()), Move(1, ("a",), ())]
+    assert moves(two, one) == [Move(0, (), ("b",)), Move(1, (), ("a",))]
 
 
 def test_rings_of_different_sizes_are_refused() -> None:
@@ -63,38 +58,36 @@ def test_rings_of_different_sizes_are_refused() -> None:
 
 # Warnings ----------------------------------------------------------------------------------------
 
-RING = Ring(("a", "b", "c", "d"))
+OF_FOUR = ("a", "b", "c", "d")
+
+
+def on(*hosts: str) -> list[Site]:
+    return [Site(node, host) for node, host in zip("abcd", hosts)]
 
 
 def test_a_good_ring_has_no_warnings() -> None:
-    assert warnings(RING, 3, {node: f"host-{node}" for node in "abcd"}) == []
+    assert warnings(Ring(OF_FOUR), on("h1", "h2", "h3", "h4")) == []
 
 
 def test_warns_of_too_few_replicas() -> None:
-    hosts = {"a": "h1", "b": "h2"}
-    assert warnings(Ring(("a", "b")), 3, hosts) == [
+    assert warnings(Ring(("a", "b"), n=3), on("h1", "h2")) == [
         "every key has 2 replicas, not 3: only 2 members own partitions"
     ]
-    assert warnings(Ring(("a",)), 2, {"a": "h1"}) == [
+    assert warnings(Ring(("a",), n=2), on("h1")) == [
         "every key has 1 replica, not 2: only 1 member owns partitions"
     ]
 
 
-def test_warns_of_replicas_on_the_same_host() -> None:
-    hosts = {"a": "h1", "b": "h1", "c": "h2", "d": "h2"}
-    assert warnings(RING, 2, hosts) == [
-        "2 of 4 partitions have two or more replicas on one host though there are 2 hosts: "
-        "partition 0 has 2 on h1"
+def test_warns_of_replicas_on_the_same_host_or_in_the_same_zone() -> None:
+    assert warnings(Ring(OF_FOUR, n=2), on("h1", "h1", "h2", "h2")) == [
+        "2 of 4 partitions have more replicas on one host than necessary (partition 0 has 2 on h1)"
+    ]
+    in_zones = [Site(node, node, zone) for node, zone in zip("abcd", "xyyx")]
+    assert warnings(Ring(OF_FOUR, n=2), in_zones) == [
+        "2 of 4 partitions have more replicas in one zone than necessary (partition 1 has 2 in y)"
     ]
 
 
 def test_no_warning_if_replicas_can_not_be_on_more_hosts() -> None:
-    assert warnings(RING, 3, dict.fromkeys("abcd", "the only host")) == []
-    assert warnings(RING, 3, {"a": "h1", "b": "h2", "c": "h1", "d": "h2"}) == []
-
-
-def test_a_host_without_partitions_counts_as_another_host() -> None:
-    hosts = {"a": "h1", "b": "h1", "c": "h1", "d": "h1", "new": "h2"}
-    shared, idle = warnings(RING, 3, hosts)
-    assert shared.startswith("4 of 4 partitions have two or more replicas on one host")
-    assert idle == "new owns no partition"
+    assert warnings(Ring(OF_FOUR), on("h1", "h1", "h1", "h1")) == []
+    assert warnings(Ring(OF_FOUR), on("h1", "h2", "h1", "h2")) == []

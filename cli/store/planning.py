@@ -1,0 +1,54 @@
+"""The plan of a cluster: the staged changes, and how cluster.ini differs from the running cluster.
+
+The differences are not staged. They are found anew for each command, and a digest of them is part
+of the plan's name, so `dynamo commit NAME` carries out exactly what `dynamo plan` has shown.
+"""
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from dynamo.config import ClusterConfig
+from dynamo.net import layout
+from dynamo.values import changes, moves
+from dynamo.values.cluster import ClusterState, Layout, Phase, sites_of
+from dynamo.values.domains import Domains, Site
+
+
+class Plan(NamedTuple):
+    name: str
+    changes: Sequence[str]
+    """In words; empty if there is nothing to do."""
+    layout: Layout | None
+
+
+def plan_of(cluster: ClusterState, config: ClusterConfig) -> Plan:
+    state = cluster.ring_state
+    name, staged = str(state.ring_version), [str(change) for change in state.staged]
+    if state.phase is not Phase.STABLE or not state.ring_version.epoch:
+        return Plan(name, staged, None)
+    stay = changes.staying(state, state.staged)
+    in_file = {node: at for node, at in config.node_addresses.items() if node in stay}
+    wanted = Layout(layout.replicas(config, state.n, stay), layout.sites(config, in_file))
+    differences = list(_differences(cluster, wanted))
+    if differences:
+        name += "+" + hashlib.blake2b(repr(wanted).encode(), digest_size=2).hexdigest()
+    return Plan(name, [*staged, *differences], wanted)
+
+
+def _differences(cluster: ClusterState, wanted: Layout) -> Iterator[str]:
+    state, ring = cluster.ring_state, cluster.ring_state.final
+    if wanted.n != state.n:
+        yield f"replicas {state.n} -> {wanted.n}"
+    given = {site.node: site for site in wanted.sites}
+    before = sites_of(cluster, ring.members)
+    after = [given.get(site.node, site) for site in before]
+    for key in Site._fields[1:]:
+        nodes = [
+            old.node for old, new in zip(before, after) if getattr(old, key) != getattr(new, key)
+        ]
+        if nodes:
+            yield f"new {key} of {' '.join(nodes)}"
+    # Without stored sites, fallback nodes are chosen without regard to them.
+    if moves.crowding(ring, after) or (not state.sites and Domains(after, state.n).matter):
+        yield "spread replicas"

@@ -1,0 +1,37 @@
+"""What a cluster can lose, and what would let it lose more: for status, plan and the dashboard."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from dynamo.config import ClusterConfig
+from dynamo.net import layout
+from dynamo.protocol.messages import GetRingReply
+from dynamo.values import moves, tolerance
+from dynamo.values.domains import Site
+from dynamo.values.ring import Ring
+
+
+def describe(reply: GetRingReply, config: ClusterConfig, is_changing: bool) -> dict[str, Any]:
+    """The sentence and the warnings for the ring that reads use.
+
+    Hosts and zones are those of cluster.ini, which says where the nodes are now.
+    """
+    ring = reply.ring
+    sites = layout.sites(config, {node: reply.addresses.get(node, node) for node in ring.members})
+    return {
+        "tolerance": sentence(ring, reply.r, reply.w, sites, config),
+        "warnings": [] if is_changing else list(_warnings(ring, sites, config)),
+    }
+
+
+def sentence(ring: Ring, r: int, w: int, sites: Iterable[Site], config: ClusterConfig) -> str:
+    return tolerance.sentence(ring.preference_lists, r, w, sites, layout.master_sites(config))
+
+
+def _warnings(ring: Ring, sites: tuple[Site, ...], config: ClusterConfig) -> Iterator[str]:
+    if crowding := moves.crowding(ring, sites):
+        yield f"{crowding}; `dynamo plan` shows the repair"
+    wanted = layout.replicas(config, ring.n, ring.members)
+    if wanted != ring.n:
+        why = "cluster.ini says" if "replicas" in config.given else "its nodes allow"
+        yield f"replicas is {ring.n} in the cluster, but {why} {wanted}; see `dynamo plan`"

@@ -1,0 +1,107 @@
+"""Ephemeral handoff: give ephemeral copies to the new owners of partitions that this node keeps.
+
+Ephemeral copies are in no hash tree, so a bootstrap does not fetch them. A node that loses a
+partition sends them to its owners (`ownership_handoff`). But no node loses one if the lists only
+get longer, or if another node becomes the first, where values with one copy are read. So when reads
+begin to use such lists, each earlier owner walks through its index of ephemeral copies.
+
+Like all ephemeral data, the copies have no hints, and a restart ends the walk.
+"""
+
+import math
+from collections.abc import Iterable
+from itertools import islice
+
+from dynamo.disk import record
+from dynamo.disk.contract import EXPIRIES, key_of_copy, until_corrupt, when_and_copy_of_expiry
+from dynamo.errors import CorruptData
+from dynamo.protocol.component import NodeContext, Requester
+from dynamo.protocol.messages import Envelope, StoreCopies
+from dynamo.values import versions
+from dynamo.values.ring import Ring
+
+PAUSE_S = 0.02
+"""Pause between two slices of the index."""
+
+
+class EphemeralHandoff(Requester):
+    """One node's walk, in slices. The next slice follows when all requests have been answered."""
+
+    def __init__(self, node: NodeContext) -> None:
+        super().__init__(node)
+        self._ring = node.view.ring
+        self._takers: dict[int, dict[str, None]] = {}
+        """Partition -> the nodes that may lack its copies, as an ordered set."""
+        self._position = EXPIRIES[0]
+        self._sent: dict[int, Envelope] = {}
+        self._work_at = math.inf
+
+    @property
+    def idle_until(self) -> float:
+        return self._work_at if self._ring is self._view.ring else -math.inf
+
+    def next_wake(self) -> float:
+        return self._work_at
+
+    def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        if self._sent.pop(envelope.message.id, None) and not self._sent:
+            self._work_at = now + PAUSE_S
+        return []
+
+    def tick(self, now: float) -> Iterable[Envelope]:
+        if self._ring is not self._view.ring:
+            before, self._ring = self._ring, self._view.ring
+            self._begin(before, now)
+        if now < self._work_at:
+            return []
+        up = self._members.up
+        self._sent = {id: sent for id, sent in self._sent.items() if sent.receiver in up}
+        if not self._sent and self._takers:
+            self._next_slice()
+        wait_s = self._settings.suspect_s if self._sent else PAUSE_S
+        self._work_at = now + wait_s if self._sent or self._takers else math.inf
+        return list(self._sent.values())
+
+    def _begin(self, before: Ring, now: float) -> None:
+        me, ring = self._view.me, self._ring
+        for partition in ring.held_by(me, ring.n) if before.epoch else ():
+            old, new = (one.partition_owners(partition, one.n) for one in (before, ring))
+            takers = [node for node in new if node not in old] if len(new) > len(old) else []
+            if old[0] == me != new[0]:
+                takers.append(new[0])
+            if takers and me in old:
+                self._takers.setdefault(partition, {}).update(dict.fromkeys(takers))
+                self._position, self._work_at = EXPIRIES[0], now
+
+    def _next_slice(self) -> None:
+        """Make the requests for the next entries of the index."""
+        entries = until_corrupt(self._staging.disk.scan(self._position, EXPIRIES[1]))
+        notes = [note for note, _ in islice(entries, self._settings.expiry_batch)]
+        if not notes:
+            self._takers = {}
+        copies: dict[str, list[tuple[str, bytes]]] = {}
+        size_bytes = 0
+        for note in notes:
+            self._position = note + b"\0"
+            disk_key = when_and_copy_of_expiry(note)[1]
+            key = key_of_copy(disk_key)
+            takers = self._takers.get(self._view.partition_of(key), ())
+            if takers and (stored := self._ephemeral_record(disk_key)):
+                size_bytes += len(stored)
+                for taker in takers:
+                    copies.setdefault(taker, []).append((key, stored))
+            if size_bytes >= self._settings.handoff_bytes:
+                break
+        for taker, batch in copies.items():
+            request = StoreCopies(self._next_id(), tuple(batch), durable=False)
+            self._sent[request.id] = Envelope(self._view.me, taker, request)
+
+    def _ephemeral_record(self, disk_key: bytes) -> bytes | None:
+        try:
+            stored = self._staging.get(disk_key)
+        except CorruptData:
+            return None
+        siblings = record.siblings_in(stored) if stored else None
+        if siblings is None or not versions.is_ephemeral(siblings):
+            return None
+        return record.of_siblings(siblings)

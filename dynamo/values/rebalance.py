@@ -1,0 +1,243 @@
+"""Adapts preference lists to other nodes, sites or numbers of replicas, and moves little data.
+
+1. Each node gets its *share*: the number of partitions that it should store.
+2. Each list keeps the nodes that stay, as far as they are spread, and is filled up.
+3. Nodes above their share give copies to nodes below theirs. Where the domains forbid that, copies
+   move along a path of nodes. Paths that add the fewest transfers come first, as in the method of
+   successive shortest paths for a minimum-cost flow.
+4. The first place of the lists is shared out in the same way. That moves no lasting data.
+
+Nothing is random: every machine computes the same lists.
+
+Source: Garage also computes its layout as a flow (Oulamara and Auvolat, "An algorithm for
+geo-distributed and redundant storage in Garage", 2023).
+"""
+
+import heapq
+import math
+from collections import Counter, deque
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from dynamo.values.domains import UNKNOWN, Domains, Site
+
+Lists = tuple[tuple[str, ...], ...]
+"""The preference list of each partition."""
+
+_SCATTER = 0x9E3779B1
+"""An odd factor permutes the partitions, so that a node takes them from all around the ring."""
+
+
+def rebalance(present: Lists, sites: Sequence[Site], n: int) -> Lists:
+    """Spread and balanced lists of `n` of the nodes at `sites`, or of all if there are fewer.
+
+    >>> sites = [Site("a", "h1"), Site("b", "h1"), Site("c", "h2")]
+    >>> [sorted(nodes) for nodes in rebalance((("a", "b"), ("b", "a")), sites, n=2)]
+    [['b', 'c'], ['a', 'c']]
+    """
+    sites = sorted(sites)
+    domains = Domains(sites, n)
+    wanted = shares(present, sites, n)
+    copies = _Table(present, wanted, domains, [wanted.keys()] * len(present))
+    copies.balance(domains.n)
+    # The first node stores what has only one copy, and does the periodic work for a partition.
+    by_share = [Site(node, "", capacity=share) for node, share in wanted.items()]
+    first = tuple(nodes[:1] for nodes in present)
+    firsts = _Table(first, shares(first, by_share, 1), UNKNOWN, copies.lists)
+    firsts.balance(1)
+    return tuple(
+        _ordered(head, nodes, domains) for (head,), nodes in zip(firsts.lists, copies.lists)
+    )
+
+
+def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
+    """How many partitions each node should store: at least one.
+
+    Each copy in turn goes to the node that is least full with it, within the limits of the domains
+    (D'Hondt's method). So no other shares give more usable space. Of equally full nodes, the one
+    that has the copy at present gets it.
+
+    >>> shares(((),) * 8, [Site("a", "h1", capacity=3), Site("b", "h2")], n=1)
+    {'a': 6, 'b': 2}
+    """
+    domains, partitions = Domains(sites, n), len(present)
+    held = Counter(chain.from_iterable(present))
+    given = {site.node: 0 for site in sites}
+    in_zone, on_host = Counter[str](), Counter[tuple[str, str]]()
+    queue = sorted((0.0, 0, site) for site in sites)
+    remaining = partitions * domains.n
+    while remaining:
+        site = heapq.heappop(queue)[-1]
+        node, zone, host = site.node, site.zone, domains.hosts[site.node]
+        if (
+            given[node] < partitions
+            and in_zone[zone] < partitions * domains.zone_limit
+            and on_host[host] < partitions * domains.host_limit
+        ):
+            remaining -= 1
+            given[node] += 1
+            in_zone[zone] += 1
+            on_host[host] += 1
+            fullness = (given[node] + 1) / site.capacity
+            heapq.heappush(queue, (fullness, given[node] - held[node], site))
+    return given
+
+
+def _ordered(first: str, nodes: Sequence[str], domains: Domains) -> tuple[str, ...]:
+    """`nodes` in an order whose beginnings are spread too: a request may ask for fewer replicas."""
+    ordered, rest = [first], [node for node in nodes if node != first]
+    while domains.matter and len(rest) > 1:
+        ordered.append(min(rest, key=lambda node: domains.crowding(node, ordered)))
+        rest.remove(ordered[-1])
+    return (*ordered, *rest)
+
+
+class _Step(NamedTuple):
+    """`taker` replaces `giver` in the list of a partition. `cost` is the change in transfers."""
+
+    partition: int
+    giver: str
+    taker: str
+    cost: int
+
+
+class _Table:
+    """Lists that are being changed. `choices` has the nodes that each of them may contain."""
+
+    def __init__(
+        self,
+        present: Lists,
+        wanted: Mapping[str, int],
+        domains: Domains,
+        choices: Sequence[Collection[str]],
+    ) -> None:
+        self.lists: list[list[str]] = [[] for _ in present]
+        self._present = present
+        self._domains = domains
+        self._choices = choices
+        self._order = [place * _SCATTER % len(present) for place in range(len(present))]
+        self._held: dict[str, dict[int, None]] = {node: {} for node in wanted}
+        """The partitions of each node, as an ordered set."""
+        self._surplus = {node: -share for node, share in wanted.items()}
+
+    def balance(self, n: int) -> None:
+        """Make lists of `n` nodes, in which each node has its share."""
+        self._keep(n)
+        self._fill(n)
+        for cost in (0, 1, 2, math.inf):
+            while self._move_directly(cost):
+                pass
+            while path := self._find_path(cost):
+                self._move_along(path)
+
+    def _keep(self, n: int) -> None:
+        """Take over the present lists. If some nodes must go, those with most surplus do."""
+        staying = [
+            [node for node in nodes if node in choices]
+            for nodes, choices in zip(self._present, self._choices)
+        ]
+        for node in chain.from_iterable(staying):
+            self._surplus[node] += 1
+        for partition in self._order:
+            nodes = staying[partition]
+            kept = self._domains.extended((), sorted(nodes, key=self._surplus.__getitem__))[:n]
+            for node in nodes:
+                self._surplus[node] -= 1
+                if node in kept:
+                    self._add(partition, node)
+
+    def _fill(self, n: int) -> None:
+        for partition in self._order:
+            nodes = self.lists[partition]
+            while len(nodes) < n:
+                neediest = sorted(self._choices[partition], key=self._surplus.__getitem__)
+                self._add(
+                    partition, next(one for one in neediest if self._domains.fits(one, nodes))
+                )
+
+    def _add(self, partition: int, node: str) -> None:
+        self.lists[partition].append(node)
+        self._held[node][partition] = None
+        self._surplus[node] += 1
+
+    def _move(self, step: _Step) -> None:
+        nodes = self.lists[step.partition]
+        nodes[nodes.index(step.giver)] = step.taker
+        del self._held[step.giver][step.partition]
+        self._held[step.taker][step.partition] = None
+        self._surplus[step.giver] -= 1
+        self._surplus[step.taker] += 1
+
+    def _steps(
+        self, partition: int, giver: str, takers: Collection[str], most: float
+    ) -> Iterator[_Step]:
+        """The ways to give a copy to one of `takers` that cost at most `most`."""
+        present, choices = self._present[partition], self._choices[partition]
+        saved = giver not in present
+        others = [node for node in self.lists[partition] if node != giver]
+        for taker in min(takers, choices, key=len) if 1 - saved <= most else present:
+            cost = (taker not in present) - saved
+            is_allowed = taker != giver and taker in takers and taker in choices
+            if is_allowed and cost <= most and self._domains.fits(taker, others):
+                yield _Step(partition, giver, taker, cost)
+
+    def _move_directly(self, most: float) -> bool:
+        """Move at most one copy of each partition to a node below its share; False if none."""
+        surplus, has_moved = self._surplus, False
+        takers = {
+            node: None for node in sorted(surplus, key=surplus.__getitem__) if surplus[node] < 0
+        }
+        for partition in self._order if takers else ():
+            givers = [node for node in self.lists[partition] if surplus[node] > 0]
+            givers.sort(key=surplus.__getitem__, reverse=True)
+            steps = (step for one in givers for step in self._steps(partition, one, takers, most))
+            if step := next(steps, None):
+                self._move(step)
+                has_moved = True
+                del takers[step.taker]
+                if surplus[step.taker]:
+                    takers[step.taker] = None  # its next turn comes after all others
+        return has_moved
+
+    def _find_path(self, most: float) -> tuple[_Step, ...]:
+        """Steps from a node above its share to one below, each with another partition, that cost
+        at most `most` together; () if there are none."""
+        best: dict[str, tuple[int, tuple[_Step, ...]]] = {
+            node: (0, ()) for node, surplus in self._surplus.items() if surplus > 0
+        }
+        queue = deque(best)
+        while queue:
+            giver = queue.popleft()
+            cost, path = best[giver]
+            passed, used = {step.giver for step in path}, {step.partition for step in path}
+            takers = {
+                node: None
+                for node in self._held
+                if node not in best or (best[node][0] > cost and node not in passed)
+            }
+            for partition in (one for one in self._held[giver] if one not in used):
+                for step in list(self._steps(partition, giver, takers, most - cost)):
+                    if self._surplus[step.taker] < 0:
+                        return (*path, step)
+                    if step.taker not in best or cost + step.cost < best[step.taker][0]:
+                        best[step.taker] = cost + step.cost, (*path, step)
+                        queue.append(step.taker)
+                    if step.cost <= 0:
+                        del takers[step.taker]
+        return ()
+
+    def _move_along(self, path: Sequence[_Step]) -> None:
+        """Take the steps of a path, and then others between the same nodes at no higher cost: a
+        search for each copy would be slow with many partitions."""
+        first, last = path[0].giver, path[-1].taker
+        for steps in chain([path], zip(*map(self._steps_like, path))):
+            if len({step.partition for step in steps}) == len(steps):
+                for step in steps:
+                    self._move(step)
+            if not (self._surplus[first] and self._surplus[last]):
+                return
+
+    def _steps_like(self, step: _Step) -> Iterator[_Step]:
+        for partition in list(self._held[step.giver]):
+            yield from self._steps(partition, step.giver, (step.taker,), step.cost)

@@ -1,0 +1,159 @@
+"""Lists are spread, follow the capacities, and move as few copies as an exact solver does."""
+
+import subprocess
+import sys
+from collections import Counter
+from itertools import chain, combinations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from dynamo.values.claim import claim
+from dynamo.values.domains import Site
+from dynamo.values.rebalance import rebalance
+from dynamo.values.ring import Ring
+
+PLACES = st.tuples(st.sampled_from("abc"), st.integers(1, 3), st.sampled_from((1, 1, 2, 5)))
+N = st.integers(1, 4)
+
+
+def clusters(most=7):
+    """Nodes of the same name may be at other sites in two such clusters."""
+    places = st.dictionaries(st.integers(1, 9), PLACES, min_size=1, max_size=most)
+    return places.map(
+        lambda found: [
+            Site(f"n{number}", f"{zone}{host}", zone, capacity)
+            for number, (zone, host, capacity) in found.items()
+        ]
+    )
+
+
+def alike(count):
+    return [Site(f"n{number}", f"h{number}") for number in range(1, count + 1)]
+
+
+def new_lists(sites, partitions, n):
+    walks = Ring(claim([site.node for site in sites], partitions, n), n=n).preference_lists
+    return rebalance(walks, sites, n)
+
+
+def held(lists):
+    return Counter(chain.from_iterable(lists))
+
+
+def moved(before, after):
+    return sum(len(set(new) - set(old)) for old, new in zip(before, after))
+
+
+def best_lists(sites, n):
+    """By trying all: the sets of nodes with the fewest in one zone, and then on one host."""
+
+    def crowding(chosen):
+        return tuple(max(Counter(site[key] for site in chosen).values()) for key in (2, 1))
+
+    every = list(combinations(sites, min(n, len(sites))))
+    least = min(map(crowding, every))
+    return [{site.node for site in chosen} for chosen in every if crowding(chosen) == least]
+
+
+def fewest_moves(present, allowed, shares):
+    """By dynamic programming: the fewest copies that move if each node is to store its share."""
+    nodes = sorted(shares)
+    costs = {tuple(shares[node] for node in nodes): 0}
+    for old in present:
+        following = {}
+        for left, cost in costs.items():
+            for chosen in allowed:
+                rest = tuple(count - (node in chosen) for node, count in zip(nodes, left))
+                if min(rest) >= 0:
+                    total = cost + len(chosen - set(old))
+                    following[rest] = min(total, following.get(rest, total))
+        costs = following
+    return min(costs.values())
+
+
+@given(clusters(), clusters(), N, N)
+def test_lists_are_as_spread_as_the_cluster_allows(before, after, old_n, n):
+    lists = rebalance(new_lists(before, 16, old_n), after, n)
+    allowed = best_lists(after, n)
+    assert all(set(nodes) in allowed and len(nodes) == len(allowed[0]) for nodes in lists)
+    assert held(lists).keys() == {site.node for site in after}
+
+
+@given(clusters(5), clusters(5), N, N)
+def test_a_change_moves_at_most_one_copy_more_than_it_must(before, after, old_n, n):
+    present = new_lists(before, 8, old_n)
+    lists = rebalance(present, after, n)
+    assert moved(present, lists) <= fewest_moves(present, best_lists(after, n), held(lists)) + 1
+
+
+@given(clusters(5), N)
+def test_no_other_lists_give_more_usable_space(sites, n):
+    def fullness(counts):
+        return max(count / site.capacity for count, site in zip(counts, sites))
+
+    possible = {(0,) * len(sites)}
+    for _ in range(8):
+        possible = {
+            tuple(count + (site.node in chosen) for count, site in zip(counts, sites))
+            for chosen in best_lists(sites, n)
+            for counts in possible
+        }
+    ours = held(new_lists(sites, 8, n))
+    least = min(fullness(counts) for counts in possible if all(counts))
+    assert fullness([ours[site.node] for site in sites]) == least
+
+
+@given(clusters(), N)
+def test_without_a_change_no_copy_moves(sites, n):
+    lists = new_lists(sites, 32, n)
+    assert moved(lists, rebalance(lists, sites[::-1], n)) == 0
+
+
+@pytest.mark.parametrize("count", range(3, 16))
+def test_among_equal_nodes_only_the_share_of_one_that_joins_or_leaves_moves(count):
+    small = new_lists(alike(count), 64, 3)
+    large = rebalance(small, alike(count + 1), 3)
+    assert moved(small, large) == held(large)[f"n{count + 1}"] == 192 // (count + 1)
+    left = rebalance(large, alike(count + 1)[1:], 3)
+    assert moved(large, left) == held(large)["n1"]
+    for lists in (large, left):
+        for counts in (held(lists), Counter(nodes[0] for nodes in lists)):
+            assert max(counts.values()) - min(counts.values()) <= 1
+
+
+def test_shares_follow_capacity_until_a_host_has_every_partition():
+    sites = [Site("a", "h1", "", 100), Site("b", "h2", "", 3), Site("c", "h3", "", 1)]
+    assert held(new_lists(sites, 64, 2)) == {"a": 64, "b": 48, "c": 16}
+
+
+def test_the_first_two_replicas_are_in_different_zones():
+    sites = [Site(f"n{number}", f"h{number}", "ab"[number % 2]) for number in range(6)]
+    zones = {site.node: site.zone for site in sites}
+    assert all(zones[one] != zones[two] for one, two, _ in new_lists(sites, 64, 3))
+
+
+def test_every_machine_computes_the_same_lists():
+    """They depend neither on the order of the sites nor on Python's random string hashes."""
+    program = (
+        "from dynamo.values.rebalance import *\n"
+        "sites = {Site(f'n{k}', f'h{k % 4}', capacity=1 + k % 3) for k in range(9)}\n"
+        "print(rebalance((('n1', 'n5', 'gone'),) * 64, list(sites), 3))\n"
+    )
+    outputs = {
+        subprocess.check_output(
+            [sys.executable, "-c", program],
+            env={"PYTHONHASHSEED": seed, "PYTHONPATH": ":".join(sys.path)},
+        )
+        for seed in ("1", "2")
+    }
+    assert len(outputs) == 1
+
+
+@pytest.mark.slow
+def test_a_thousand_nodes_share_4096_partitions():
+    present = new_lists(alike(999), 4096, 3)
+    changed = rebalance(present, alike(1000), 3)
+    assert set(held(changed).values()) == {12, 13}
+    assert moved(present, changed) == 12
