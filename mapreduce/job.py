@@ -25,7 +25,8 @@ from mapreduce.api import (
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks, graph
+from mapreduce.jobs import checks, graph, options
+from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
 from mapreduce.runners import bars
 from mapreduce.runners.result import Progress, RunResult
@@ -36,12 +37,7 @@ from mapreduce.usercode.shipping import loading, pickling, sidefiles
 Runner = Literal["local", "inline", "cluster", "spark"]
 
 _ONE_STEP = frozenset(Step.__dataclass_fields__)
-_SAME = (
-    *("name", "outputs", "merged", "params", "max_attempts", "split_bytes", "least_split_bytes"),
-    *("task_per_file", "combine_files", "memory_bytes", "time_limit_s", "memory_limit_bytes"),
-    *("skip_bad_records", "priority", "max_running", "slow_start", "backups"),
-)
-"""The attributes of a `Job` that its `JobSpec` has unchanged."""
+_DEFAULT = JobOptions()
 
 
 class Job:
@@ -52,21 +48,11 @@ class Job:
     inputs that it names. The last step writes the output. Further:
 
     `inputs`            what it reads, if `run` is not told: paths, results or `Input`s
-    `input_format`      how inputs are read, `output_format` how the output is written: see
-                        docs/formats.md
-    `outputs`           names and formats of further outputs, for `context.emit(..., to=name)`
-    `merged`            one file of output, in order, in place of one for each partition
+    `input_format`      how inputs are read: see docs/formats.md
     `files`, `modules`  local files for `context.file(name)`, and Python modules to import
-    `params`            texts for `context.params`
-    `max_attempts`      how often a task may fail before the job does
-    `split_bytes`, `least_split_bytes`   the largest and the least input of one map task
-    `task_per_file`     each input file is one map task, however small or large
-    `combine_files`     whether a map task may read several small files
-    `memory_bytes`      what a task may hold in memory before it spills to its disk
-    `time_limit_s`, `memory_limit_bytes`   an attempt that takes more has failed; 0 for no limit
-    `skip_bad_records`  so many records that make a task fail may be left out, in each task
-    `priority`, `max_running`   its share of the slots beside other jobs, and the most it takes
-    `slow_start`, `backups`     when reduces may start; whether copies of slow tasks may run
+
+    The other parameters are explained in `mapreduce.jobs.options.JobOptions`, in docs/jobs.md and
+    by `mapreduce run --help`. Each becomes an attribute.
 
     >>> import tempfile, pathlib, operator
     >>> from mapreduce import Job, Mapper, Reducer
@@ -91,27 +77,30 @@ class Job:
         steps: Sequence[Step] | None = None,
         inputs: Iterable[Given] | Given = (),
         input_format: str = "text",
-        output_format: str = "text",
+        output_format: str = _DEFAULT.output_format,
         outputs: Mapping[str, str] | None = None,
-        merged: bool = False,
+        merged: bool = _DEFAULT.merged,
         files: Iterable[str | Path] = (),
         modules: Iterable[str | Path] = (),
         params: Mapping[str, object] | None = None,
-        max_attempts: int = 4,
-        split_bytes: int = 16 << 20,
-        least_split_bytes: int = 0,
-        task_per_file: bool = False,
-        combine_files: bool = True,
-        memory_bytes: int = 256 << 20,
-        time_limit_s: float = 0.0,
-        memory_limit_bytes: int = 0,
-        skip_bad_records: int = 0,
-        priority: float = 1.0,
-        max_running: int = 0,
-        slow_start: float = 0.05,
-        backups: bool = True,
+        max_attempts: int = _DEFAULT.max_attempts,
+        split_bytes: int = _DEFAULT.split_bytes,
+        least_split_bytes: int = _DEFAULT.least_split_bytes,
+        task_per_file: bool = _DEFAULT.task_per_file,
+        combine_files: bool = _DEFAULT.combine_files,
+        memory_bytes: int = _DEFAULT.memory_bytes,
+        time_limit_s: float = _DEFAULT.time_limit_s,
+        memory_limit_bytes: int = _DEFAULT.memory_limit_bytes,
+        skip_bad_records: int = _DEFAULT.skip_bad_records,
+        priority: float = _DEFAULT.priority,
+        max_running: int = _DEFAULT.max_running,
+        slow_start: float = _DEFAULT.slow_start,
+        backups: bool = _DEFAULT.backups,
         **one_step: Any,
     ) -> None:
+        given = locals()
+        for option in options.names(JobOptions):
+            setattr(self, option, given[option])
         self.name = name
         self.steps = _steps(steps, one_step)
         self.inputs = inputs_in(inputs)
@@ -119,23 +108,9 @@ class Job:
         self.input_format = input_format
         self.output_format = output_format
         self.outputs = dict(outputs or {})
-        self.merged = merged
         self.files = tuple(files)
         self.modules = tuple(modules)
         self.params = {key: str(value) for key, value in (params or {}).items()}
-        self.max_attempts = max_attempts
-        self.split_bytes = split_bytes
-        self.least_split_bytes = least_split_bytes
-        self.task_per_file = task_per_file
-        self.combine_files = combine_files
-        self.memory_bytes = memory_bytes
-        self.time_limit_s = time_limit_s
-        self.memory_limit_bytes = memory_limit_bytes
-        self.skip_bad_records = skip_bad_records
-        self.priority = priority
-        self.max_running = max_running
-        self.slow_start = slow_start
-        self.backups = backups
         checks.check(self._described(Code(), self.inputs, "", input_format, output_format))
 
     def run(
@@ -240,14 +215,15 @@ class Job:
     ) -> JobSpec:
         streaming.check_output(self.steps[-1], output_format)
         files, steps = _compiled(self.steps, inputs, input_format)
+        values = {option: getattr(self, option) for option in options.names(JobOptions)}
         return JobSpec(
+            name=self.name,
             inputs=files,
             output=output,
             code=code,
             steps=steps,
-            output_format=output_format,
             python=loading.PYTHON,
-            **{option: getattr(self, option) for option in _SAME},
+            **{**values, "output_format": output_format},
         )
 
 

@@ -8,18 +8,21 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from dynamo.cli.jobs.job_options import flag_of
 from dynamo.errors import RequestError
 from mapreduce.data.inputs import InputSpec
-from mapreduce.jobs.specs import Code, JobSpec, LineOptions, StepSpec
+from mapreduce.jobs.options import LineOptions, StepOptions, names
+from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 from mapreduce.usercode.executables import streaming
 from mapreduce.usercode.executables.streaming import Executable
 from mapreduce.usercode.shipping import sidefiles
 
 PROGRAMS = ("mapper", "reducer", "combiner")
-LINES = ("field_separator", "output_separator", "key_fields", "partition_fields")
-"""Options for the lines that programs read and write."""
-_FOR_CLASSES = ("partitioner", "do_hash", "sort_key", "group_key", "sort_values", "own_inputs",
-                "modules", "outputs")  # fmt: skip
+LINES = names(LineOptions)
+_FOR_CLASSES = (
+    *(name for name in names(StepOptions, is_code=True) if name not in PROGRAMS),
+    *("own_inputs", "modules", "outputs"),
+)
 """Options that need the classes of a SOURCE."""
 
 
@@ -64,11 +67,11 @@ def executables(inputs: Sequence[str], output: str, given: Mapping[str, Any]) ->
         reads_keys=input_format.partition(":")[0] in ("pairs", "pickle"),
         whole_files=input_format.partition(":")[0] == "whole",
     )
+    plain = {name: given[name] for name in names(StepOptions, is_code=False) if name in given}
     step = StepSpec(
         mapper=given.get("mapper", "cat"),
         combiner=given.get("combiner"),
-        **_reducing(given),
-        **{name: given[name] for name in ("descending", "total_order") if name in given},
+        **plain | _reducing(given),
     )
     programs = streaming.step(lines, step)
     streaming.check_output(programs, given.get("output_format", "text"))
@@ -96,9 +99,9 @@ def job_name(options: Mapping[str, Any]) -> str:
     return Path(Executable(command).words[0]).stem if command else "job"
 
 
-def _refuse(given: Mapping[str, Any], names: Sequence[str], why: str) -> None:
-    if wrong := [name for name in names if name in given]:
-        raise RequestError(f"{option_text(wrong[0])} {why}")
+def _refuse(given: Mapping[str, Any], refused: Sequence[str], why: str) -> None:
+    if wrong := [name for name in refused if name in given]:
+        raise RequestError(f"{flag_of(wrong[0])} {why}")
 
 
 def _reducing(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -111,15 +114,6 @@ def _reducing(given: Mapping[str, Any]) -> dict[str, Any]:
 def _separator(given: Any) -> Any:
     """Accept \\t for a tab, which is hard to type on a command line."""
     return given.replace("\\t", "\t") if isinstance(given, str) else given
-
-
-def option_text(name: str) -> str:
-    """
-    >>> option_text("own_inputs"), option_text("sort_key")
-    ('--input-for', '--sort-key')
-    """
-    other = {"own_inputs": "input-for", "modules": "module", "outputs": "named-output"}
-    return f"--{other.get(name, name.replace('_', '-'))}"
 
 
 # Hadoop Streaming --------------------------------------------------------------------------------

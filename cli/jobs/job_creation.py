@@ -57,7 +57,7 @@ def create(
     replace: bool = False,
     **options: Any,
 ) -> None:
-    """Create a job on the master; `options` are those of `job_description.job_options`. With
+    """Create a job on the master; `options` are those of `job_options.JobCommand`. With
     `replace` it may replace a job of the same name that is not running."""
     send(config, master, described(name, source, inputs, output, options), replace=replace)
 

@@ -6,7 +6,7 @@ the second case the file is run, on the user's own machine.
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,115 +14,15 @@ import click
 import msgspec
 
 from dynamo.cli.jobs import executable_description
-from dynamo.cli.jobs.executable_description import option_text
+from dynamo.cli.jobs.job_options import flag_of, in_bytes
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import NO_MODULE, SourceError
+from mapreduce.jobs.options import JobOptions, StepOptions, names
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 from mapreduce.tasks import child
 from mapreduce.usercode.shipping import loading, modules, sidefiles, source_check
 from mapreduce.usercode.shipping.modules import importable_here, with_beside
-
-MIB = 1 << 20
-
-
-def name_value_pairs(
-    ctx: click.Context, parameter: click.Parameter, given: tuple[str, ...]
-) -> dict[str, str]:
-    """NAME=VALUE options as a dict."""
-    pairs = [text.partition("=") for text in given]
-    if wrong := [name + equals for name, equals, _ in pairs if not (name and equals)]:
-        raise click.BadParameter(f"{wrong[0]!r} is not of the form NAME=VALUE")
-    return {name: value for name, _, value in pairs}
-
-
-def job_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """The options that `new_job`, `submit` and `run` share."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
-
-
-_OPTIONS = (
-    click.option("--reducers", type=click.IntRange(0), default=None,
-                 help="Number of reduce tasks and output files; 0: the output is that of the "
-                      "mappers.  [default: 1]"),
-    click.option("--mapper", metavar="CLASS|COMMAND",
-                 help="Mapper class in SOURCE; without SOURCE a program.  [default: MyMapper]"),
-    click.option("--reducer", metavar="CLASS|COMMAND",
-                 help="Reducer class in SOURCE; without SOURCE a program.  [default: MyReducer]"),
-    click.option("--combiner", metavar="NAME|COMMAND",
-                 help="Combiner in SOURCE: a class, or a function of two values; without "
-                      "SOURCE a program.  [default: MyCombiner if defined]"),
-    click.option("--field-separator", metavar="TEXT",
-                 help="Programs: separates the fields in lines from mappers to reducers.  "
-                      "[default: a tab]"),
-    click.option("--output-separator", metavar="TEXT",
-                 help="Programs: separates key and value in the output.  "
-                      "[default: a tab]"),
-    click.option("--key-fields", type=click.IntRange(1),
-                 help="Programs: number of fields that are the key.  [default: 1]"),
-    click.option("--partition-fields", type=click.IntRange(1),
-                 help="Programs: number of key fields that select the reducer.  [default: all]"),
-    click.option("--partitioner", metavar="NAME",
-                 help="Partitioner class in SOURCE.  [default: MyPartitioner if defined]"),
-    click.option("--do-hash", metavar="FUNCTION",
-                 help="Function in SOURCE that returns an int for a key; the partition is that "
-                      "modulo the number of reducers.  [default: do_hash if defined]"),
-    click.option("--sort-key", metavar="FUNCTION",
-                 help="Function in SOURCE: keys are sorted by its result."),
-    click.option("--group-key", metavar="FUNCTION",
-                 help="Function in SOURCE: keys with the same result are reduced together."),
-    click.option("--sort-values", is_flag=True, default=None, help="Sort the values of each key."),
-    click.option("--descending", is_flag=True, default=None, help="Sort keys in descending order."),
-    click.option("--total-order", is_flag=True, default=None,
-                 help="Sort keys across all output files, not only within each."),
-    click.option("--input-for", "own_inputs", nargs=2, multiple=True, metavar="CLASS PATH",
-                 help="Another input with its own mapper in SOURCE, for joins."),
-    click.option("--input-format", default=None, metavar="FORMAT",
-                 help="text, pairs, tsv, csv, jsonlines, whole, pickle, parquet, fixed:size=N; "
-                      "with options as in text:errors=replace: docs/formats.md.  [default: text]"),
-    click.option("--output-format", default=None, metavar="FORMAT",
-                 help="text (key TAB value), tsv, csv, jsonlines, pickle, raw, parquet; with "
-                      "options as in text:compress=gzip.  [default: text]"),
-    click.option("--named-output", "outputs", multiple=True, metavar="NAME=FORMAT",
-                 callback=name_value_pairs,
-                 help="An additional output, for context.emit(..., to=NAME)."),
-    click.option("--merged", is_flag=True, default=None,
-                 help="Write one output file instead of one per reducer."),
-    click.option("--set", "params", multiple=True, metavar="NAME=VALUE", callback=name_value_pairs,
-                 help="A job parameter: context.params[NAME], or an argument of `job`."),
-    click.option("--file", "files", multiple=True, metavar="PATH",
-                 help="A side file, available as context.file(NAME)."),
-    click.option("--module", "modules", multiple=True, metavar="PATH",
-                 help="A module, package folder or zip that SOURCE imports; modules in the folder "
-                      "of SOURCE are included automatically."),
-    click.option("--split-mib", type=click.IntRange(1, 1024), default=None,
-                 help="Maximum MiB of input per map task.  [default: 16]"),
-    click.option("--least-split-mib", type=click.IntRange(0, 1024), default=None,
-                 help="Minimum MiB of input per map task.  [default: 0]"),
-    click.option("--task-per-file", is_flag=True, default=None,
-                 help="Run one map task per input file, whatever its size."),
-    click.option("--memory-mib", type=click.IntRange(1), default=None,
-                 help="MiB of pairs that a task buffers before it spills to disk.  [default: 256]"),
-    click.option("--max-attempts", type=click.IntRange(1, 100), default=None,
-                 help="Attempts of a task before the job fails.  [default: 4]"),
-    click.option("--time-limit", "time_limit_s", type=click.FloatRange(0), metavar="SECONDS",
-                 help="Time limit for a task attempt.  [default: 0, none]"),
-    click.option("--memory-limit", "memory_limit_mib", type=click.IntRange(0), metavar="MIB",
-                 help="Memory limit for a task attempt.  [default: 0, none]"),
-    click.option("--skip-bad-records", type=click.IntRange(0), metavar="COUNT",
-                 help="Records that each task may skip because the job's code fails on them.  "
-                      "[default: 0]"),
-    click.option("--priority", type=click.FloatRange(0.001, 1000),
-                 help="The job's share of the slots relative to other jobs.  [default: 1]"),
-    click.option("--max-running", type=click.IntRange(0),
-                 help="Maximum number of tasks that run at the same time.  [default: 0, no limit]"),
-    click.option("--slow-start", type=click.FloatRange(0, 1), metavar="PART",
-                 help="Start reduces when this fraction of the maps is done.  [default: 0.05]"),
-    click.option("--no-backups", "backups", flag_value=False, default=None,
-                 help="Don't start backups of slow tasks."),
-)  # fmt: skip
 
 
 def describe(
@@ -130,15 +30,15 @@ def describe(
 ) -> tuple[JobSpec, bytes]:
     """The specification of a job and the bytes of its code, which are empty without SOURCE.
 
-    `options` are those of `job_options`; the paths of side files and modules are still local.
+    `options` are those of a `JobCommand`; the paths of side files and modules are still local.
     """
-    given = {option: value for option, value in options.items() if value not in (None, (), {})}
+    given = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
     if source is None:
         spec = executable_description.executables(inputs, output, given)
         return _changed(spec, name, given), b""
     executable_description.check_for_source(given)
-    code, names = _read(source)
-    if source_check.JOB in names and "mapper" not in given:
+    code, defined = _read(source)
+    if source_check.JOB in defined and "mapper" not in given:
         code_spec = Code(filename=str(source), job=source_check.JOB)
         job = _complete_job(code, code_spec, given)
         spec = job.spec(code_spec, inputs, output, given.get("input_format"))
@@ -187,9 +87,9 @@ def _read(source: Path) -> tuple[bytes, list[str]]:
 
 def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
     """The `Job` that a source file defines. A traceback of the file's own errors begins in it."""
-    if own := [option for option in ("own_inputs", *StepSpec.__struct_fields__) if option in given]:
+    if own := [option for option in ("own_inputs", *names(StepOptions)) if option in given]:
         raise RequestError(
-            f"{code.filename} defines a complete job, which sets {option_text(own[0])} itself: "
+            f"{code.filename} defines a complete job, which sets {flag_of(own[0])} itself: "
             "leave it out, or make `job` a function with parameters and use --set"
         )
     try:
@@ -221,7 +121,7 @@ def _one_step(
     read += [
         InputSpec(path, input_format, 1 + mappers.index(mapper)) for mapper, path in own_inputs
     ]
-    options = {option: given[option] for option in StepSpec.__struct_fields__ if option in given}
+    options = {option: given[option] for option in names(StepOptions) if option in given}
     if mappers and not inputs:
         options.setdefault("mapper", mappers[0])
     steps = source_check.check_source(source, code, [StepSpec(**options)])
@@ -230,13 +130,11 @@ def _one_step(
 
 def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
     """`spec` with the options of the job as a whole."""
-    changes = {option: given[option] for option in JobSpec.__struct_fields__ if option in given}
+    changes = {option: given[option] for option in names(JobOptions) if option in given}
+    for option, value in changes.items():
+        if isinstance(value, dict):  # it adds to what a job file has
+            changes[option] = getattr(spec, option) | value
     changes["name"] = name
-    for option in ("split", "least_split", "memory", "memory_limit"):
-        if f"{option}_mib" in given:
-            changes[f"{option}_bytes"] = given[f"{option}_mib"] * MIB
-    changes["outputs"] = spec.outputs | given.get("outputs", {})
-    changes["params"] = spec.params | given.get("params", {})
     changes["files"] = sidefiles.joined(spec.files, sidefiles.given(given.get("files", ())))
     changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(given.get("modules", ())))
     return msgspec.structs.replace(spec, **changes)

@@ -5,6 +5,7 @@ from typing import Any
 import click
 
 from dynamo.cli.jobs import executable_description, job_description
+from dynamo.cli.jobs.job_options import JobCommand, name_value_pairs
 from dynamo.cli.options import local_files
 from dynamo.cli.views import job_view
 from dynamo.errors import RequestError
@@ -14,7 +15,7 @@ from mapreduce.runners.local import runner as local
 from mapreduce.terminal import safe_text
 
 
-@click.command()
+@click.command(cls=JobCommand)
 @click.argument("inputs", nargs=-1, metavar="[SOURCE] INPUT...", shell_complete=local_files)
 @click.option("-o", "--output", required=True, metavar="DIR", help="A new folder for the result.")
 @click.option(
@@ -39,10 +40,9 @@ from mapreduce.terminal import safe_text
     "settings",
     multiple=True,
     metavar="NAME=VALUE",
-    callback=job_description.name_value_pairs,
+    callback=name_value_pairs,
     help="Spark: a setting, as for spark-submit.",
 )
-@job_description.job_options
 def run(
     inputs: tuple[str, ...],
     output: str,

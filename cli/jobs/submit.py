@@ -15,7 +15,8 @@ from dynamo import ending, keyfiles
 from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs import input_copies, job_creation
 from dynamo.cli.jobs.job_creation import NewJob, run_and_wait
-from dynamo.cli.jobs.job_description import default_name, job_options, source_in
+from dynamo.cli.jobs.job_description import default_name, source_in
+from dynamo.cli.jobs.job_options import JobCommand
 from dynamo.cli.options import config_option, local_files, open_master, open_store
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
@@ -35,7 +36,7 @@ trust_option = click.option(
 )
 
 
-@click.command(name="new_job")
+@click.command(name="new_job", cls=JobCommand)
 @click.argument("name")
 @click.argument("source", required=False, shell_complete=local_files)
 @click.option("--input", "inputs", multiple=True, metavar="/PATH",
@@ -44,7 +45,6 @@ trust_option = click.option(
 @click.option("--replace", is_flag=True,
               help="Replace the job NAME if there is one and it is not running. Its output "
                    "stays until the new job succeeds with the same --output.")  # fmt: skip
-@job_options
 @config_option
 def new_job(
     name: str,
@@ -183,7 +183,7 @@ def _shown(given: Any) -> str:
 # mapreduce submit --------------------------------------------------------------------------------
 
 
-@click.command()
+@click.command(cls=JobCommand)
 @click.argument("words", nargs=-1, metavar="[SOURCE] INPUT...", shell_complete=local_files)
 @click.option(
     "--input",
@@ -212,7 +212,6 @@ def _shown(given: Any) -> str:
     metavar="DIR",
     help="Download the output into a new local folder.",
 )
-@job_options
 @config_option
 def submit(
     words: tuple[str, ...],

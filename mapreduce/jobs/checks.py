@@ -2,11 +2,10 @@
 
 from mapreduce.data import formats, outputs
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
+from mapreduce.jobs import options, store_keys
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 
-REDUCERS_LIMIT = 10_000
 STEPS_LIMIT = 1_000
 
 
@@ -31,22 +30,12 @@ def check(spec: JobSpec) -> None:
 
 
 def _check_numbers(spec: JobSpec) -> None:
-    for name, number, least, most in (
-        ("the number of steps", len(spec.steps), 1, STEPS_LIMIT),
-        *(("reducers", step.reducers, 0, REDUCERS_LIMIT) for step in spec.steps),
-        ("max_attempts", spec.max_attempts, 1, 100),
-        ("split_bytes", spec.split_bytes, 1, 1 << 40),
-        ("least_split_bytes", spec.least_split_bytes, 0, spec.split_bytes),
-        ("memory_bytes", spec.memory_bytes, 1 << 20, 1 << 40),
-        ("time_limit_s", spec.time_limit_s, 0, 10**9),
-        ("memory_limit_bytes", spec.memory_limit_bytes, 0, 1 << 50),
-        ("skip_bad_records", spec.skip_bad_records, 0, 10**9),
-        ("priority", spec.priority, 0.001, 1000),
-        ("max_running", spec.max_running, 0, 10**9),
-        ("slow_start", spec.slow_start, 0, 1),
-    ):
-        if not least <= number <= most:
-            raise JobError(f"{name} must be from {least} to {most:,}, not {number}")
+    options.check_range("the number of steps", len(spec.steps), 1, STEPS_LIMIT)
+    for step in spec.steps:
+        options.check(options.StepOptions, step)
+    options.check(options.JobOptions, spec)
+    options.check(options.LineOptions, spec.code.lines)
+    options.check_range("least_split_bytes", spec.least_split_bytes, 0, spec.split_bytes)
     if 0 < spec.memory_limit_bytes < spec.memory_bytes:
         raise JobError(
             f"memory_limit_bytes is {spec.memory_limit_bytes:,}, but a task buffers "

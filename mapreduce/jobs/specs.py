@@ -11,26 +11,12 @@ from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece, with_updates
 from mapreduce.data.slices import Slice
+from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
 from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.scheduling.events import AttemptId, TaskId
 
 INTERMEDIATE_FORMAT = "pickle"
 """The file format of the data between two steps."""
-
-
-class LineOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The line format of executables, for jobs of kind "executables"."""
-
-    field_separator: str = "\t"
-    """Separates fields in lines that mappers and combiners write and reducers read."""
-    output_separator: str = "\t"
-    """Separates key and value in the output."""
-    key_fields: int = 1
-    """How many leading fields of a line are its key."""
-    partition_fields: int = 0
-    """How many leading fields of a key decide its partition; 0: the whole key."""
-    reads_keys: bool = False
-    whole_files: bool = False
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,23 +48,9 @@ class Read(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For the output of a step, what `InputSpec.mapper` is for files."""
 
 
-class StepSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One step like `mapreduce.api.Step`, with names instead of classes and functions.
+class StepSpec(StepOptions, frozen=True, kw_only=True):
+    """One step of a job: its options, and what it reads."""
 
-    An empty mapper, or None elsewhere, means the default name in a source file, or nothing.
-    """
-
-    mapper: str = ""
-    reducer: str | None = None
-    combiner: str | None = None
-    partitioner: str | None = None
-    do_hash: str | None = None
-    reducers: int = 1
-    sort_key: str | None = None
-    group_key: str | None = None
-    sort_values: bool | str = False
-    descending: bool = False
-    total_order: bool = False
     reads: tuple[Read, ...] | None = None
     """None: the step before; for the first step, all inputs of the job."""
 
@@ -105,8 +77,8 @@ class SideFile(msgspec.Struct, frozen=True, kw_only=True):
     """In the store: the SHA-256 of the file that was sent. All users can write there."""
 
 
-class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """A complete job description, as given by the user. Sizes are in bytes."""
+class JobSpec(JobOptions, frozen=True, kw_only=True):
+    """A complete job description, as given by the user: its options, and the following."""
 
     name: str
     inputs: tuple[InputSpec, ...]
@@ -114,38 +86,8 @@ class JobSpec(msgspec.Struct, frozen=True, kw_only=True):
     output: str
     code: Code = Code()
     steps: tuple[StepSpec, ...] = (StepSpec(),)
-    output_format: str = "text"
-    outputs: dict[str, str] = {}
-    """The formats of the named outputs."""
-    merged: bool = False
-    """True: write one sorted output file instead of one for each partition."""
-    params: dict[str, str] = {}
     files: tuple[SideFile, ...] = ()
     modules: tuple[SideFile, ...] = ()
-    max_attempts: int = 4
-    split_bytes: int = 16 << 20
-    """The target size of splits. Larger files are divided, smaller ones combined."""
-    least_split_bytes: int = 0
-    task_per_file: bool = False
-    """True: each input file is one map task, whatever its size."""
-    combine_files: bool = True
-    """False: a map task reads one file or a part of it, and an empty file has its own task."""
-    memory_bytes: int = 256 << 20
-    """How much data a task buffers in memory before it spills to disk."""
-    time_limit_s: float = 0.0
-    """An attempt that takes longer is killed and has failed; 0: no limit."""
-    memory_limit_bytes: int = 0
-    """An attempt fails when it needs more memory than this; 0: no limit."""
-    skip_bad_records: int = 0
-    """How many records that make it fail each task may skip; 0: none."""
-    priority: float = 1.0
-    """Weight in fair sharing: a job with priority 2 gets twice the slots of one with priority 1."""
-    max_running: int = 0
-    """Limit on tasks that run at the same time; 0: no limit."""
-    slow_start: float = 0.05
-    """Reduces may start in otherwise idle slots when this fraction of the maps is done."""
-    backups: bool = True
-    """True: slow tasks near the end of a stage get a second attempt."""
     python: str = ""
     """The version of Python that pickled the code, such as "3.11"."""
     owner: str = ""

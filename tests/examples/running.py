@@ -66,7 +66,7 @@ def run(
     **options: Any,
 ) -> Ran:
     """Run examples/`example`.py with splits of a size that gives it many; `params` are for --set,
-    `options` those of `dynamo.cli.jobs.job_description.job_options`."""
+    `options` those of `dynamo.cli.jobs.job_options.JobCommand`."""
     spec, code = describe(
         example, EXAMPLES / f"{example}.py", tuple(map(str, inputs)), str(output), **options
     )

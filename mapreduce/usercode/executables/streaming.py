@@ -26,7 +26,8 @@ from mapreduce.data.formats import Batch
 from mapreduce.data.shuffle import Group, LineForm, LineGroups, LinePairs, whole_lines
 from mapreduce.data.slices import Slice
 from mapreduce.errors import JobError, ProgramFailed
-from mapreduce.jobs.specs import LineOptions, SideFile, StepSpec
+from mapreduce.jobs.options import LineOptions, StepOptions, names
+from mapreduce.jobs.specs import SideFile, StepSpec
 from mapreduce.usercode.executables import fields
 from mapreduce.usercode.executables.environment import NO_FILE, FilePart, environment, file_parts
 from mapreduce.usercode.executables.fields import FirstFields
@@ -174,10 +175,8 @@ def step(lines: LineOptions, step_spec: StepSpec) -> Step:
         mapper=Executable(step_spec.mapper, inner, *of_mapper, lines.reads_keys, lines.whole_files),
         combiner=_executable(step_spec.combiner, inner, inner, lines.key_fields),
         reducer=_executable(step_spec.reducer, inner, outer),
-        reducers=step_spec.reducers,
-        descending=step_spec.descending,
-        total_order=step_spec.total_order,
         do_hash=FirstFields(lines.partition_fields, inner) if lines.partition_fields else None,
+        **{name: getattr(step_spec, name) for name in names(StepOptions, is_code=False)},
     )
 
 

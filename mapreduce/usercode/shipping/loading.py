@@ -13,9 +13,11 @@ from typing import Any, NamedTuple
 
 from mapreduce.api import Input, Step
 from mapreduce.errors import NO_MODULE, JobError, SourceError
+from mapreduce.jobs import options
 from mapreduce.jobs.graph import mappers_of
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 from mapreduce.usercode.executables import streaming
+from mapreduce.usercode.shipping.source_check import NAMED
 
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 """The version of Python. Only the version that has pickled code can load it."""
@@ -169,20 +171,29 @@ def _unpickled(spec: JobSpec, data: bytes) -> Program:
 
 
 _MOVED = {
-    f"mapreduce.{package}.{old}": f"mapreduce.usercode.{new}"
-    for package in ("engine", "usercode")
-    for old, new in (
-        ("shipping", "shipping.loading"),
-        ("streaming", "executables.streaming"),
-        ("fields", "executables.fields"),
-    )
+    "mapreduce.engine.fields": "mapreduce.usercode.executables.fields",
+    "mapreduce.engine.shipping": "mapreduce.usercode.shipping.loading",
+    "mapreduce.engine.streaming": "mapreduce.usercode.executables.streaming",
+    "mapreduce.hadoop.control": "mapreduce.hadoop.job",
+    "mapreduce.hadoop.tasks": "mapreduce.hadoop.mapper_reducer",
+    "mapreduce.runners.cluster": "mapreduce.runners.cluster.client",
+    "mapreduce.runners.local_cluster": "mapreduce.runners.cluster.local_cluster",
+    "mapreduce.usercode.fields": "mapreduce.usercode.executables.fields",
+    "mapreduce.usercode.shipping": "mapreduce.usercode.shipping.loading",
+    "mapreduce.usercode.streaming": "mapreduce.usercode.executables.streaming",
 }
 """Our modules as the pickles of jobs that earlier versions have stored name them."""
+_RENAMED = {
+    ("mapreduce.hadoop.settings", "PlacedRank"): "PartitionedKeyRank",
+    ("mapreduce.hadoop.settings", "partition_of_placed"): "stored_partition",
+}
+"""The same for classes and functions. Objects in these pickles lack the fields that were added
+since, so a new field of `Step`, `Input` or `Executable` needs a default in its class."""
 
 
 class _Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
-        return super().find_class(_MOVED.get(module, module), name)
+        return super().find_class(_MOVED.get(module, module), _RENAMED.get((module, name), name))
 
 
 class _PartialModule(ModuleType):
@@ -205,13 +216,13 @@ def _remove_partial_modules() -> None:
 def _step(module: ModuleType, code: Code, step: StepSpec) -> Step:
     def part(field: str) -> Any:
         name = getattr(step, field)
-        if not isinstance(name, str):
+        if not isinstance(name, str) or field not in NAMED:
             return name
         value = getattr(module, name, None)
         is_text = isinstance(value, str) and field in ("reducer", "combiner")  # such as "sum"
         return value if is_text else _named(module, code, name)
 
-    return Step(**{field: part(field) for field in step.__struct_fields__ if field != "reads"})
+    return Step(**{field: part(field) for field in options.names(options.StepOptions)})
 
 
 def _named(module: ModuleType, code: Code, name: str | None) -> Any:

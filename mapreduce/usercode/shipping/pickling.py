@@ -18,6 +18,7 @@ import cloudpickle
 
 from mapreduce.api import Step
 from mapreduce.errors import JobError
+from mapreduce.jobs import options
 from mapreduce.jobs.specs import Code, StepSpec
 from mapreduce.usercode.shipping import loading
 from mapreduce.usercode.shipping.imports import codes_in, imported_by
@@ -184,9 +185,9 @@ def _code_in(program: Program) -> list[Any]:
 
 def named(step: Step) -> StepSpec:
     """The specification of a step, with names instead of code, and without its inputs."""
-    names = {field: _name(getattr(step, field)) for field in NAMED}
-    options = {field: value for field, value in vars(step).items() if field != "inputs"}
-    return StepSpec(**{**options, **names, "mapper": names["mapper"] or ""})
+    fields = {field: getattr(step, field) for field in options.names(options.StepOptions)}
+    names = {field: _name(fields[field]) for field in NAMED}
+    return StepSpec(**{**fields, **names, "mapper": names["mapper"] or ""})
 
 
 def _name(value: Any) -> Any:

@@ -10,6 +10,7 @@ import msgspec
 from mapreduce.api import MAP_METHODS, check_partition_reducer
 from mapreduce.data import formats
 from mapreduce.errors import JobError, SourceError
+from mapreduce.jobs import options
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 
@@ -30,10 +31,7 @@ _PARTITIONING = ("partitioner", "do_hash")
 """The fields that choose the partition of a key. A step has at most one of them."""
 JOB = "job"
 """The default name of a whole job in a source file."""
-NAMED = (
-    *("mapper", "reducer", "combiner", "partitioner", "do_hash"),
-    *("sort_key", "group_key", "sort_values"),
-)
+NAMED = options.names(options.StepOptions, is_code=True)
 """The fields of a step that contain code."""
 
 _parsing = threading.Lock()

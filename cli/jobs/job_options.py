@@ -1,0 +1,141 @@
+"""The options that `new_job`, `submit` and `run` share, made from `mapreduce.jobs.options`.
+
+A size `NAME_bytes` is given in MiB, as `--NAME-mib`. A switch that is on by default is turned off
+with `--no-NAME`. An option that is not given is None or empty, so a job file's own value stays.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from mapreduce.jobs import options
+from mapreduce.jobs.options import MIB, Declared, JobOptions, LineOptions, StepOptions
+
+SHOWN_LIMIT = 10_000
+"""A larger upper limit would only clutter the help. It is checked with the job."""
+
+
+class JobOption(click.Option):
+    """An option that the help lists under a topic."""
+
+    def __init__(self, *names: str, topic: str, **settings: Any) -> None:
+        super().__init__(names, **settings)
+        self.topic = topic
+
+
+class JobCommand(click.Command):
+    """A command that takes all options of a job, after its own."""
+
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        super().__init__(*arguments, **settings)
+        self.params += _OPTIONS
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        rows: dict[str, list[tuple[str, str]]] = {one: [] for one in ("Options", *options.TOPICS)}
+        for parameter in self.get_params(ctx):
+            if isinstance(parameter, click.Option) and (row := parameter.get_help_record(ctx)):
+                rows[getattr(parameter, "topic", "Options")].append(row)
+        for topic, own in rows.items():
+            with formatter.section(topic):
+                formatter.write_dl(own)
+
+
+def name_value_pairs(
+    ctx: click.Context, parameter: click.Parameter, given: tuple[str, ...]
+) -> dict[str, str]:
+    """NAME=VALUE options as a dict."""
+    pairs = [text.partition("=") for text in given]
+    if wrong := [name + equals for name, equals, _ in pairs if not (name and equals)]:
+        raise click.BadParameter(f"{wrong[0]!r} is not of the form NAME=VALUE")
+    return {name: value for name, _, value in pairs}
+
+
+def in_bytes(given: Mapping[str, Any]) -> dict[str, Any]:
+    """The values of a command's options under the names and in the units of a job.
+
+    >>> in_bytes({"memory_mib": 2, "merged": True})
+    {'memory_bytes': 2097152, 'merged': True}
+    """
+    return {
+        name.replace("_mib", "_bytes"): value * MIB if name.endswith("_mib") else value
+        for name, value in given.items()
+    }
+
+
+def flag_of(name: str) -> str:
+    """
+    >>> flag_of("own_inputs"), flag_of("sort_key")
+    ('--input-for', '--sort-key')
+    """
+    return next(option.opts[0] for option in _OPTIONS if option.name == name)
+
+
+def _option(declared: Declared) -> JobOption:
+    # Jobs store these names for `run_job --update`.
+    name, about = declared.name.replace("_bytes", "_mib"), declared.about
+    flag = name.removesuffix("_s").replace("_", "-")
+    text = about.help
+    settings: dict[str, Any]
+    if declared.kind is dict:
+        settings = {"multiple": True, "callback": name_value_pairs}
+    elif declared.kind is bool:
+        settings = {"is_flag": True, "flag_value": not declared.default, "default": None}
+        if declared.default:
+            flag, text = f"no-{flag}", f"Don't {text[0].lower()}{text[1:]}"
+    else:
+        settings = {"type": _type(declared)}
+        if default := _default_text(declared):
+            text += f"  [default: {default}]"
+    flag = about.flag or f"--{flag}"
+    metavar = about.metavar or _metavar(declared)
+    return JobOption(flag, name, topic=about.topic, help=text, metavar=metavar, **settings)
+
+
+def _unit(declared: Declared) -> int:
+    return MIB if declared.name.endswith("_bytes") else 1
+
+
+def _type(declared: Declared) -> Any:
+    if declared.about.range is None:
+        return declared.kind
+    least, most = declared.about.range
+    if declared.kind is float:
+        return click.FloatRange(least, most if most <= SHOWN_LIMIT else None)
+    least, most = -(-int(least) // _unit(declared)), int(most) // _unit(declared)
+    return click.IntRange(least, most if most <= SHOWN_LIMIT else None)
+
+
+def _metavar(declared: Declared) -> str | None:
+    unit = {"bytes": "MIB", "s": "SECONDS"}.get(declared.name.rpartition("_")[2])
+    return unit or {int: "COUNT", float: "NUMBER"}.get(declared.kind)
+
+
+def _default_text(declared: Declared) -> str:
+    if declared.about.default_text or declared.default is None:
+        return declared.about.default_text
+    if declared.kind is str:
+        return str(declared.default)
+    return f"{declared.default / _unit(declared):g}"
+
+
+_OF_FILES = (
+    JobOption("--input-format", topic=options.FILES, metavar="FORMAT",
+              help="text, pairs, tsv, csv, jsonlines, whole, pickle, parquet, fixed:size=N; with "
+                   "options as in text:errors=replace: docs/formats.md.  [default: text]"),
+    JobOption("--input-for", "own_inputs", topic=options.FILES, nargs=2, multiple=True,
+              metavar="CLASS PATH", help="Another input with its own mapper in SOURCE, for joins."),
+    JobOption("--file", "files", topic=options.CODE, multiple=True, metavar="PATH",
+              help="A side file, available as context.file(NAME)."),
+    JobOption("--module", "modules", topic=options.CODE, multiple=True, metavar="PATH",
+              help="A module, package folder or zip that SOURCE imports; modules in the folder of "
+                   "SOURCE are included automatically."),
+)  # fmt: skip
+"""These are not stored as they are given: they become the job's lists of files."""
+
+_OPTIONS = (
+    *map(_option, options.declared(StepOptions)),
+    *_OF_FILES,
+    *map(_option, options.declared(JobOptions)),
+    *map(_option, options.declared(LineOptions)),
+)

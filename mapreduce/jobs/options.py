@@ -1,0 +1,230 @@
+"""The options of jobs and steps, each with its type, default, range and help.
+
+The stored form (`mapreduce.jobs.specs`), the checks (`mapreduce.jobs.checks`) and the command line
+(`dynamo.cli.jobs.job_options`) follow from these classes. For a new option add a field here, and a
+parameter of the same name to `mapreduce.Job`, or a field to `mapreduce.Step`. Jobs that were stored
+without it get its default.
+"""
+
+import functools
+import numbers
+import typing
+from typing import Annotated, Any, NamedTuple
+
+import msgspec
+
+from mapreduce.errors import JobError
+
+MIB = 1 << 20
+REDUCERS_LIMIT = 10_000
+
+CODE = "Code"
+SHUFFLE = "Partitions and order"
+PROGRAMS = "Lines of programs, without SOURCE"
+FILES = "Input and output"
+TASKS = "Size of tasks"
+FAILURES = "Limits and failures"
+SHARING = "Beside other jobs"
+TOPICS = CODE, FILES, SHUFFLE, TASKS, FAILURES, SHARING, PROGRAMS
+"""The headings in the help of commands, in order."""
+
+
+class Option(NamedTuple):
+    """What the annotation of an option says besides its type."""
+
+    topic: str
+    help: str
+    range: tuple[float, float] | None = None
+    """The least and the greatest value of a number."""
+    flag: str = ""
+    """On the command line, if it does not follow from the name."""
+    metavar: str = ""
+    default_text: str = ""
+    """The default for people, if its value does not say it."""
+    is_code: bool = False
+    """True: `Step` has a class or function there, and the specification has its name."""
+
+
+def _code(topic: str, metavar: str, help: str, default_text: str = "") -> Option:
+    return Option(topic, help, metavar=metavar, default_text=default_text, is_code=True)
+
+
+# fmt: off
+class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of a job as a whole. Sizes are in bytes."""
+
+    output_format: Annotated[str, Option(
+        FILES, "text (key TAB value), tsv, csv, jsonlines, pickle, raw, parquet; with options as "
+        "in text:compress=gzip.", metavar="FORMAT",
+    )] = "text"
+    outputs: Annotated[dict[str, str], Option(
+        FILES, "Further outputs with their formats, for context.emit(..., to=NAME).",
+        flag="--named-output", metavar="NAME=FORMAT",
+    )] = {}
+    merged: Annotated[bool, Option(
+        FILES, "Write one output file instead of one per reducer.",
+    )] = False
+    params: Annotated[dict[str, str], Option(
+        CODE, "Parameters: context.params[NAME], or arguments of the function `job`.",
+        flag="--set", metavar="NAME=VALUE",
+    )] = {}
+
+    split_bytes: Annotated[int, Option(
+        TASKS, "The most input of a map task.", (1, 1 << 40),
+    )] = 16 * MIB
+    least_split_bytes: Annotated[int, Option(
+        TASKS, "The least input of a map task.", (0, 1 << 40),
+    )] = 0
+    task_per_file: Annotated[bool, Option(
+        TASKS, "Run one map task per input file, whatever its size.",
+    )] = False
+    combine_files: Annotated[bool, Option(
+        TASKS, "Let a map task read several small files.",
+    )] = True
+    memory_bytes: Annotated[int, Option(
+        TASKS, "How much a task buffers before it spills to disk.", (MIB, 1 << 40),
+    )] = 256 * MIB
+
+    max_attempts: Annotated[int, Option(
+        FAILURES, "Failed attempts of a task before the job fails.", (1, 100),
+    )] = 4
+    time_limit_s: Annotated[float, Option(
+        FAILURES, "An attempt that takes longer is killed and has failed.", (0, 10**9),
+        default_text="0, no limit",
+    )] = 0.0
+    memory_limit_bytes: Annotated[int, Option(
+        FAILURES, "An attempt that needs more memory has failed.", (0, 1 << 50),
+        flag="--memory-limit", default_text="0, no limit",
+    )] = 0
+    skip_bad_records: Annotated[int, Option(
+        FAILURES, "Records that each task may skip because the job's code fails on them.",
+        (0, 10**9),
+    )] = 0
+
+    priority: Annotated[float, Option(
+        SHARING, "The job's share of the slots: with 2 it gets twice as many as one with 1.",
+        (0.001, 1000),
+    )] = 1.0
+    max_running: Annotated[int, Option(
+        SHARING, "The most tasks that run at the same time.", (0, 10**9),
+        default_text="0, no limit",
+    )] = 0
+    slow_start: Annotated[float, Option(
+        SHARING, "Reduces may start in idle slots when this fraction of the maps is done.", (0, 1),
+        metavar="PART",
+    )] = 0.05
+    backups: Annotated[bool, Option(
+        SHARING, "Start second attempts of slow tasks near the end of a stage.",
+    )] = True
+
+
+class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of `mapreduce.Step`, with names instead of classes and functions.
+
+    An empty mapper, or None elsewhere, means the default name in a source file, or nothing.
+    """
+
+    mapper: Annotated[str, _code(
+        CODE, "CLASS|COMMAND", "Mapper class in SOURCE; without SOURCE a program.", "MyMapper",
+    )] = ""
+    reducer: Annotated[str | None, _code(
+        CODE, "CLASS|COMMAND", "Reducer class in SOURCE; without SOURCE a program.", "MyReducer",
+    )] = None
+    combiner: Annotated[str | None, _code(
+        CODE, "NAME|COMMAND",
+        "Combiner in SOURCE: a class, or a function of two values; without SOURCE a program.",
+        "MyCombiner if defined",
+    )] = None
+
+    reducers: Annotated[int, Option(
+        SHUFFLE, "Number of reduce tasks and output files; 0: the output is that of the mappers.",
+        (0, REDUCERS_LIMIT),
+    )] = 1
+    partitioner: Annotated[str | None, _code(
+        SHUFFLE, "NAME", "Partitioner class in SOURCE.", "MyPartitioner if defined",
+    )] = None
+    do_hash: Annotated[str | None, _code(
+        SHUFFLE, "FUNCTION", "Function in SOURCE that returns an int for a key; the partition is "
+        "that modulo the number of reducers.", "do_hash if defined",
+    )] = None
+    sort_key: Annotated[str | None, _code(
+        SHUFFLE, "FUNCTION", "Function in SOURCE: keys are sorted by its result.",
+    )] = None
+    group_key: Annotated[str | None, _code(
+        SHUFFLE, "FUNCTION", "Function in SOURCE: keys with the same result are reduced together.",
+    )] = None
+    sort_values: Annotated[bool | str, _code(SHUFFLE, "", "Sort the values of each key.")] = False
+    descending: Annotated[bool, Option(SHUFFLE, "Sort keys in descending order.")] = False
+    total_order: Annotated[bool, Option(
+        SHUFFLE, "Sort keys across all output files, not only within each.",
+    )] = False
+
+
+class LineOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The line format of executables, for jobs of kind "executables"."""
+
+    field_separator: Annotated[str, Option(
+        PROGRAMS, "Separates the fields in lines from mappers to reducers.", default_text="a tab",
+    )] = "\t"
+    output_separator: Annotated[str, Option(
+        PROGRAMS, "Separates key and value in the output.", default_text="a tab",
+    )] = "\t"
+    key_fields: Annotated[int, Option(
+        PROGRAMS, "Number of leading fields that are the key.", (1, 10**9),
+    )] = 1
+    partition_fields: Annotated[int, Option(
+        PROGRAMS, "Number of leading key fields that select the reducer.", (0, 10**9),
+        default_text="all",
+    )] = 0
+    reads_keys: bool = False
+    """This and `whole_files` follow from the input format."""
+    whole_files: bool = False
+# fmt: on
+
+
+class Declared(NamedTuple):
+    """One option. Of a union of types, `kind` is the first."""
+
+    name: str
+    kind: type
+    default: Any
+    about: Option
+
+
+@functools.cache
+def declared(options: type[msgspec.Struct]) -> tuple[Declared, ...]:
+    """The options that one of the classes here declares.
+
+    >>> [(one.kind, one.default) for one in declared(JobOptions) if one.name == "max_attempts"]
+    [(<class 'int'>, 4)]
+    """
+    defaults = options()
+    return tuple(
+        Declared(name, _kind(hint.__origin__), getattr(defaults, name), hint.__metadata__[0])
+        for name, hint in typing.get_type_hints(options, include_extras=True).items()
+        if typing.get_origin(hint) is Annotated
+    )
+
+
+def names(options: type[msgspec.Struct], *, is_code: bool | None = None) -> tuple[str, ...]:
+    """The names of all its options, or of those that are code, or of the others."""
+    return tuple(one.name for one in declared(options) if is_code in (None, one.about.is_code))
+
+
+def _kind(hint: Any) -> Any:
+    return dict if typing.get_origin(hint) is dict else next(iter(typing.get_args(hint)), hint)
+
+
+def check(options: type[msgspec.Struct], values: object) -> None:
+    """Raise `JobError` if an attribute of `values` is not in the range of its option."""
+    for name, _, default, about in declared(options):
+        value = getattr(values, name)
+        if about.range is not None and not (value is None and default is None):
+            check_range(name, value, *about.range)
+
+
+def check_range(name: str, value: Any, least: float, most: float) -> None:
+    """Raise `JobError` unless `value` is a number from `least` to `most`."""
+    is_number = isinstance(value, numbers.Real)
+    if not (is_number and least <= value <= most):
+        raise JobError(f"{name} must be from {least} to {most:,}, not {value!r}")

@@ -1,0 +1,143 @@
+"""Each declared option reaches a job's stored form, from Python and from the command line."""
+
+import inspect
+import typing
+from pathlib import Path
+
+import msgspec
+import pytest
+from click.testing import CliRunner
+
+from dynamo.cli.jobs import job_options
+from dynamo.cli.jobs.job_description import describe
+from dynamo.cli.jobs.run import run
+from dynamo.cli.mapreduce import main
+from mapreduce import Job, Reducer, Step
+from mapreduce.errors import JobError
+from mapreduce.jobs import checks, options
+from mapreduce.jobs.options import MIB, JobOptions, LineOptions, StepOptions
+from mapreduce.jobs.specs import Code, JobSpec
+
+OF_JOBS = options.declared(JobOptions)
+OF_STEPS = options.declared(StepOptions)
+PLAIN_OF_STEPS = [option for option in OF_STEPS if not option.about.is_code]
+SOURCE = "class MyMapper: ...\nclass MyReducer: ...\ndef other(key): ...\n"
+
+
+def each(declared):
+    return pytest.mark.parametrize("option", declared, ids=lambda option: option.name)
+
+
+def other_value(option):
+    """A valid value that is not the default, and the words that give it to a command."""
+    name = option.name.replace("_bytes", "_mib")
+    flag = job_options.flag_of(name)
+    if option.kind is bool:
+        return not option.default, [flag]
+    if option.kind is dict:
+        return {"more": "csv"}, [flag, "more=csv"]
+    if name.endswith("_mib"):
+        mib = 300 if "memory" in name else 3
+        return mib * MIB, [flag, str(mib)]
+    value = {int: 3, float: 0.5, str: "other" if option.about.is_code else "csv"}[option.kind]
+    return value, [flag, str(value)]
+
+
+def stored(spec):
+    checks.check(spec)
+    return msgspec.msgpack.decode(msgspec.msgpack.encode(spec), type=JobSpec)
+
+
+def from_command(words, source):
+    given = run.make_context("run", ["-o", "out", *words]).params
+    shared = {one.name: given[one.name] for one in run.params if hasattr(one, "topic")}
+    return stored(describe("job", source, ("in",), "out", **shared)[0])
+
+
+@pytest.fixture
+def source(tmp_path):
+    (tmp_path / "job.py").write_text(SOURCE)
+    return tmp_path / "job.py"
+
+
+@each(OF_JOBS)
+def test_an_option_of_a_job_is_stored_from_python_and_from_a_command(option, source):
+    value, words = other_value(option)
+    in_python = stored(Job("job", **{option.name: value}).spec(Code(), ["in"], "out"))
+    for spec in (
+        in_python,
+        from_command(words, source),
+        from_command([], with_job(source, option)),
+    ):
+        changed = {one.name for one in OF_JOBS if getattr(spec, one.name) != one.default}
+        assert (changed, getattr(spec, option.name)) == ({option.name}, value)
+
+
+def with_job(source: Path, option) -> Path:
+    """A job file that sets the option, which a command without it must keep."""
+    path = source.with_name("whole.py")
+    path.write_text(
+        f"from mapreduce import Job\njob = Job('a', {option.name}={other_value(option)[0]!r})"
+    )
+    return path
+
+
+@each(OF_STEPS)
+def test_an_option_of_a_step_is_stored_from_a_command(option, source):
+    value, words = other_value(option)
+    assert getattr(from_command(words, source).steps[0], option.name) == value
+
+
+@each(PLAIN_OF_STEPS)
+def test_an_option_of_a_step_is_stored_from_python_and_for_programs(option):
+    value, words = other_value(option)
+    job = Job("job", reducer=Reducer, **{option.name: value})
+    for spec in (job.spec(Code(), ["in"], "out"), from_command([*words, "--reducer", "cat"], None)):
+        assert getattr(stored(spec).steps[0], option.name) == value
+
+
+@each(options.declared(LineOptions))
+def test_an_option_of_lines_is_stored_from_a_command(option):
+    value, words = other_value(option)
+    assert (
+        getattr(from_command([*words, "--reducer", "cat"], None).code.lines, option.name) == value
+    )
+
+
+@each(OF_JOBS)
+def test_the_signature_of_job_has_the_declared_type_and_default(option):
+    parameter = inspect.signature(Job).parameters[option.name]
+    if option.kind is not dict:
+        declared = typing.get_type_hints(JobOptions)[option.name]
+        assert (parameter.annotation, parameter.default) == (declared, option.default)
+
+
+def test_step_has_the_declared_options_with_their_defaults():
+    parameters = inspect.signature(Step).parameters
+    assert parameters.keys() == {*options.names(StepOptions), "inputs"}
+    assert [parameters[one.name].default for one in PLAIN_OF_STEPS] == [
+        one.default for one in PLAIN_OF_STEPS
+    ]
+
+
+@each([option for option in OF_JOBS if option.about.range])
+def test_what_is_outside_the_declared_range_is_refused(option):
+    least, most = option.about.range
+    for wrong in (least - 1, most + 1, float("nan"), "3"):
+        with pytest.raises(JobError, match=f"{option.name} must be from {least} to {most:,}, not"):
+            Job("job", **{option.name: wrong})
+
+
+@pytest.mark.parametrize("command", ["submit", "new_job", "run"])
+def test_the_help_lists_each_option_once_under_its_topic(command):
+    text = CliRunner().invoke(main, [command, "--help"]).stdout
+    found, topic = [], ""
+    for line in text[text.index("Options:") :].splitlines():
+        if line[:1].isupper():
+            topic = line.removesuffix(":")
+        elif line.startswith("  --"):
+            found.append((line.split()[0], topic))
+    assert len(found) == len(dict(found))
+    assert dict(found)["--max-attempts"] == "Limits and failures"
+    for option in (*OF_JOBS, *OF_STEPS):
+        assert dict(found)[other_value(option)[1][0]] == option.about.topic
