@@ -62,7 +62,9 @@ GATES = ["Words", "Left", "Right", "Join"]
 
 @pytest.fixture(scope="module")
 def processes(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("graphs"), masters=3) as cluster:
+    folder = tmp_path_factory.mktemp("graphs") / "store"
+    folder.mkdir()
+    with Cluster(folder, masters=3) as cluster:
         files.write(cluster.store, "/book", io.BytesIO(TEXT))
         yield cluster
 
@@ -120,6 +122,7 @@ def test_it_writes_the_same_bytes_though_its_leader_is_killed_at_each_step(clust
         wait_until(lambda: gate in job.ran() and job.record()["step"] == step, gate)  # noqa: B023
         leader = cluster.wait_for_leader()
         cluster.end(leader, signal.SIGKILL)
+        assert cluster.wait_for_leader() != leader
         assert job.record()["state"] == "running"
         cluster.start_master(leader)
         job.open(gate)
