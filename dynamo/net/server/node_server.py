@@ -18,7 +18,7 @@ from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed, NotPermitted, OutcomeUnknown
-from dynamo.net import wire
+from dynamo.net import layout, wire
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
 from dynamo.net.server.loop import OWN, NodeLoop
@@ -41,8 +41,6 @@ from dynamo.protocol.node import Node
 from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import Settings
 from dynamo.store import check_key, check_value
-from dynamo.values.cluster import initial_state
-from dynamo.values.ring import Ring
 
 log = logging.getLogger("dynamo.server")
 
@@ -93,7 +91,7 @@ class NodeService:
         check_key(key)
         reply = self._ask("locate", key, GetRing)
         assert isinstance(reply, GetRingReply)
-        return list(Ring(reply.owners, reply.epoch).preference_list(key, reply.n))
+        return list(reply.ring.preference_list(key, reply.n))
 
     def status(self) -> dict[str, Any]:
         """This node's state and metrics."""
@@ -229,11 +227,10 @@ def _listen(rpc: Server, name: str, address: str) -> None:
 def _node_of(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) -> Node:
     return Node(
         name,
-        initial_state(config.node_addresses, config.partitions, config.replicas),
+        layout.first_state(config),
         Settings(
             config.replicas,
-            config.read_quorum,
-            config.write_quorum,
+            *layout.quorums(config),
             timeout_s=config.timeout_s,
             reap_after_s=config.reap_after_s,
         ),
