@@ -78,7 +78,7 @@ def run(running: Running, victim: Victim | None) -> float:
         handle.results()
         seconds = time.perf_counter() - began
         for path in files.paths_under(ours.store, "/out"):
-            files.remove(ours.store, path)
+            files.remove(ours.store, path, purge=True)
     running.processes.up(say=lambda line: None)
     return seconds
 

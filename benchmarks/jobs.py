@@ -133,7 +133,7 @@ def on_the_cluster(
     output.mkdir()
     for path in files.paths_under(ours.store, result.output):
         (output / Path(path).name).write_bytes(b"".join(files.read(ours.store, path)))
-        files.remove(ours.store, path)
+        files.remove(ours.store, path, purge=True)
     return Took(seconds, {kind: after[kind] - before[kind] for kind in KINDS})
 
 

@@ -13,11 +13,13 @@ The manifest of a small file has its one chunk itself (`dynamo.manifest`).
 Chunks end behind a newline where they hold one, so that text can be read extent by extent without
 cutting a line. A chunk is stored as an LZ4 block if that is an eighth shorter; a reader sees it by
 the length. Chunks are written once and never changed; a file is replaced by one put of its
-manifest, so a reader sees the old file or the new one, never a mixture.
+manifest, so a reader sees the old file or the new one, never a mixture. Copies share their chunks;
+`dynamo.catalog` knows when a chunk can go.
 """
 
 import itertools
 import time
+import weakref
 import zlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -29,10 +31,15 @@ from uuid import uuid4
 
 import msgspec
 
-from dynamo.errors import UNDECODABLE, CorruptData, DynamoError, FileMissing
+from dynamo.catalog import calls, keys, leases, naming
+from dynamo.catalog.naming import Changes as Changes
+from dynamo.catalog.sharing import free as free
+from dynamo.errors import CorruptData, DynamoError, FileMissing
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.manifest import SMALL_BYTES, Chunk, Extent, restored, shortened
 from dynamo.manifest import Manifest as Manifest
+from dynamo.manifest import manifests_in as manifests_in
+from dynamo.manifest import newest as newest
 from dynamo.manifest import of_small_file as of_small_file
 from dynamo.paths import SKIPPED_KEYS, check_writable
 from dynamo.paths import check_path as check_path
@@ -51,17 +58,6 @@ Progress = Callable[[int], None]
 """Called with the bytes just moved, for progress bars."""
 
 
-class Changes:
-    """When this process last wrote or removed a file, so that nobody uses an older listing. Times
-    are those of `time.monotonic`."""
-
-    latest_at = 0.0
-
-    @classmethod
-    def note(cls) -> None:
-        cls.latest_at = time.monotonic()
-
-
 Window = list[tuple[str, int, Chunk]]
 """Key, offset in the file, and description of each chunk in one call."""
 
@@ -77,7 +73,8 @@ class Writer(AbstractContextManager["Writer"]):
     >>> b"".join(read(store, "/notes.txt"))
     b'one line\\n'
 
-    Leaving the block by an error deletes the chunks again.
+    Leaving the block by an error deletes the chunks again. A lease protects them from the collector
+    until the manifest is published or discarded, or the process ends.
     """
 
     manifest: Manifest
@@ -91,11 +88,14 @@ class Writer(AbstractContextManager["Writer"]):
         progress: Progress | None = None,
         owner: str = "",
     ) -> None:
-        """`chunks_of(store, owner)` finds the chunks of all files that are written for `owner`."""
+        """`chunks_of(store, owner)` finds the chunks of all files that are written for `owner`,
+        the run of a job. They need no lease: they stay while it runs."""
         self._store = store
         self._durable = durable
         self._progress = progress
-        self._upload = f"{owner}/{uuid4().hex}" if owner else uuid4().hex
+        self._lease = "" if owner else keys.new_lease()
+        self._upload = f"{owner}/{uuid4().hex}" if owner else keys.upload_name(self._lease)
+        self._when_dropped = weakref.finalize(self, leases.abandon, [self._lease])
         self._buffer = bytearray()
         self._window: dict[str, bytes] = {}
         self._under_way: deque[Future[int]] = deque()
@@ -125,6 +125,7 @@ class Writer(AbstractContextManager["Writer"]):
             self._clean_up()
             raise
         self._threads.shutdown()
+        self._when_dropped.detach()  # the manifest outlives its writer
         return self.manifest
 
     def _complete(self) -> None:
@@ -159,10 +160,15 @@ class Writer(AbstractContextManager["Writer"]):
         self._under_way.clear()
         self._threads.shutdown()
         extents = [*self._extents, self._open]
-        self._store.multi_delete(key for extent in extents for key in extent.chunk_keys)
+        try:
+            self._store.multi_delete(key for extent in extents for key in extent.chunk_keys)
+        finally:
+            leases.release(self._store, [self._lease])
 
     def _cut(self, size_bytes: int) -> None:
         """Move the first `size_bytes` of the buffer into a chunk of the open extent."""
+        if self._lease and not (self._extents or self._open.chunks):
+            leases.take(self._store, self._lease)
         data = bytes(memoryview(self._buffer)[:size_bytes])
         del self._buffer[:size_bytes]
         if self._open.chunks and self._open.size_bytes + size_bytes > EXTENT_BYTES:
@@ -266,22 +272,19 @@ def publish_upload(
 
 
 def publish(store: Store, path: str, manifest: Manifest, before: Reading | None = None) -> None:
-    """Make `manifest` the file at `path`; the chunks of the file it replaces are deleted. `before`
-    is the result of `read_target`, if the caller has it already."""
+    """Make `manifest` the file at `path`; the file that it replaces is kept as a deleted one.
+    `before` is the result of `read_target`, if the caller has it already."""
     check_path(path)
-    before = before or read_target(store, path)
-    replaced_files = manifests_in(path, before)
-    store.put(path, msgspec.msgpack.encode(manifest), context=before.context)
-    Changes.note()
-    for replaced in replaced_files:
-        if replaced.extents != manifest.extents:
-            discard(store, replaced)
+    readings = {path: before or read_target(store, path)}
+    is_new = all(map(leases.is_held, naming.leases_of(manifest)))
+    put = naming.publish if is_new else naming.adopt
+    calls.raise_failed("put", [path], put(store, {path: manifest}, readings))
 
 
 def publish_new(store: Store, manifests: Mapping[str, Manifest]) -> None:
     """Make each manifest the file at its path, without a look at what is there. No path may have a
-    file yet, unless an earlier call put the same one there: a file of somebody else would become a
-    sibling, or lose its chunks.
+    file yet, unless an earlier call put the same one there: a file of somebody else would be
+    replaced, and not be kept. The chunks must belong to a run that has not ended.
 
     Not all at once: others may see some of the files before the rest are there.
     """
@@ -289,12 +292,13 @@ def publish_new(store: Store, manifests: Mapping[str, Manifest]) -> None:
         check_path(path)
     store.multi_put({path: msgspec.msgpack.encode(manifests[path]) for path in manifests})
     Changes.note()
+    leases.release(store, set().union(*map(naming.leases_of, manifests.values())))
 
 
 def concatenate(manifests: Iterable[Manifest]) -> Manifest:
     """One file of several, one behind the other, of the same chunks: nothing is copied.
 
-    Publish this one or those, not both: the chunks are deleted with the file that has them.
+    Publish this one or those, not both: a purge of one file deletes the chunks of the other.
     """
     extents: list[Extent] = []
     size_bytes = 0
@@ -311,22 +315,21 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
 
 
 def discard(store: Store, manifest: Manifest) -> None:
-    """Delete the chunks of a manifest that no path names."""
-    store.multi_delete(manifest.chunk_keys)
+    """Delete the chunks of a manifest that no path names, unless the file was copied or moved."""
+    try:
+        free(store, manifest.chunk_keys)
+    finally:
+        leases.release(store, naming.leases_of(manifest))
 
 
 def remove(store: Store, path: str, before: Reading | None = None, *, purge: bool = False) -> None:
-    """Delete the file at `path` and its chunks. `before` is what `path` holds, if the caller has
-    read it already; a file that was written since then stays. `purge` says that nobody will
-    want the file back."""
+    """Delete the file at `path`. `dynamo undelete` can restore it, unless you `purge` it or the
+    disks are full. `before` is what `path` holds, if the caller has read it already; a file that
+    was written since then stays."""
     before = before or store.get(path)
     if not before.values:
         raise FileMissing(path)
-    manifests = manifests_in(path, before)
-    store.delete(path, context=before.context)
-    Changes.note()
-    for manifest in manifests:
-        discard(store, manifest)
+    calls.raise_failed("delete", [path], naming.remove(store, {path: before}, purge=purge)[1])
 
 
 def stat(store: Store, path: str) -> Manifest:
@@ -337,13 +340,6 @@ def stat(store: Store, path: str) -> Manifest:
 def stat_many(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
     """The manifests of many files in few round trips."""
     return {path: newest(path, reading) for path, reading in store.multi_get(list(paths)).items()}
-
-
-def newest(path: str, reading: Reading) -> Manifest:
-    """The newest manifest that was read at `path`. Raises `FileMissing` if there is none."""
-    if not reading.values:
-        raise FileMissing(path)
-    return manifests_in(path, reading)[0]
 
 
 def paths_under(store: Store, path: str) -> list[str]:
@@ -369,8 +365,8 @@ def names_in(store: Store, prefix: str, after: str = "") -> Iterator[str]:
     (['/a', '/b/', '/e'], ['/e'])
     """
     folder, keys_in_it = "", 0
-    keys = store.list(prefix, after=_end_of(after))
-    while key := next(keys, ""):
+    listed = store.list(prefix, after=_end_of(after))
+    while key := next(listed, ""):
         slash = key.find("/", max(1, len(prefix))) if key.startswith("/") else -1
         if slash < 0:
             yield key
@@ -380,7 +376,7 @@ def names_in(store: Store, prefix: str, after: str = "") -> Iterator[str]:
         else:
             keys_in_it += 1
             if keys_in_it == SKIPPED_KEYS:
-                keys = store.list(prefix, after=_end_of(folder))
+                listed = store.list(prefix, after=_end_of(folder))
 
 
 def is_folder(name: str) -> bool:
@@ -412,16 +408,16 @@ def read_range(store: Store, manifest: Manifest, start: int, stop: int) -> Itera
             yield data[max(start - offset, 0) : stop - offset]
 
 
-def _ahead(calls: Iterable[Callable[[], Result]]) -> Iterator[Result]:
-    """What `calls` return, in order, while the next ones are already under way in threads."""
-    calls = iter(calls)
-    first = list(itertools.islice(calls, 2))
+def _ahead(reads: Iterable[Callable[[], Result]]) -> Iterator[Result]:
+    """What `reads` return, in order, while the next ones are already under way in threads."""
+    reads = iter(reads)
+    first = list(itertools.islice(reads, 2))
     if len(first) < 2:
         yield from (call() for call in first)
         return
     under_way: deque[Future[Result]] = deque()
     with OneLineInterrupt(), ThreadPoolExecutor(WINDOWS, thread_name_prefix="download") as threads:
-        for call in itertools.chain(first, calls):
+        for call in itertools.chain(first, reads):
             under_way.append(threads.submit(call))
             if len(under_way) == WINDOWS:
                 yield under_way.popleft().result()
@@ -467,13 +463,3 @@ def checked(key: str, chunk: Chunk, reading: Reading) -> bytes:
     if zlib.crc32(data) != chunk.crc32:
         raise CorruptData(f"chunk {key} from {', '.join(reading.nodes)} fails its checksum")
     return data
-
-
-def manifests_in(path: str, reading: Reading) -> list[Manifest]:
-    """The manifests that were read at `path`, the newest first; raises for a plain value."""
-    try:
-        return [msgspec.msgpack.decode(value, type=Manifest) for value in reading.values]
-    except UNDECODABLE as error:
-        raise CorruptData(
-            f"{path!r} holds a plain value, not a file ({error}); read it with `dynamo get --raw`"
-        ) from error

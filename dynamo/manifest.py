@@ -7,12 +7,15 @@ It is msgpack. `stored` is empty, or missing, if the chunk has a key of its own.
 
 import time
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from uuid import uuid4
 
 import lz4.block
 import msgspec
+
+from dynamo.errors import UNDECODABLE, CorruptData, FileMissing
+from dynamo.store import Reading
 
 SMALL_BYTES = 512
 """The manifest has the contents of files up to this size. It is small because all manifests of a
@@ -74,11 +77,11 @@ def of_small_file(data: bytes) -> Manifest:
     return of_one_chunk(data, shortened(data))
 
 
-def of_one_chunk(data: bytes, stored: bytes = b"") -> Manifest:
+def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "") -> Manifest:
     """The manifest of a file with one chunk, or with none if it is empty. Without `stored`, the
-    chunk has to be stored under its key."""
+    chunk has to be stored under its key, as part of `upload`."""
     chunk = Chunk(len(data), zlib.crc32(data), stored)
-    extent = Extent(f"{uuid4().hex}:00000", 0, len(data), True, (chunk,))
+    extent = Extent(f"{upload or uuid4().hex}:00000", 0, len(data), True, (chunk,))
     return Manifest(len(data), time.time(), (extent,) if data else ())
 
 
@@ -95,3 +98,29 @@ def restored(stored: bytes, size_bytes: int) -> bytes:
         with suppress(lz4.block.LZ4BlockError):
             return bytes(lz4.block.decompress(stored, uncompressed_size=size_bytes))
     return stored
+
+
+def manifests_in(path: str, reading: Reading) -> list[Manifest]:
+    """The manifests that were read at `path`, the newest first; raises for a plain value."""
+    try:
+        return [msgspec.msgpack.decode(value, type=Manifest) for value in reading.values]
+    except UNDECODABLE as error:
+        raise CorruptData(
+            f"{path!r} holds a plain value, not a file ({error}); read it with `dynamo get --raw`"
+        ) from error
+
+
+def among(values: Iterable[bytes]) -> list[Manifest]:
+    """Those of `values` that are manifests."""
+    manifests = []
+    for value in values:
+        with suppress(*UNDECODABLE):
+            manifests.append(msgspec.msgpack.decode(value, type=Manifest))
+    return manifests
+
+
+def newest(path: str, reading: Reading) -> Manifest:
+    """The newest manifest that was read at `path`. Raises `FileMissing` if there is none."""
+    if not reading.values:
+        raise FileMissing(path)
+    return manifests_in(path, reading)[0]

@@ -34,6 +34,12 @@ def check_path(path: str) -> None:
     check_key(path)
 
 
+def check_name(name: str) -> None:
+    """Raise `RequestError` if `name` can name neither a file nor a folder."""
+    if name != "/":
+        check_path(name.removesuffix("/"))
+
+
 def parents(path: str) -> Iterator[str]:
     """The folders that contain `path`, without the root.
 

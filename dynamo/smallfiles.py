@@ -1,38 +1,26 @@
 """Many small files over any `Store`, in few round trips; see `dynamo.files` for what a file is.
 
-To store a file alone takes up to three round trips: its chunk, a look at what its path holds, its
-manifest. Here all files of a batch share them.
+To store a file alone takes several round trips: its lease, its chunk, a look at what its path
+holds, its manifest. Here all files of a batch share them.
 """
 
 import io
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar, cast
+from typing import TypeVar
 
-import msgspec
-
-from dynamo.errors import BatchFailed, DynamoError
-from dynamo.files import (
-    CHUNK_BYTES,
-    Changes,
-    check_path,
-    checked,
-    manifests_in,
-    read_chunks,
-    write,
-)
+from dynamo.catalog import keys, leases, naming
+from dynamo.catalog.calls import Errors, attempt, raise_failed
+from dynamo.errors import DynamoError
+from dynamo.files import CHUNK_BYTES, check_path, checked, manifests_in, read_chunks, write
 from dynamo.manifest import SMALL_BYTES, Manifest, of_one_chunk, of_small_file
-from dynamo.store import Reading, Store
+from dynamo.store import Store
 
 BATCH_FILES = 2000
 BATCH_BYTES = 8 << 20
 """The limits of one batch."""
-REPLACED_AT_ONCE = 32
-"""Manifests that replace others are put one by one, each with its context; so many at once."""
 
-Result = TypeVar("Result")
 Item = TypeVar("Item")
 
 
@@ -74,10 +62,7 @@ def write_many(store: Store, contents: Mapping[str, bytes]) -> dict[str, Manifes
             done[path] = write(store, path, io.BytesIO(contents[path]))
         except DynamoError as error:
             failed[path] = error
-    if len(contents) == len(failed) == 1:
-        raise next(iter(failed.values()))
-    if failed:
-        raise BatchFailed("put", done, failed, "files")
+    raise_failed("put", contents, failed)
     return done
 
 
@@ -100,77 +85,47 @@ def read_many(store: Store, manifests: Mapping[str, Manifest]) -> dict[str, byte
     }
 
 
-def _write_small(
-    store: Store, contents: Mapping[str, bytes]
-) -> tuple[dict[str, Manifest], dict[str, DynamoError]]:
+def _write_small(store: Store, contents: Mapping[str, bytes]) -> tuple[dict[str, Manifest], Errors]:
     """Store files of less than a chunk each: the manifests of those that are, errors of others."""
-    before, failed = _attempt(partial(store.multi_get, contents), contents)
-    replaced = {}
+    before, failed = attempt(partial(store.multi_get, contents), contents)
     for path, reading in before.items():
         try:
-            replaced[path] = manifests_in(path, reading)
+            manifests_in(path, reading)
         except DynamoError as error:  # a plain value: it is left alone
             failed[path] = error
-    manifests = {path: _manifest(contents[path]) for path in replaced}
-    failed |= _store_chunks(store, contents, manifests)
-    failed |= _publish(store, manifests, before, failed)
-    old = {
-        key: path
-        for path in manifests.keys() - failed.keys()
-        for manifest in replaced[path]
-        for key in manifest.chunk_keys
+    lease = keys.new_lease()
+    manifests = {
+        path: _manifest(contents[path], keys.upload_name(lease, number))
+        for number, path in enumerate(before)
+        if path not in failed
     }
-    _, left = _attempt(partial(store.multi_delete, old), old)
-    failed |= {old[key]: error for key, error in left.items()}
+    try:
+        failed |= _store_chunks(store, lease, contents, manifests)
+        stored = {path: one for path, one in manifests.items() if path not in failed}
+        failed |= naming.publish(store, stored, before)
+        if not keys.uploads_in(stored.values()):
+            leases.release(store, [lease])
+    except DynamoError as error:
+        failed = dict.fromkeys(manifests, error) | failed
+    finally:
+        leases.abandon([lease])
     return {path: found for path, found in manifests.items() if path not in failed}, failed
 
 
-def _manifest(data: bytes) -> Manifest:
-    return of_small_file(data) if len(data) <= SMALL_BYTES else of_one_chunk(data)
+def _manifest(data: bytes, upload: str) -> Manifest:
+    return of_small_file(data) if len(data) <= SMALL_BYTES else of_one_chunk(data, upload=upload)
 
 
 def _store_chunks(
-    store: Store, contents: Mapping[str, bytes], manifests: Mapping[str, Manifest]
-) -> dict[str, DynamoError]:
+    store: Store, lease: str, contents: Mapping[str, bytes], manifests: Mapping[str, Manifest]
+) -> Errors:
     """Put the chunks of `manifests`; the errors of the files whose chunk may not be there."""
     paths = {key: path for path, manifest in manifests.items() for key in manifest.chunk_keys}
     chunks = {key: contents[path] for key, path in paths.items()}
-    _, failed = _attempt(partial(store.multi_put, chunks), chunks)
+    if chunks:
+        leases.take(store, lease)
+    _, failed = attempt(partial(store.multi_put, chunks), chunks)
     if failed:
         with suppress(DynamoError):  # the first error is the one to tell
             store.multi_delete(failed)
     return {paths[key]: error for key, error in failed.items()}
-
-
-def _publish(
-    store: Store,
-    manifests: Mapping[str, Manifest],
-    before: Mapping[str, Reading],
-    without: Collection[str],
-) -> dict[str, DynamoError]:
-    """Put all manifests but those of the paths `without`; the errors of those that failed."""
-    values = {p: msgspec.msgpack.encode(m) for p, m in manifests.items() if p not in without}
-    new = {path: value for path, value in values.items() if not before[path].values}
-    _, failed = _attempt(partial(store.multi_put, new), new)
-
-    def replace(path: str) -> None:
-        put = partial(store.put, path, values[path], context=before[path].context)
-        failed.update(_attempt(lambda: {path: put()}, [path])[1])
-
-    if len(new) < len(values):
-        with ThreadPoolExecutor(REPLACED_AT_ONCE, thread_name_prefix="replace") as threads:
-            list(threads.map(replace, values.keys() - new.keys()))
-    Changes.note()
-    return failed
-
-
-def _attempt(
-    call: Callable[[], Mapping[str, Result]], keys: Collection[str]
-) -> tuple[dict[str, Result], dict[str, DynamoError]]:
-    """What a call for `keys` gives, and the errors of those that failed."""
-    try:
-        return dict(call()) if keys else {}, {}
-    except BatchFailed as error:
-        return cast(dict[str, Result], dict(error.done)), dict(error.failed)
-    except DynamoError as error:
-        return {}, dict.fromkeys(keys, error)

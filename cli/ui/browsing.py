@@ -13,7 +13,7 @@ from dynamo.errors import CorruptData, DynamoError, FileMissing
 from dynamo.store import Store
 
 PAGE_ENTRIES = 100
-INTERNAL = ("access:", "file:", "job:", "piece:")
+INTERNAL = ("access:", "file-meta:", "file:", "job:", "piece:")
 """The store and the jobs keep their own data at keys that begin with one of these."""
 
 

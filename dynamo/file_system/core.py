@@ -2,7 +2,6 @@
 
 import io
 import os
-import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -14,6 +13,7 @@ from fsspec.implementations.local import LocalFileSystem
 from fsspec.spec import AbstractBufferedFile
 
 from dynamo import addresses, files, keyfiles, paths
+from dynamo.catalog import calls, moves, naming
 from dynamo.errors import FileMissing, IsAFolder, RequestError
 from dynamo.file_system.clients import (
     address_in,
@@ -219,12 +219,17 @@ class DynamoFileSystem(FileTree):
         recursive: bool = False,
         maxdepth: int | None = None,
         on_error: str | None = None,
+        callback: Callback = DEFAULT_CALLBACK,
         **options: Any,
     ) -> None:
         missing_ok = recursive if on_error is None else on_error != "raise"
         pairs = self._plan(Selector(self, recursive, maxdepth, missing_ok), path1, path2)
-        manifests = files.stat_many(self.store, _source_files(pairs))
-        self._copy(pairs, manifests, autocommit=not self._intrans)
+        copies = _Copies(self, moves.copies_of(self.store, _sources_by_target(pairs)), callback)
+        self._copy_made_folders(pairs)
+        if self._intrans:
+            self.transaction.files.append(copies)
+        else:
+            copies.commit()
 
     def cp_file(self, path1: str, path2: str, **options: Any) -> None:
         self.copy([path1], [path2])
@@ -235,9 +240,10 @@ class DynamoFileSystem(FileTree):
         path2: Any,
         recursive: bool = False,
         maxdepth: int | None = None,
+        callback: Callback = DEFAULT_CALLBACK,
         **options: Any,
     ) -> None:
-        """Copy all files, and then remove exactly the versions that were copied."""
+        """Move files by their manifests. A transaction does not delay or undo it."""
         source = os.fspath(path1) if isinstance(path1, os.PathLike) else path1
         selector = Selector(self, recursive, maxdepth)
         found = selector.select(source)
@@ -248,12 +254,11 @@ class DynamoFileSystem(FileTree):
         pairs = self._plan(selector, source, path2)
         folders = {pair.source: pair.target for pair in pairs if pair.is_folder}
         self._check_moved(folders, source)
-        readings = self.store.multi_get(_source_files(pairs))
-        manifests = {path: files.newest(path, reading) for path, reading in readings.items()}
-        self._copy(pairs, manifests, autocommit=True)  # a transaction can't undo the removal
+        self._copy_made_folders(pairs)
+        sources = _sources_by_target(pairs)
+        callback.set_size(len(sources))
         try:
-            for path, reading in readings.items():
-                files.remove(self.store, path, reading)
+            moves.move(self.store, sources, callback.relative_update)
         finally:
             self._forget(folders.keys() - folders.values())
 
@@ -291,33 +296,48 @@ class DynamoFileSystem(FileTree):
         folders = {pair.target for pair in pairs if pair.is_folder} - {"/"}
         paths.check_writable(self.store, targets, folders)
 
-    def _copy(
-        self, pairs: Sequence[Pair], manifests: dict[str, files.Manifest], autocommit: bool
-    ) -> None:
+    def _copy_made_folders(self, pairs: Sequence[Pair]) -> None:
         for source, target, is_folder in pairs:
-            if is_folder:
-                if source in self._made:  # it may be empty
-                    self.makedirs(target)
-            elif autocommit:
-                self._write(target, FileReader(self.store, manifests[source]))
-            else:
-                with self.open(target, "wb") as file:
-                    shutil.copyfileobj(FileReader(self.store, manifests[source]), file)
+            if is_folder and source in self._made:  # it may be empty
+                self.makedirs(target)
 
     def rm_file(self, path: str) -> None:
         files.remove(self.store, self._strip_protocol(path))
         self.invalidate_cache()
 
-    def rm(self, path: Any, recursive: bool = False, maxdepth: int | None = None) -> None:
+    def rm(
+        self, path: Any, recursive: bool = False, maxdepth: int | None = None, purge: bool = False
+    ) -> None:
+        """Delete files. `dynamo undelete` can restore them, unless you `purge` them."""
         found = Selector(self, recursive, maxdepth, missing_ok=recursive).select(path)
         if not recursive:
             _refuse_folders(found)
+        # A folder keeps its plain values.
+        names = [name for name, kind in found.items() if kind == "file" or not recursive]
         try:
-            for name, kind in found.items():
-                if kind == "file" or not recursive:  # a folder keeps its plain values
-                    files.remove(self.store, name)
+            readings = dict(calls.read_all(self.store, names))
+            calls.raise_failed("delete", names, naming.remove(self.store, readings, purge=purge)[1])
         finally:
             self._forget(found)
+
+
+class _Copies:
+    """Copies that a transaction makes when it is committed."""
+
+    def __init__(self, fs: FileTree, links: dict[str, moves.Link], callback: Callback) -> None:
+        self._fs = fs
+        self._links = links
+        self._callback = callback
+
+    def commit(self) -> None:
+        self._callback.set_size(len(self._links))
+        try:
+            moves.link(self._fs.store, self._links, self._callback.relative_update)
+        finally:
+            self._fs.invalidate_cache()
+
+    def discard(self) -> None:
+        """Nothing has been written."""
 
 
 class _BlockReader(AbstractBufferedFile):  # type: ignore[misc]
@@ -335,6 +355,10 @@ class _BlockReader(AbstractBufferedFile):  # type: ignore[misc]
 
 def _source_files(pairs: Iterable[Pair]) -> list[str]:
     return [pair.source for pair in pairs if not pair.is_folder]
+
+
+def _sources_by_target(pairs: Iterable[Pair]) -> dict[str, str]:
+    return {pair.target: pair.source for pair in pairs if not pair.is_folder}
 
 
 def _refuse_folders(types: dict[str, str]) -> None:

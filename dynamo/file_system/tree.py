@@ -151,6 +151,19 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         self._listed = began_at, infos
         return infos
 
+    def du(
+        self,
+        path: str,
+        total: bool = True,
+        maxdepth: int | None = None,
+        withdirs: bool = False,
+        **options: Any,
+    ) -> Any:
+        """Sizes from one listing; fsspec's own method asks for each file again."""
+        found = self.find(path, maxdepth, withdirs, detail=True)
+        sizes = {name: info["size"] for name, info in found.items()}
+        return sum(sizes.values()) if total else sizes
+
     def modified(self, path: str) -> datetime:
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
 

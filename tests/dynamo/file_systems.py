@@ -1,6 +1,8 @@
 """`dynamo://` without a cluster, and views of all files for comparisons."""
 
 from dynamo import files
+from dynamo.catalog import trash
+from dynamo.catalog.collector import Collector
 from dynamo.file_system import DynamoFileSystem
 from dynamo.store import MemoryStore
 
@@ -21,6 +23,16 @@ def local_contents(root):
     return {f"/{path.relative_to(root)}": path.read_bytes() for path in found}
 
 
+def collected(store):
+    """The store after the collector has dropped all deleted files."""
+    collector = Collector(store, lease_s=3600, keep_deleted_s=0)
+    collector.collect()
+    collector.collect()
+    return store
+
+
 def unused_chunks(store):
+    """Chunks that neither a file nor a deleted one has."""
+    kept = {key for _, one in trash.under(store) for key in one.manifest.chunk_keys}
     manifests = files.stat_many(store, store.list("/")).values()
-    return set(store.list("file:")) - {key for one in manifests for key in one.chunk_keys}
+    return set(store.list("file:")) - kept - {key for one in manifests for key in one.chunk_keys}

@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 
 from dynamo import files
+from dynamo.catalog import naming
 from dynamo.errors import CorruptData, DynamoError, IsAFolder, RequestError, Unreachable
 from dynamo.store import MemoryStore
 from tests.dynamo.file_systems import contents, in_memory, local_contents, unused_chunks
@@ -89,14 +90,15 @@ def test_a_move_in_a_failed_transaction_keeps_the_file(fs):
 
 def test_a_move_removes_only_what_it_has_copied(fs, monkeypatch):
     fs.pipe({"/d/1": ONE, "/d/deep/2": TWO})
-    write = files.write
+    write = naming.put
 
     def write_beside_another_program(*arguments):
         monkeypatch.undo()
-        write(*arguments)
+        failed = write(*arguments)
         fs.pipe({"/d/1": b"newer", "/d/3": b"new"})
+        return failed
 
-    monkeypatch.setattr(files, "write", write_beside_another_program)
+    monkeypatch.setattr(naming, "put", write_beside_another_program)
     fs.mv("/d", "/e", recursive=True, maxdepth=1)
     assert contents(fs.store) == {"/e/1": ONE, "/d/1": b"newer", "/d/3": b"new", "/d/deep/2": TWO}
 

@@ -9,10 +9,12 @@ from collections.abc import Iterable, Mapping
 import pytest
 
 from dynamo import files
+from dynamo.catalog import leases, naming
 from dynamo.errors import CorruptData, FileMissing, RequestError, Unreachable
 from dynamo.files import CHUNK_BYTES, EXTENT_BYTES, WINDOW_CHUNKS, WINDOWS, Manifest
 from dynamo.manifest import SMALL_BYTES
 from dynamo.store import MemoryStore, Reading, Written
+from tests.dynamo.file_systems import collected
 
 PATH = "/books/emma.txt"
 TEXT = b"text\n" * SMALL_BYTES
@@ -78,7 +80,7 @@ def test_a_small_file_is_one_key(store: MemoryStore) -> None:
     for size_bytes in (0, 1, SMALL_BYTES, SMALL_BYTES + 1):
         told: list[int] = []
         files.write(store, PATH, io.BytesIO(b"x" * size_bytes), progress=told.append)
-        assert len(list(store.list(""))) == (2 if size_bytes > SMALL_BYTES else 1)
+        assert len(list(collected(store).list(""))) == (2 if size_bytes > SMALL_BYTES else 1)
         assert sum(told) == size_bytes
         assert contents(store) == b"x" * size_bytes
 
@@ -89,7 +91,7 @@ def test_a_manifest_of_an_earlier_version_is_read(store: MemoryStore) -> None:
     extent = ["4f2a:00000", 0, 4, True, [[4, zlib.crc32(b"text")]]]
     store.put(PATH, files.msgspec.msgpack.encode([4, 0.0, [extent]]))
     assert contents(store) == b"text"
-    files.remove(store, PATH)
+    files.remove(store, PATH, purge=True)
     assert list(store.list("")) == []
 
 
@@ -227,11 +229,11 @@ def test_progress_tells_every_byte_once(store: MemoryStore) -> None:
 # Replacing, removing, failing --------------------------------------------------------------------
 
 
-def test_replacing_a_file_removes_the_chunks_of_the_old_one(store: MemoryStore) -> None:
+def test_the_chunks_of_a_replaced_file_are_collected(store: MemoryStore) -> None:
     stored(store, lines(3 * CHUNK_BYTES, seed=1))
     manifest = stored(store, TEXT)
     assert contents(store) == TEXT
-    assert chunk_keys(store) == manifest.chunk_keys
+    assert chunk_keys(collected(store)) == manifest.chunk_keys
 
 
 def test_publishing_the_same_file_again_keeps_its_chunks(store: MemoryStore) -> None:
@@ -250,7 +252,7 @@ def test_files_are_published_each_in_place_of_the_one_before(store: MemoryStore)
         for path, manifest in manifests.items():
             files.publish(store, path, manifest)
         assert [contents(store, path) for path in manifests] == [b"/a" + TEXT, b"/b" + TEXT]
-    assert len(chunk_keys(store)) == 2
+    assert len(chunk_keys(collected(store))) == 2
 
 
 def test_nothing_is_seen_before_the_manifest_is_published(store: MemoryStore) -> None:
@@ -263,11 +265,21 @@ def test_nothing_is_seen_before_the_manifest_is_published(store: MemoryStore) ->
     assert files.stat(store, PATH).size_bytes == 20 * CHUNK_BYTES
 
 
-def test_a_reader_of_a_replaced_file_gets_an_error_not_a_mixture(store: MemoryStore) -> None:
+def test_a_reader_of_a_replaced_file_can_finish(store: MemoryStore) -> None:
+    old = lines(4 * EXTENT_BYTES, seed=1)
+    stored(store, old)
+    blocks = files.read(store, PATH)
+    first = next(blocks)
+    stored(store, lines(4 * EXTENT_BYTES, seed=2))
+    assert first + b"".join(blocks) == old
+
+
+def test_a_reader_of_a_collected_file_gets_an_error_not_a_mixture(store: MemoryStore) -> None:
     stored(store, lines(4 * EXTENT_BYTES, seed=1))
     blocks = files.read(store, PATH)
     next(blocks)
     stored(store, lines(4 * EXTENT_BYTES, seed=2))
+    collected(store)
     with pytest.raises(CorruptData, match=r"is missing on memory: .* read it again"):
         list(blocks)
 
@@ -317,9 +329,9 @@ def test_the_error_that_is_shown_is_the_first(store: MemoryStore) -> None:
         stored(DeadStore(1), TEXT)
 
 
-def test_removing_a_file_removes_its_chunks(store: MemoryStore) -> None:
+def test_purging_a_file_removes_its_chunks(store: MemoryStore) -> None:
     stored(store, lines(3 * CHUNK_BYTES))
-    files.remove(store, PATH)
+    files.remove(store, PATH, purge=True)
     assert list(store.list("")) == []
     with pytest.raises(FileMissing, match=r"no file '/books/emma.txt' in the store"):
         files.remove(store, PATH)
@@ -332,11 +344,12 @@ def test_of_two_files_published_at_once_the_newest_is_read_and_the_next_replaces
     with files.Writer(store) as writer:
         writer.write(b"second" + TEXT)
     store.put(PATH, files.msgspec.msgpack.encode(writer.manifest), context={})
+    leases.release(store, naming.leases_of(writer.manifest))
     assert len(store.get(PATH).values) == 2
     assert contents(store) == b"second" + TEXT
     manifest = stored(store, b"third" + TEXT)
     assert contents(store) == b"third" + TEXT
-    assert chunk_keys(store) == manifest.chunk_keys
+    assert chunk_keys(collected(store)) == manifest.chunk_keys
 
 
 # Damage and bad input ----------------------------------------------------------------------------

@@ -12,6 +12,7 @@ from dynamo.files import CHUNK_BYTES, Manifest
 from dynamo.manifest import SMALL_BYTES
 from dynamo.smallfiles import read_many, write_many
 from dynamo.store import MemoryStore, Reading, Written
+from tests.dynamo.file_systems import collected
 
 TEXT, OLD, NEW, REFUSED = (
     word + b"." * SMALL_BYTES for word in (b"text", b"old", b"new", b"refused")
@@ -90,7 +91,7 @@ def test_they_replace_older_files_and_leave_nothing_of_them(store: FlakyStore) -
     write_many(store, {"/a": OLD, "/b": OLD})
     found = write_many(store, {"/a": NEW, "/b": NEW, "/c": NEW})
     assert {contents(store, path) for path in found} == {NEW}
-    assert len(list(store.list("file:"))) == 3
+    assert len(list(collected(store).list("file:"))) == 3
     assert all(len(store.get(path).values) == 1 for path in found)
 
 

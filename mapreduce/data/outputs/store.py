@@ -75,7 +75,7 @@ class StoreOutput(Output):
         return StoreBackup(self._store, self._folder, run)
 
     def remove(self, name: str) -> None:
-        files.remove(self._store, self._path(name))
+        files.remove(self._store, self._path(name), purge=True)
 
     def read_part(self, part: Part) -> Iterator[bytes]:
         manifest = _manifest(part)
@@ -134,12 +134,12 @@ def sweep(store: Store, run: str, visible: Iterable[Part] | None) -> None:
     there is no visible output, and everything is deleted.
 
     Call it after the end of the run. It finds parts of killed workers, which were never
-    reported.
+    reported. Parts that somebody has copied or moved are left to the collector.
     """
     unused = set(files.chunks_of(store, run))
     if unused and visible is not None:
         unused.difference_update(key for part in visible for key in _manifest(part).chunk_keys)
-    store.multi_delete(unused)
+    files.free(store, unused)
 
 
 def is_written_for(part: Part, run: str) -> bool:

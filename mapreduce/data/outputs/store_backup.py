@@ -6,12 +6,13 @@
 No old file leaves the folder before the backup is complete.
 """
 
-import contextlib
 import functools
 from collections.abc import Callable, Iterable, Mapping
 
 from dynamo import files
-from dynamo.errors import CorruptData
+from dynamo.catalog import sharing, trash
+from dynamo.catalog.calls import raise_failed
+from dynamo.manifest import among
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import SUCCESS
 from mapreduce.data.parallel import in_parallel
@@ -51,12 +52,18 @@ class StoreBackup:
             files.Changes.note()
 
     def drop(self) -> None:
-        """Delete the backup, with those of its chunks that the folder does not use."""
+        """Delete the backup. Its files that are not back in the folder are kept as deleted ones."""
         saved = self._saved()
-        unused = _chunk_keys(saved) - _chunk_keys(self._read(self._folder, saved))
+        visible = self._read(self._folder, saved)
+        back = {name for name, one in visible.items() if saved[name].value in one.values}
+        # The collector reads paths before backups, so it must be told of the way back.
+        sharing.mark(self._store, (one for name in back for one in among(saved[name].values)))
+        old = {self._folder + name: among(saved[name].values) for name in saved if name not in back}
+        records, failed = trash.keep(self._store, old)
+        raise_failed("delete", old, failed)
         self._store.delete(self._prefix)
-        self._store.multi_delete(unused)
         self._store.multi_delete(self._prefix + name for name in saved)
+        trash.settle(self._store, records, old)
 
     def _saved(self) -> dict[str, Reading]:
         names = (key.removeprefix(self._prefix) for key in self._store.list(self._prefix))
@@ -76,11 +83,3 @@ class StoreBackup:
             deletes.pop(SUCCESS)()
         if deletes:
             in_parallel(*deletes.values())
-
-
-def _chunk_keys(readings: Mapping[str, Reading]) -> set[str]:
-    keys: set[str] = set()
-    for name, reading in readings.items():
-        with contextlib.suppress(CorruptData):  # a plain value has no chunks
-            keys.update(*(manifest.chunk_keys for manifest in files.manifests_in(name, reading)))
-    return keys

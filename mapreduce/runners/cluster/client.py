@@ -176,4 +176,4 @@ def _remove_files(to: Connections, folder: str) -> None:
     """Delete a temporary output in the background. If the connections are closed, it is kept."""
     with contextlib.suppress(DynamoError):
         for path in files.paths_under(to.store, folder) if to.is_open else ():
-            files.remove(to.store, path)
+            files.remove(to.store, path, purge=True)

@@ -58,7 +58,7 @@ class StorePlace:
 
     def __init__(self) -> None:
         self.store = FaultyStore()
-        self.output: Output = StoreOutput(self.store, "/out")
+        self.output: Output = StoreOutput(self.store, "/out", "job-1")
 
     def visible(self) -> dict[str, bytes]:
         return {

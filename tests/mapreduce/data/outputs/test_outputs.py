@@ -181,7 +181,7 @@ def test_merging_copies_nothing_in_the_store_and_its_extents_are_still_read_reco
             for batch in formats.reading("text").read(part, reader):
                 lines += [line for _, line in batch.pairs]
     assert lines == ["one line", *["two"] * 1000, "three"]
-    files.remove(place.store, "/out/merged")
+    files.remove(place.store, "/out/merged", purge=True)
     assert list(place.store.list("file:")) == []
 
 

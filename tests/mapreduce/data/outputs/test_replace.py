@@ -8,6 +8,7 @@ from dynamo.errors import DynamoError
 from dynamo.manifest import SMALL_BYTES
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
+from tests.dynamo.file_systems import collected
 from tests.mapreduce.data.outputs.places import KINDS, StorePlace, place_of
 
 OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
@@ -62,8 +63,12 @@ def test_a_failure_of_any_write_loses_nothing(kind, merged, forever, then, tmp_p
         for part in () if is_new else parts:
             place.output.discard(part)
         place.output.abandon()
+        if kind == "store":
+            collected(place.store)
         assert complete(place) == (EXPECTED[merged] if is_new else OLD)
         place.output.retract()
+        if kind == "store":
+            collected(place.store)
         assert place.held() == 0
         if not was_cut:
             break

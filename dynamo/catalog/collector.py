@@ -1,0 +1,132 @@
+"""The collector: ends silent leases, drops old deleted files, and deletes unnamed chunks.
+
+It only reads and deletes, so it works on full disks. What it remembers between rounds only makes
+it wait, so it may die at any moment, and several may run at once.
+"""
+
+import time
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from typing import NamedTuple
+
+import msgspec
+
+from dynamo.catalog import calls, keys, leases, trash
+from dynamo.catalog.scan import Findings, Scan
+from dynamo.errors import UNDECODABLE, Unreachable
+from dynamo.store import Reading, Store
+
+
+class Round(NamedTuple):
+    """What one round has deleted; `chunks` are those that its scan found. `waiting` unnamed uploads
+    need another round."""
+
+    leases: int
+    deleted_files: int
+    chunks: int
+    waiting: int
+
+
+class Collector:
+    """Collects in `store`. A lease ends after `lease_s` without a heartbeat, unless its holder
+    `is_stopped`, as after Ctrl-Z. A deleted file is kept for `keep_deleted_s`.
+
+    >>> import io
+    >>> from dynamo import files, store
+    >>> memory = store.MemoryStore()
+    >>> _ = files.write(memory, "/a", io.BytesIO(bytes(1000))); files.remove(memory, "/a")
+    >>> Collector(memory, lease_s=3600, keep_deleted_s=0).collect(), list(memory.list(""))
+    (Round(leases=0, deleted_files=1, chunks=0, waiting=0), [])
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        lease_s: float,
+        keep_deleted_s: float,
+        is_stopped: Callable[[leases.Holder], bool] = lambda holder: False,
+    ) -> None:
+        self._store = store
+        self._lease_s = max(lease_s, leases.SHORTEST_S)
+        self._keep_deleted_s = keep_deleted_s
+        self._is_stopped = is_stopped
+        self._silent: dict[str, tuple[tuple[bytes, ...], float]] = {}
+        """The last heartbeat of each lease, and for how many seconds it has been the same."""
+        self._looked_at = time.monotonic()
+        self._suspects: dict[str, tuple[bytes, ...]] = {}
+        """The uploads that the last scan found unnamed, with their marks."""
+
+    def collect(self, *, is_short_of_space: bool = False) -> Round:
+        """One round. Unless all replicas answer, it only drops deleted files, and then raises
+        `DynamoError`."""
+        dropped = self._drop_deleted(is_short_of_space)
+        ended = self._end_silent_leases()
+        found = self._scan()
+        unnamed = {upload: found.marks.get(upload, ()) for upload in sorted(found.unnamed)}
+        garbage = self._garbage(unnamed)
+        self._suspects = {}
+        chunks = self._delete(garbage, found)
+        suspects = {upload: mark for upload, mark in unnamed.items() if upload not in garbage}
+        # A lease whose delete has reached only some owners could still be confirmed.
+        self._end_leases(set(map(keys.lease_of, suspects)) - {""})
+        self._suspects = suspects
+        return Round(ended, dropped, chunks, len(suspects))
+
+    def _scan(self) -> Findings:
+        return Scan(self._store).run()
+
+    def _garbage(self, unnamed: Mapping[str, tuple[bytes, ...]]) -> set[str]:
+        """The uploads that were unnamed in the last scan too, and have not been moved since."""
+        return {upload for upload, mark in unnamed.items() if self._suspects.get(upload) == mark}
+
+    def _delete(self, uploads: Collection[str], found: Findings) -> int:
+        chunks = sorted(key for upload in uploads for key in found.chunks[upload])
+        marks = sorted(keys.SHARED + upload for upload in uploads if upload in found.marks)
+        for batch in (*calls.in_batches(chunks), *calls.in_batches(marks)):
+            self._store.multi_delete(batch)
+        return len(chunks)
+
+    def _drop_deleted(self, is_short_of_space: bool) -> int:
+        kept_since = time.time() - self._keep_deleted_s
+        old = {
+            key: record
+            for key, record in trash.under(self._store)
+            if is_short_of_space or record.deleted_at <= kept_since
+        }
+        trash.drop(self._store, old)
+        return len(old)
+
+    def _end_silent_leases(self) -> int:
+        beats, held = self._records(keys.BEATS), self._records(keys.LEASES)
+        now = time.monotonic()
+        # In a long gap the cluster may have been down, and no heartbeat could arrive.
+        passed_s, self._looked_at = min(now - self._looked_at, self._lease_s / 2), now
+        before, self._silent = self._silent, {}
+        for lease, reading in held.items():
+            beat = beats[lease].values if lease in beats else ()
+            last, silent_s = before.get(lease, (None, 0.0))
+            is_silent = beat == last and not self._has_stopped_holder(reading)
+            self._silent[lease] = beat, silent_s + passed_s if is_silent else 0.0
+        ended = {lease for lease, (_, for_s) in self._silent.items() if for_s >= self._lease_s}
+        self._end_leases(ended)
+        if unneeded := sorted(beats.keys() - (held.keys() - ended)):
+            self._store.multi_delete(keys.BEATS + lease for lease in unneeded)
+        return len(ended)
+
+    def _has_stopped_holder(self, lease: Reading) -> bool:
+        with suppress(*UNDECODABLE):
+            return self._is_stopped(msgspec.json.decode(lease.values[0], type=leases.Holder))
+        return False
+
+    def _end_leases(self, ended: Collection[str]) -> None:
+        """Delete leases on all their owners, so that no uploader finds them afterwards."""
+        store, needed = self._store, calls.replicas(self._store)
+        for batch in calls.in_batches(sorted(keys.LEASES + lease for lease in ended)):
+            for key, written in store.multi_delete(batch, w=needed).items():
+                if calls.owners_in(store, key, written) < needed:
+                    raise Unreachable(f"an owner of {key!r} is down")
+
+    def _records(self, prefix: str) -> dict[str, Reading]:
+        r = calls.replicas(self._store)
+        readings = calls.read_all(self._store, self._store.list(prefix, r=r), r)
+        return {key.removeprefix(prefix): reading for key, reading in readings}

@@ -1,0 +1,147 @@
+"""Copies, moves and restores files by their manifests; no chunk is read or written.
+
+Each of them marks the chunks as shared, puts the target, marks them again, and confirms that the
+source still names them. Only then does a move delete its source.
+
+The files of a call are independent: if some fail, the others are done, and `BatchFailed` names the
+failed ones. Call `paths.check_writable` first.
+"""
+
+import time
+from collections.abc import Callable, Iterable, Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from dynamo.catalog import calls, keys, naming, sharing, trash
+from dynamo.errors import CorruptData, FileMissing
+from dynamo.manifest import Manifest, manifests_in, newest
+from dynamo.store import Reading, Store
+
+Progress = Callable[[int], object]
+"""Called with the number of files just done."""
+
+
+class Link(NamedTuple):
+    """A new name for the file that was read at the key `source`."""
+
+    source: str
+    reading: Reading
+    manifest: Manifest
+
+
+def copy(store: Store, sources: Mapping[str, str], progress: Progress = int) -> None:
+    """Copy files; `sources` has the source of each target. Replaced files are kept.
+
+    >>> from dynamo import files, smallfiles, store
+    >>> memory = store.MemoryStore()
+    >>> _ = smallfiles.write_many(memory, {"/a": b"text"})
+    >>> copy(memory, {"/b": "/a"}); move(memory, {"/c": "/a"})
+    >>> files.paths_under(memory, "/")
+    ['/b', '/c']
+    """
+    link(store, copies_of(store, sources), progress)
+
+
+def move(store: Store, sources: Mapping[str, str], progress: Progress = int) -> None:
+    """Like `copy`, and delete exactly the versions that were copied. No target may be a source."""
+    link(store, _links(store, sources), progress, moving=True)
+
+
+def copies_of(store: Store, sources: Mapping[str, str]) -> dict[str, Link]:
+    """The links that make copies of the files as they are now."""
+    now = time.time()
+    return {
+        target: one._replace(manifest=msgspec.structs.replace(one.manifest, modified_at=now))
+        for target, one in _links(store, sources).items()
+    }
+
+
+def undelete(
+    store: Store, records: Iterable[tuple[str, trash.Deleted]], progress: Progress = int
+) -> None:
+    """Put deleted files back at their paths; each comes with its key. Replaced files are kept."""
+    chosen = dict(records)
+    readings = dict(calls.read_all(store, chosen))
+    missing = sharing.missing_chunks(store, (record.manifest for record in chosen.values()))
+    links: dict[str, Link] = {}
+    failed: calls.Errors = {}
+    for key, record in chosen.items():
+        if key in readings and missing.isdisjoint(record.manifest.chunk_keys):
+            links[record.path] = Link(key, readings[key], record.manifest)
+        else:
+            failed[record.path] = CorruptData(f"{record.path!r} has been purged, and is gone")
+    failed |= _link_all(store, links, progress, moving=True)
+    calls.raise_failed("undelete", [record.path for record in chosen.values()], failed)
+
+
+def link(
+    store: Store, links: Mapping[str, Link], progress: Progress = int, *, moving: bool = False
+) -> None:
+    """Make `links`, which are given by target."""
+    failed = _link_all(store, links, progress, moving)
+    calls.raise_failed("move" if moving else "copy", links, failed)
+
+
+def _links(store: Store, sources: Mapping[str, str]) -> dict[str, Link]:
+    readings = dict(calls.read_all(store, sources.values()))
+    for source in sources.values():
+        if source not in readings:
+            raise FileMissing(source)
+    return {
+        target: Link(source, readings[source], newest(source, readings[source]))
+        for target, source in sources.items()
+        if target != source
+    }
+
+
+def _link_all(
+    store: Store, links: Mapping[str, Link], progress: Progress, moving: bool
+) -> calls.Errors:
+    failed: calls.Errors = {}
+    for targets in calls.in_batches(links):
+        failed |= _link_batch(store, {target: links[target] for target in targets}, moving)
+        progress(len(targets))
+    return failed
+
+
+def _link_batch(store: Store, links: Mapping[str, Link], moving: bool) -> calls.Errors:
+    manifests = {target: one.manifest for target, one in links.items()}
+    before = store.multi_get(links)
+    sharing.mark(store, manifests.values())  # for a purge, also if this process dies after the put
+    failed = naming.put(store, manifests, before)
+    sharing.mark(store, manifests.values())  # for a scan that has passed the target
+    made = {target: one for target, one in links.items() if target not in failed}
+    now = store.multi_get([*made, *(one.source for one in made.values())], r=calls.majority(store))
+    late = {
+        t: one.manifest for t, one in made.items() if not _is_named(store, one, now[one.source])
+    }
+    failed |= naming.unconfirmed(store, late, "its source was purged or moved meanwhile")
+    if moving:
+        failed |= _delete_sources(store, {t: made[t] for t in made if t not in failed}, now)
+    return failed
+
+
+def _is_named(store: Store, one: Link, now: Reading) -> bool:
+    """True if the source still names the chunks, as a file or as a deleted one."""
+    if not keys.uploads_in([one.manifest]) or set(one.reading.values) <= set(now.values):
+        return True
+    kept = trash.under(store, one.source) if one.source.startswith("/") else ()
+    return any(record.manifest.extents == one.manifest.extents for _, record in kept)
+
+
+def _delete_sources(
+    store: Store, links: Mapping[str, Link], now: Mapping[str, Reading]
+) -> calls.Errors:
+    """Delete the sources of moves. A file whose target another writer has taken is kept as a
+    deleted one: that writer may not have seen it."""
+    displaced = {
+        target: [one.manifest]
+        for target, one in links.items()
+        if one.manifest not in manifests_in(target, now[target])
+    }
+    _, failed = trash.keep(store, displaced)
+    done = {target: one for target, one in links.items() if target not in failed}
+    _, errors = calls.delete_read(store, {one.source: one.reading for one in done.values()})
+    naming.Changes.note()
+    return failed | {t: errors[one.source] for t, one in done.items() if one.source in errors}

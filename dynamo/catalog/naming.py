@@ -1,0 +1,143 @@
+"""Gives files their paths, and takes them away; many at a time.
+
+The new name of a file's chunks is always written before the old one is deleted.
+"""
+
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+
+from dynamo.catalog import calls, keys, leases, sharing, trash
+from dynamo.errors import DynamoError, QuorumFailed, ReadOnly, Unreachable
+from dynamo.manifest import Manifest, manifests_in
+from dynamo.store import Reading, Store
+
+LEASE_ENDED = "its upload was silent for longer than reap_after_s"
+
+
+class Changes:
+    """When this process last wrote or removed a file, so that nobody uses an older listing. Times
+    are those of `time.monotonic`."""
+
+    latest_at = 0.0
+
+    @classmethod
+    def note(cls) -> None:
+        cls.latest_at = time.monotonic()
+
+
+def put(
+    store: Store, manifests: Mapping[str, Manifest], before: Mapping[str, Reading]
+) -> calls.Errors:
+    """Put each manifest at its path, and keep the files `before` as deleted ones.
+
+    The puts have no context, so the later of two writers wins: a sibling that no reader sees would
+    keep its chunks for ever.
+    """
+    replaced = {
+        path: [old for old in manifests_in(path, before[path]) if old != manifest]
+        for path, manifest in manifests.items()
+    }
+    records, failed = trash.keep(store, replaced)
+    values = {p: msgspec.msgpack.encode(m) for p, m in manifests.items() if p not in failed}
+    written, errors = calls.attempt(partial(store.multi_put, values), values)
+    Changes.note()
+    if records:
+        trash.settle(store, records, calls.on_majority(store, written))
+    return failed | errors
+
+
+def publish(
+    store: Store, manifests: Mapping[str, Manifest], before: Mapping[str, Reading]
+) -> calls.Errors:
+    """Put uploads of this process at their paths, and end their leases."""
+    held = {path: leases_of(manifest) for path, manifest in manifests.items()}
+    every = set().union(*held.values())
+    try:
+        ended = leases.ended(store, every)
+        failed: calls.Errors = {p: _lost(p, LEASE_ENDED) for p in manifests if held[p] & ended}
+        failed |= put(store, {p: m for p, m in manifests.items() if p not in failed}, before)
+        ended = leases.ended(store, every - ended)
+        late = {p: m for p, m in manifests.items() if held[p] & ended and p not in failed}
+        failed |= unconfirmed(store, late, LEASE_ENDED)
+        # A put that has failed may still arrive, so its lease stays until the collector ends it.
+        leases.release(store, every.difference(*(held[path] for path in failed)))
+    finally:
+        leases.abandon(every)
+    return failed
+
+
+def adopt(
+    store: Store, manifests: Mapping[str, Manifest], before: Mapping[str, Reading]
+) -> calls.Errors:
+    """Put manifests of unknown origin: they may have other names, or have lost their chunks."""
+    try:
+        sharing.mark(store, manifests.values())
+        if sharing.missing_chunks(store, manifests.values()):
+            return {path: _lost(path, "its chunks have been deleted") for path in manifests}
+        failed = put(store, manifests, before)
+        sharing.mark(store, manifests.values())
+        return failed
+    finally:
+        leases.abandon(set().union(*map(leases_of, manifests.values())))
+
+
+def leases_of(manifest: Manifest) -> set[str]:
+    return set(map(keys.lease_of, keys.uploads_in([manifest])))
+
+
+def unconfirmed(store: Store, manifests: Mapping[str, Manifest], why: str) -> calls.Errors:
+    """The errors of files whose chunks lost their old name before the new one was confirmed. Those
+    that lack chunks are taken from their paths. The others stay: this may be their only name."""
+    missing = sharing.missing_chunks(store, manifests.values())
+    lost = {path for path, one in manifests.items() if not missing.isdisjoint(one.chunk_keys)}
+    ours = {
+        path: reading
+        for path, reading in calls.read_all(store, sorted(lost))
+        if reading.values == (msgspec.msgpack.encode(manifests[path]),)
+    }
+    calls.delete_read(store, ours)
+    return {path: _lost(path, why) if path in lost else _in_doubt(path, why) for path in manifests}
+
+
+def _lost(path: str, why: str) -> DynamoError:
+    return Unreachable(
+        f"{path!r} was not written: {why}; write it again. If an older file is gone from there, "
+        "`dynamo undelete` restores it"
+    )
+
+
+def _in_doubt(path: str, why: str) -> DynamoError:
+    return Unreachable(
+        f"{path!r} was written, but may lose its contents: {why}; write it again, or see whether "
+        "`dynamo check` reports it"
+    )
+
+
+def remove(
+    store: Store, readings: Mapping[str, Reading], *, purge: bool = False
+) -> tuple[set[str], calls.Errors]:
+    """Delete the files that were read. Returns the paths that were not kept as deleted files,
+    because of `purge` or of full disks, and the errors of those that failed."""
+    files = {path: manifests_in(path, reading) for path, reading in readings.items()}
+    records, unkept = ({}, {}) if purge else trash.keep(store, files)
+    failed = {path: error for path, error in unkept.items() if not _is_full(error)}
+    written, errors = calls.delete_read(
+        store, {path: one for path, one in readings.items() if path not in failed}
+    )
+    Changes.note()
+    purged = {path for path in written if purge or path in unkept}
+    with suppress(DynamoError):  # the collector frees the rest
+        gone = calls.on_majority(store, written)
+        trash.settle(store, records, gone - purged)
+        freed = (manifest for path in sorted(gone & purged) for manifest in files[path])
+        sharing.free(store, (key for manifest in freed for key in manifest.chunk_keys))
+    return purged, failed | errors
+
+
+def _is_full(error: DynamoError) -> bool:
+    reason = error.reason if isinstance(error, QuorumFailed) else ""
+    return isinstance(error, ReadOnly) or "read-only" in reason or "is full" in reason

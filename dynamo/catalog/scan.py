@@ -1,0 +1,122 @@
+"""One look at all chunks and at everything that names them. It changes nothing.
+
+A scan is no snapshot, so its order matters. Names are read in the order in which chunks pass
+through them: lease or run, path, backup of a job, deleted file. Every other change of name renews
+the upload's mark, and the marks are read before and after.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+
+from dynamo.catalog import calls, jobs, keys, sharing, trash
+from dynamo.manifest import Manifest, among
+from dynamo.store import Store
+
+
+@dataclass
+class Findings:
+    """The result of a scan. The sets hold uploads."""
+
+    chunks: dict[str, set[str]] = field(default_factory=dict)
+    """The keys of each upload when the scan began; none if only its mark is left."""
+    in_progress: set[str] = field(default_factory=set)
+    """Named by a lease or a running job, or moved during the scan."""
+    of_files: set[str] = field(default_factory=set)
+    of_deleted: set[str] = field(default_factory=set)
+    marks: dict[str, tuple[bytes, ...]] = field(default_factory=dict)
+    files: int = 0
+    incomplete: list[str] = field(default_factory=list)
+    """Paths with a chunk that was not listed. They may have been written during the scan."""
+
+    @property
+    def unnamed(self) -> set[str]:
+        return self.chunks.keys() - self.in_progress - self.of_files - self.of_deleted
+
+
+class Scan:
+    """Reads all replicas of everything: a write that was acknowledged while nodes
+    were down may be on a single owner. Raises `DynamoError` if anything can't be read."""
+
+    def __init__(self, store: Store, progress: Callable[[], object] = int) -> None:
+        """`progress` is called for each file."""
+        self._store = store
+        self._r = calls.replicas(store)
+        self._progress = progress
+        self._found = Findings()
+
+    def run(self) -> Findings:
+        self._list_chunks()
+        self._read_marks()
+        self._read_leases()
+        self._read_runs()
+        self._read_files()
+        self._read_backups()
+        self._read_deleted()
+        self._compare_marks()
+        return self._found
+
+    def _list_chunks(self) -> None:
+        for key in self._list(keys.CHUNKS):
+            if upload := keys.upload_of(key):
+                self._found.chunks.setdefault(upload, set()).add(key)
+
+    def _read_marks(self) -> None:
+        self._found.marks = self._marks()
+        for upload in self._found.marks:
+            self._found.chunks.setdefault(upload, set())
+
+    def _read_leases(self) -> None:
+        held = {key.removeprefix(keys.LEASES) for key in self._list(keys.LEASES)}
+        self._found.in_progress |= {one for one in self._found.chunks if keys.lease_of(one) in held}
+
+    def _read_runs(self) -> None:
+        owners = {upload: keys.owner_of(upload) for upload in self._found.chunks}
+        running = jobs.running(self._store, set(owners.values()) - {""}, self._r)
+        self._found.in_progress |= {upload for upload, run in owners.items() if run in running}
+
+    def _read_files(self) -> None:
+        found = self._found
+        for path, manifests in self._manifests(self._list("/")):
+            found.of_files |= keys.uploads_in(manifests)
+            found.files += 1
+            if any(self._is_unlisted(key) for key in manifests[0].chunk_keys):
+                found.incomplete.append(path)
+            self._progress()
+
+    def _is_unlisted(self, key: str) -> bool:
+        return key not in self._found.chunks.get(keys.upload_of(key), ())
+
+    def _read_backups(self) -> None:
+        for _, manifests in self._manifests(jobs.backup_keys(self._store, self._r)):
+            self._found.in_progress |= keys.uploads_in(manifests)
+
+    def _read_deleted(self) -> None:
+        for _, record in trash.under(self._store, "/", self._r):
+            self._found.of_deleted |= keys.uploads_in([record.manifest])
+
+    def _compare_marks(self) -> None:
+        before = self._found.marks
+        self._found.in_progress |= {u for u, now in self._marks().items() if now != before.get(u)}
+
+    def _marks(self) -> dict[str, tuple[bytes, ...]]:
+        readings = calls.read_all(self._store, self._list(keys.SHARED), self._r)
+        return {key.removeprefix(keys.SHARED): reading.values for key, reading in readings}
+
+    def _manifests(self, names: Iterable[str]) -> Iterator[tuple[str, list[Manifest]]]:
+        """The manifests under each key, the newest first. Plain values are skipped."""
+        for key, reading in calls.read_all(self._store, names, self._r):
+            if manifests := among(reading.values):
+                yield key, manifests
+
+    def _list(self, prefix: str) -> Iterator[str]:
+        return self._store.list(prefix, r=self._r)
+
+
+def damaged(store: Store, paths: Iterable[str]) -> dict[str, list[str]]:
+    """The missing chunks of those of `paths` that lack some and are not being replaced."""
+    found, r = {}, calls.replicas(store)
+    for path, reading in calls.read_all(store, paths, r):
+        missing = sharing.missing_chunks(store, among(reading.values[:1]), r)
+        if missing and store.get(path, r=r).value == reading.value:
+            found[path] = sorted(missing)
+    return found

@@ -1,0 +1,49 @@
+"""Marks on uploads that have had more than one name.
+
+The chunks of an upload without a mark can be deleted together with its name. Whoever adds a name
+writes the mark and then reads the old name; whoever frees chunks deletes the name and then reads
+the mark. All four use majorities, so one of the two sees the other.
+"""
+
+import secrets
+from collections.abc import Iterable
+
+from dynamo.catalog import calls, keys
+from dynamo.errors import Unreachable
+from dynamo.manifest import Manifest
+from dynamo.store import Store
+
+LISTED_SINGLY = 50
+"""For more uploads, one listing of all chunks is used."""
+
+
+def mark(store: Store, manifests: Iterable[Manifest]) -> None:
+    """Give the uploads of these files a new mark, which a scan in progress notices."""
+    marks = dict.fromkeys(sorted(keys.uploads_in(manifests)), secrets.token_bytes(8))
+    if not marks:
+        return
+    needed = calls.majority(store)
+    written = store.multi_put({keys.SHARED + name: one for name, one in marks.items()}, w=needed)
+    if len(calls.on_majority(store, written)) < len(marks):
+        raise Unreachable(
+            f"moving or copying a file needs {needed} of its replicas, and fewer are up; see "
+            "`dynamo status`, then try again"
+        )
+
+
+def free(store: Store, chunk_keys: Iterable[str]) -> None:
+    """Delete chunks whose name is gone. Those with a mark are left to the collector."""
+    marks = {key: keys.SHARED + keys.upload_of(key) for key in chunk_keys}
+    if marks:
+        shared = dict(calls.read_all(store, sorted(set(marks.values())), calls.majority(store)))
+        store.multi_delete(key for key, mark_key in marks.items() if mark_key not in shared)
+
+
+def missing_chunks(store: Store, manifests: Iterable[Manifest], r: int | None = None) -> set[str]:
+    """The chunks of these files that the store does not list."""
+    manifests = list(manifests)
+    prefixes = [f"{keys.CHUNKS}{upload}:" for upload in sorted(keys.uploads_in(manifests))]
+    missing = {key for manifest in manifests for key in manifest.chunk_keys}
+    for prefix in prefixes if len(prefixes) <= LISTED_SINGLY else [keys.CHUNKS]:
+        missing.difference_update(store.list(prefix, r=r))
+    return missing

@@ -1,0 +1,88 @@
+"""Deleted and replaced files. Each keeps its chunks until the collector drops its record."""
+
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+
+from dynamo.catalog import calls, keys, sharing
+from dynamo.errors import UNDECODABLE
+from dynamo.manifest import Manifest, among
+from dynamo.paths import is_below
+from dynamo.store import Store
+
+
+class Deleted(msgspec.Struct, frozen=True, array_like=True):
+    """A file that was at `path` until `deleted_at`, by the clock of the one who deleted it."""
+
+    path: str
+    deleted_at: float
+    manifest: Manifest
+    is_settled: bool = False
+    """True once the file is known to have left its path. The record is written before that."""
+
+
+Records = dict[str, Deleted]
+"""By key."""
+
+
+def keep(store: Store, files: Mapping[str, Iterable[Manifest]]) -> tuple[Records, calls.Errors]:
+    """Record the files that are about to leave their paths. The errors are by path."""
+    now = time.time()
+    records = {
+        keys.new_deleted(path): Deleted(path, now, manifest)
+        for path, manifests in files.items()
+        for manifest in manifests
+    }
+    values = {key: msgspec.msgpack.encode(record) for key, record in records.items()}
+    _, failed = calls.attempt(partial(store.multi_put, values), values)
+    return records, {records[key].path: error for key, error in failed.items()}
+
+
+def settle(store: Store, records: Records, gone: Collection[str]) -> None:
+    """Note that the files of the paths `gone` have left them, so that `drop` can free their chunks
+    without a scan. If this fails, a scan does."""
+    values = {
+        key: msgspec.msgpack.encode(msgspec.structs.replace(record, is_settled=True))
+        for key, record in records.items()
+        if record.path in gone and keys.uploads_in([record.manifest])
+    }
+    calls.attempt(partial(store.multi_put, values, durable=False), values)
+
+
+def drop(store: Store, records: Records) -> None:
+    """Delete records, and the chunks of which they were certainly the last name."""
+    r = calls.majority(store)
+    for batch in calls.in_batches(records):
+        gone = calls.on_majority(store, store.multi_delete(batch, w=r))
+        settled = [records[key] for key in batch if key in gone and records[key].is_settled]
+        # A writer with a slow clock may only believe that it has replaced the file.
+        now = calls.read_all(store, sorted({record.path for record in settled}), r)
+        live = {key for _, one in now for file in among(one.values) for key in file.chunk_keys}
+        chunks = (key for record in settled for key in record.manifest.chunk_keys)
+        sharing.free(store, (key for key in chunks if key not in live))
+
+
+def under(store: Store, path: str = "/", r: int | None = None) -> Iterator[tuple[str, Deleted]]:
+    """The deleted files of `path` and of the folder `path`, each with its key."""
+    path = path.rstrip("/")
+    for key, reading in calls.read_all(store, store.list(keys.deleted_prefix(path), r=r), r):
+        with suppress(*UNDECODABLE):  # a value of somebody else
+            record = msgspec.msgpack.decode(reading.values[0], type=Deleted)
+            if record.path == path or is_below(record.path, path):
+                yield key, record
+
+
+def versions(store: Store, path: str) -> dict[str, list[tuple[str, Deleted]]]:
+    """What `under` finds by path, the latest first."""
+    found: dict[str, list[tuple[str, Deleted]]] = {}
+    for key, record in sorted(under(store, path), key=_order):
+        found.setdefault(record.path, []).append((key, record))
+    return found
+
+
+def _order(item: tuple[str, Deleted]) -> tuple[str, float, float]:
+    _, record = item
+    return record.path, -record.deleted_at, -record.manifest.modified_at

@@ -1,0 +1,136 @@
+"""Runs the collector of chunks in a thread of one node, the first member by name that is up."""
+
+import logging
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+import psutil
+
+from dynamo.catalog.collector import Collector
+from dynamo.catalog.leases import SHORTEST_S, Holder
+from dynamo.config import ClusterConfig
+from dynamo.errors import DynamoError
+from dynamo.net.client import Client
+from dynamo.protocol.node import Node
+
+log = logging.getLogger("dynamo.collector")
+
+DEFAULT_S = 3600.0
+"""Stands for `reap_after_s` where that is 0, for never."""
+POLL_S = 5.0
+"""How often the nodes are asked whether space is running out."""
+SECOND_SCAN_S = 30.0
+"""The time between the scan that finds chunks unnamed and the one that deletes them, at most."""
+REST = 4
+"""After a round the collector rests at least so many times as long as the round took."""
+
+
+def keep_deleted_s(config: ClusterConfig) -> float:
+    given = config.keep_deleted_s
+    return (config.reap_after_s or DEFAULT_S) if given is None else given
+
+
+@contextmanager
+def collecting(config: ClusterConfig, node: Callable[[], Node]) -> Iterator[None]:
+    """Collect during the block, whenever it is the turn of this `node`."""
+    service = _Service(config, node)
+    threading.Thread(target=service.run, name="collector", daemon=True).start()
+    try:
+        yield
+    finally:
+        service.stop()
+
+
+class _Service:
+    def __init__(self, config: ClusterConfig, node: Callable[[], Node]) -> None:
+        self._config = config
+        self._node = node
+        self._lease_s = max(config.reap_after_s or DEFAULT_S, SHORTEST_S)
+        self._keep_s = keep_deleted_s(config)
+        self._interval_s = max(min(self._lease_s, self._keep_s or self._lease_s), SHORTEST_S) / 4
+        self._due_at = time.monotonic() + min(self._interval_s, 10 * SECOND_SCAN_S)
+        self._stopped = threading.Event()
+        self._addresses: list[str] = []
+        self._parts: tuple[Client, Collector] | None = None
+        self._is_failing = False
+
+    def run(self) -> None:
+        took_s = 0.0
+        while not self._stopped.wait(max(min(POLL_S, self._interval_s), REST * took_s)):
+            began_at = time.monotonic()
+            try:
+                self._look()
+            except DynamoError as error:
+                self._note_failure(error)
+                began_at = time.monotonic()  # it has waited, not worked
+            except Exception:
+                log.exception("the collector has failed, and will try again")
+            took_s = time.monotonic() - began_at
+
+    def stop(self) -> None:
+        self._stopped.set()
+        self._disconnect()
+
+    def _look(self) -> None:
+        node = self._node()
+        view, up = node.view, node.members.up
+        members = view.table.live
+        if view.me != min((one for one in members if one in up or one == view.me), default=""):
+            return
+        if len(view.rings) > 1:  # new owners may still lack writes that only a fallback has
+            return
+        known = view.cluster.members
+        client, collector = self._connected([known[name].address for name in members])
+        statuses = client.status().values()
+        is_short = any(_is_short(status) for status in statuses if not isinstance(status, str))
+        if not is_short and time.monotonic() < self._due_at:
+            return
+        self._due_at = time.monotonic() + self._interval_s
+        done = collector.collect(is_short_of_space=is_short)
+        self._is_failing = False
+        if done.waiting:
+            self._due_at = min(self._due_at, time.monotonic() + SECOND_SCAN_S)
+        if done.leases or done.deleted_files or done.chunks:
+            log.info(
+                "collected%s: %d silent uploads, %d deleted files, %d chunks",
+                " (space is running out)" if is_short else "",
+                *done[:3],
+            )
+
+    def _note_failure(self, error: DynamoError) -> None:
+        if not self._is_failing and not self._stopped.is_set():
+            log.warning("unnamed chunks stay until all replicas answer: %s", error)
+        self._is_failing = True
+
+    def _connected(self, addresses: list[str]) -> tuple[Client, Collector]:
+        if self._parts is None or addresses != self._addresses:
+            self._disconnect()
+            config = self._config
+            client = Client(addresses, timeout_s=config.timeout_s, cluster=config.required_name)
+            self._addresses = addresses
+            self._parts = client, Collector(client, self._lease_s, self._keep_s, is_stopped)
+        return self._parts
+
+    def _disconnect(self) -> None:
+        if self._parts:
+            self._parts[0].close()
+
+
+def _is_short(status: Mapping[str, Any]) -> bool:
+    return status.get("disk", {}).get("space", "ok") != "ok"  # type: ignore[no-any-return]
+
+
+def is_stopped(holder: Holder) -> bool:
+    """True if the holder of a lease is a stopped process of this machine: it sends no heartbeat,
+    but may continue."""
+    try:
+        return holder.host == socket.gethostname() and psutil.Process(holder.pid).status() in (
+            psutil.STATUS_STOPPED,
+            psutil.STATUS_TRACING_STOP,
+        )
+    except (psutil.Error, ValueError, OverflowError):
+        return False
