@@ -171,34 +171,53 @@ def get(
 @main.command(cls=DashedValues, short_help="Delete a key, a file or a folder.")
 @click.argument("key")
 @click.option("-r", "--recursive", is_flag=True, help="Delete a folder and all files in it.")
+@click.option("--purge", is_flag=True, help="Free the space now; keep no version for undelete.")
+@click.option("-y", "--yes", is_flag=True, help="Don't ask before deleting a folder.")
 @request_options("n", "w", "timeout_s")
 @config_option
-def delete(key: str, recursive: bool, config: ClusterConfig, request: dict[str, Any]) -> None:
+def delete(
+    key: str,
+    recursive: bool,
+    purge: bool,
+    yes: bool,
+    config: ClusterConfig,
+    request: dict[str, Any],
+) -> None:
     """Delete KEY, or the file KEY if it begins with /.
 
-    Deleting a missing file is an error; deleting a missing plain key is not.
+    Deleting a missing file is an error; deleting a missing plain key is not. `dynamo undelete`
+    restores files for keep_deleted_s of cluster.ini, unless space runs out. With -r it asks first
+    on a terminal, and the nodes log it.
 
     \b
     Examples:
       dynamo delete colour
       dynamo delete -r /out/wc
+      dynamo delete --purge /huge.bin
     """
     if recursive and not key.startswith("/"):
         raise click.UsageError("-r deletes a folder, as in: dynamo delete -r /out/wc")
     if key.startswith("/"):
         refuse_for_files(request)
-    from dynamo import files
+        from dynamo.cli.store.deletion import delete_files
 
-    with open_store(config) as store:
-        if recursive:
-            _delete_folder(store, key)
-        elif key.startswith("/"):
-            files.remove(store, key)
-        else:
+        delete_files(config, key, recursive=recursive, purge=purge, ask=not yes)
+    elif purge:
+        raise click.UsageError("--purge is for files: a plain key is never kept")
+    else:
+        with open_store(config) as store:
             store.delete(key, **request)
 
 
-main.add_command(Later("ls", "store.listing:ls", "List keys and files."))
+for command in (
+    ("undelete", "store.deletion:undelete", "Restore deleted or replaced files."),
+    ("ls", "store.listing:ls", "List keys and files."),
+    ("mv", "store.file_commands:mv", "Move or rename files and folders."),
+    ("cp", "store.file_commands:cp", "Copy files and folders within the store."),
+    ("du", "store.file_commands:du", "Show the sizes of files and folders."),
+    ("check", "store.file_commands:check", "Report missing and unnamed chunks of files."),
+):
+    main.add_command(Later(*command))
 
 
 @main.command(cls=DashedValues, short_help="Show which nodes store a key or file.")
@@ -350,19 +369,7 @@ def _get_folder(store: Store, folder: str, target: Path) -> None:
     click.echo(f"downloaded {show.number_of(len(downloads), 'file')} into {target}", err=True)
 
 
-# delete, ls, locate ------------------------------------------------------------------------------
-
-
-def _delete_folder(store: Store, folder: str) -> None:
-    from dynamo import files
-    from dynamo.cli.store import file_transfer
-    from dynamo.errors import FileMissing
-
-    paths = files.paths_under(store, folder)
-    if not paths:
-        raise FileMissing(folder)
-    file_transfer.for_each(lambda path: files.remove(store, path), paths)
-    click.echo(f"deleted {show.number_of(len(paths), 'file')}", err=True)
+# locate ------------------------------------------------------------------------------------------
 
 
 def _places(store: Store, key: str, request: dict[str, Any]) -> Iterator[dict[str, Any]]:

@@ -238,7 +238,7 @@ def test_a_folder_goes_there_and_back(dynamo: Dynamo, store: MemoryStore, tmp_pa
     back = {p.relative_to(tmp_path / "back"): p.read_text() for p in tmp_path.glob("back/*/*")}
     there = {p.relative_to(tmp_path / "books"): p.read_text() for p in tmp_path.glob("books/*/*")}
     assert back == there
-    assert "deleted 30 files" in done(dynamo("delete", "-r", "/books")).stderr
+    assert "deleted 30 files" in done(dynamo("delete", "-r", "--purge", "/books")).stderr
     assert list(store.list("")) == []
 
 
@@ -355,7 +355,12 @@ COMMANDS = [
     "put",
     "get",
     "delete",
+    "undelete",
     "ls",
+    "mv",
+    "cp",
+    "du",
+    "check",
     "locate",
     "status",
     "stats",

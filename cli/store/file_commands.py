@@ -1,0 +1,197 @@
+"""`dynamo mv`, `cp`, `du` and `check`."""
+
+from collections.abc import Iterable
+from typing import Any
+
+import click
+
+from dynamo import files, paths
+from dynamo.catalog import calls, scan, trash
+from dynamo.cli.errors import CommandError
+from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.store.file_counter import counting
+from dynamo.cli.views import show
+from dynamo.config import ClusterConfig
+from dynamo.errors import CorruptData, FileMissing, IsAFolder
+from dynamo.file_system.core import DynamoFileSystem
+from dynamo.store import Reading, Store
+
+NAMED = 100
+"""At most this many damaged files are listed for people."""
+
+
+class _Files(DynamoFileSystem):
+    """The file system of an open store, so that commands and fsspec follow the same rules."""
+
+    cachable = False
+
+    def __init__(self, store: Store) -> None:
+        super().__init__()
+        self._open_store = store
+
+    @property
+    def store(self) -> Store:
+        return self._open_store
+
+
+def _arguments(sources: Iterable[str], target: str) -> tuple[Any, Any]:
+    """Source and target as fsspec's `mv` and `copy` take them."""
+    names = list(sources)
+    for name in (*names, target):
+        paths.check_name(name)
+    if len(names) == 1:
+        return names[0], target
+    names = [name.rstrip("/") for name in names]
+    return names, [f"{target.rstrip('/')}/{name.rpartition('/')[2]}" for name in names]
+
+
+@click.command()
+@click.argument("sources", nargs=-1, required=True, metavar="SOURCE...")
+@click.argument("target")
+@click.option("-r", "--recursive", is_flag=True, hidden=True)
+@config_option
+def mv(sources: tuple[str, ...], target: str, recursive: bool, config: ClusterConfig) -> None:
+    """Move or rename files and folders in the store. Their contents are not copied.
+
+    SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. With a / at its
+    end, SOURCE stands for what it contains: that continues a move that was interrupted. Files at
+    the target are replaced; `dynamo undelete` restores them.
+
+    \b
+    Examples:
+      dynamo mv /books/emma.txt /books/austen/
+      dynamo mv /out/wc /results/wc-monday
+    """
+    with open_store(config) as store, counting("moved") as counter:
+        _Files(store).mv(*_arguments(sources, target), recursive=True, callback=counter)
+    click.echo(counter, err=True)
+
+
+@click.command()
+@click.argument("sources", nargs=-1, required=True, metavar="SOURCE...")
+@click.argument("target")
+@click.option("-r", "--recursive", is_flag=True, help="Copy folders and all files in them.")
+@config_option
+def cp(sources: tuple[str, ...], target: str, recursive: bool, config: ClusterConfig) -> None:
+    """Copy files in the store. A copy takes no space: it shares the contents of its source.
+
+    SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. With a / at its
+    end, SOURCE stands for what it contains. Files at the target are replaced; `dynamo undelete`
+    restores them.
+
+    \b
+    Examples:
+      dynamo cp /books/emma.txt /books/emma-draft.txt
+      dynamo cp -r /books /books-2024
+    """
+    with open_store(config) as store, counting("copied") as counter:
+        fs = _Files(store)
+        source, to = _arguments(sources, target)
+        for folder in () if recursive else filter(fs.isdir, sources):
+            raise IsAFolder(f"{folder!r} is a folder: copy it with `dynamo cp -r`")
+        fs.copy(source, to, recursive=recursive, on_error="raise", callback=counter)
+    click.echo(counter, err=True)
+
+
+# du ----------------------------------------------------------------------------------------------
+
+
+@click.command()
+@click.argument("path", default="/")
+@click.option("-s", "--summarize", is_flag=True, help="Show only the total.")
+@json_option
+@config_option
+def du(path: str, summarize: bool, as_json: bool, config: ClusterConfig) -> None:
+    """Show the size of each file and folder in PATH, their total, and the deleted files kept there.
+
+    Sizes are those of the contents: before compression and replication, and for each copy.
+    `dynamo status` shows the space on the disks.
+
+    \b
+    Examples:
+      dynamo du
+      dynamo du -s /books --json
+    """
+    paths.check_name(path)
+    folder = path.rstrip("/")
+    with open_store(config) as store:
+        found = calls.read_all(store, files.paths_under(store, path))
+        sizes = {name: _size_of(name, reading) for name, reading in found}
+        deleted = [record.manifest.size_bytes for _, record in trash.under(store, path)]
+    if folder and not sizes and not deleted:
+        raise FileMissing(path)
+    children: dict[str, list[int]] = {}
+    for name, size_bytes in () if summarize else sizes.items():
+        slash = name.find("/", len(folder) + 1)
+        children.setdefault(name if slash < 0 else name[: slash + 1], []).append(size_bytes)
+    entries = [{"path": name, **_total(found)} for name, found in children.items()]
+    total, kept = _total(list(sizes.values())), _total(deleted)
+    rows = [*entries, {"path": "total", **total}]
+    rows += [{"path": "deleted, still kept", **kept}] if deleted else []
+    cells: show.Cells = {
+        "size": lambda row: show.size(row["size_bytes"]),
+        "files": lambda row: f"{row['files']:,}",
+        "path": lambda row: row["path"],
+    }
+    value = {"path": path, **total, "entries": entries, "deleted": kept}
+    show.answer(as_json, value, [show.table(cells, rows)])
+
+
+def _total(sizes: list[int]) -> dict[str, Any]:
+    return {"size_bytes": sum(sizes), "files": len(sizes)}
+
+
+def _size_of(path: str, reading: Reading) -> int:
+    try:
+        return files.newest(path, reading).size_bytes
+    except CorruptData:  # a plain value under a path
+        return len(reading.values[0])
+
+
+# check -------------------------------------------------------------------------------------------
+
+
+@click.command()
+@json_option
+@config_option
+def check(as_json: bool, config: ClusterConfig) -> None:
+    """Report files whose chunks are missing, and chunks that nothing names. Changes nothing.
+
+    Unnamed chunks are no fault: the nodes delete them by themselves. All nodes must be up. The exit
+    code is 1 if a file lacks chunks.
+
+    \b
+    Example:
+      dynamo check
+    """
+    with open_store(config) as store, counting("checked") as counter:
+        found = scan.Scan(store, progress=counter.relative_update).run()
+        damaged = scan.damaged(store, found.incomplete)
+    kinds = {
+        "of_files": ("of files", found.of_files),
+        "of_deleted_files": ("of deleted files, still kept", found.of_deleted - found.of_files),
+        "in_progress": (
+            "of uploads and jobs that have not ended",
+            found.in_progress - found.of_files - found.of_deleted,
+        ),
+        "unnamed": ("unnamed, to be collected", found.unnamed),
+    }
+    chunks = {
+        kind: sum(len(found.chunks.get(upload, ())) for upload in uploads)
+        for kind, (_, uploads) in kinds.items()
+    }
+    chunks["missing"] = len(set().union(*damaged.values()))
+    rows = [(f"{chunks[kind]:,}", text) for kind, (text, _) in kinds.items()]
+    view: list[str | show.Table] = [
+        str(counter),
+        show.Table(("chunks", "kind"), [*rows, (f"{chunks['missing']:,}", "missing")]),
+    ]
+    if damaged:
+        lacking = [(len(keys), path) for path, keys in damaged.items()]
+        view += ["", show.Table(("missing", "file"), lacking[:NAMED])]
+    show.answer(as_json, {"files": found.files, "chunks": chunks, "damaged": damaged}, view)
+    if damaged:
+        raise CommandError(
+            f"chunks are missing in {show.number_of(len(damaged), 'file')}: write them again, "
+            "restore them from a backup, or delete them"
+        )

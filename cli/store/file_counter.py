@@ -1,0 +1,38 @@
+"""The progress of commands that work on many files."""
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import click
+
+from dynamo.cli.views import show
+
+
+class FileCounter:
+    """Counts files, and shows the count on a terminal. It serves as a callback of fsspec."""
+
+    def __init__(self, verb: str) -> None:
+        self.verb = verb
+        self.done = 0
+        self._of = ""
+
+    def set_size(self, total: int) -> None:
+        self._of = f" of {total:,}"
+
+    def relative_update(self, count: int = 1) -> None:
+        thousands, self.done = self.done // 1000, self.done + count
+        if self.done // 1000 > thousands and sys.stderr.isatty():
+            click.echo(f"\r{self.verb} {self.done:,}{self._of} files", err=True, nl=False)
+
+    def __str__(self) -> str:
+        return f"{self.verb} {show.number_of(self.done, 'file')}"
+
+
+@contextmanager
+def counting(verb: str) -> Iterator[FileCounter]:
+    try:
+        yield FileCounter(verb)
+    finally:
+        if sys.stderr.isatty():
+            click.echo("\r\x1b[K", err=True, nl=False)

@@ -1,0 +1,142 @@
+"""`dynamo mv`, `cp`, `du`, `delete`, `undelete` and `check`."""
+
+import json
+
+import pytest
+from click.testing import _NamedTextIOWrapper
+
+from dynamo import files
+from dynamo.catalog import keys, leases, naming
+from dynamo.smallfiles import write_many
+from tests.cli.conftest import done, failed
+from tests.dynamo.file_systems import collected, contents
+
+A, B, C = b"a" * 1000, b"b" * 2000, b"c"
+TREE = {"/d/a": A, "/d/sub/b": B, "/c": C}
+
+
+@pytest.fixture(autouse=True)
+def tree(store):
+    write_many(store, TREE)
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        ("mv /c /e", {"/d/a": A, "/d/sub/b": B, "/e": C}),
+        ("mv /c /d", {"/d/a": A, "/d/sub/b": B, "/d/c": C}),
+        ("mv /c /d/a", {"/d/a": C, "/d/sub/b": B}),
+        ("mv /d /e", {"/e/a": A, "/e/sub/b": B, "/c": C}),
+        ("mv /d/sub/ /d", {"/d/a": A, "/d/b": B, "/c": C}),
+        ("mv /c /d/sub /e", {"/d/a": A, "/e/sub/b": B, "/e/c": C}),
+        ("mv /c /c", TREE),
+        ("cp /d/a /e/", TREE | {"/e/a": A}),
+        ("cp -r /d /e", TREE | {"/e/a": A, "/e/sub/b": B}),
+    ],
+)
+def test_moves_and_copies_write_no_chunk(dynamo, store, command, expected):
+    chunks = list(store.list(keys.CHUNKS))
+    done(dynamo(*command.split()))
+    assert list(store.list(keys.CHUNKS)) == chunks
+    assert contents(collected(store)) == expected
+
+
+@pytest.mark.parametrize(
+    ("command", "complaint"),
+    [
+        ("mv /none /e", "no file '/none'"),
+        ("mv /c /none /e", "no file '/none'"),
+        ("cp -r /c /none /e", "no file '/none'"),
+        ("mv /d /d/sub", "into itself"),
+        ("mv /d /c", "is a file"),
+        ("mv c /e", "a path begins with /"),
+        ("cp /c /d/../e", "a path begins with /"),
+        ("cp /d /e", "dynamo cp -r"),
+        ("delete /d", "dynamo delete -r"),
+        ("delete --purge key", "--purge is for files"),
+        ("undelete /c", "no deleted file is kept"),
+        ("du /none", "no file '/none'"),
+    ],
+)
+def test_a_mistake_changes_nothing(dynamo, store, command, complaint):
+    before = list(store.list(""))
+    failed(dynamo(*command.split()), 2, complaint)
+    assert list(store.list("")) == before
+
+
+def test_du_adds_up_each_entry_of_a_folder(dynamo):
+    done(dynamo("delete", "/d/a"))
+    assert json.loads(done(dynamo("du", "--json")).stdout) == {
+        "path": "/",
+        "size_bytes": 2001,
+        "files": 2,
+        "entries": [
+            {"path": "/c", "size_bytes": 1, "files": 1},
+            {"path": "/d/", "size_bytes": 2000, "files": 1},
+        ],
+        "deleted": {"size_bytes": 1000, "files": 1},
+    }
+    assert "2.0 KiB" in done(dynamo("du", "-s", "/d")).stdout
+
+
+def test_everything_can_be_deleted_and_restored(dynamo, store):
+    done(dynamo("delete", "-r", "/"))
+    assert contents(store) == {}
+    listed = json.loads(done(dynamo("undelete", "--list", "--json", "/d")).stdout)
+    assert [entry["path"] for entry in listed] == ["/d/a", "/d/sub/b"]
+    assert "restored 3 files" in done(dynamo("undelete", "/")).stderr
+    assert contents(collected(store)) == TREE
+
+
+def test_each_replaced_version_can_be_restored(dynamo, store):
+    for data in (b"second", b"third"):
+        done(dynamo("put", "-", "/d/a", stdin=data))
+    assert "--replace" in done(dynamo("undelete", "/d")).stderr
+    assert contents(store)["/d/a"] == b"third"
+    failed(dynamo("undelete", "/d/a", "--version", "3"), 2, "no version 3")
+    done(dynamo("undelete", "/d/a", "--version", "2"))
+    assert contents(store)["/d/a"] == A
+    done(dynamo("undelete", "/d", "--replace"))
+    assert contents(store)["/d/a"] == b"third"
+
+
+def test_a_name_is_restored_as_what_it_was_last(dynamo, store):
+    done(dynamo("delete", "-r", "/d"))
+    done(dynamo("mv", "/c", "/d"))
+    failed(dynamo("undelete", "/d/a"), 2, "'/d' is a file")
+    done(dynamo("delete", "/d"))
+    done(dynamo("undelete", "/"))
+    assert contents(store) == {"/d": C}
+
+
+def test_a_purge_frees_files_that_were_deleted_before_too(dynamo, store):
+    done(dynamo("delete", "/d/a"))
+    done(dynamo("delete", "-r", "--purge", "/d"))
+    assert list(store.list("")) == ["/c"]
+
+
+def test_a_recursive_delete_asks_on_a_terminal(dynamo, store, monkeypatch):
+    monkeypatch.setattr(_NamedTextIOWrapper, "isatty", lambda self: True, raising=False)
+    refused = dynamo("delete", "-r", "/d", stdin=b"n\n")
+    assert "Delete /d (2 files, 2.9 KiB)?" in refused.stderr
+    assert (refused.exit_code, contents(store)) == (1, TREE)
+    done(dynamo("delete", "-r", "/d", stdin=b"y\n"))
+    done(dynamo("delete", "-r", "--yes", "/"))
+    assert contents(store) == {}
+
+
+def test_check_reports_missing_and_unnamed_chunks(dynamo, store):
+    assert "checked 3 files" in done(dynamo("check")).stdout
+    for is_killed in (False, True):
+        with files.Writer(store) as writer:
+            writer.write(A)
+        if is_killed:
+            leases.release(store, naming.leases_of(writer.manifest))
+    done(dynamo("delete", "/d/sub/b"))
+    lost = files.stat(store, "/d/a").chunk_keys
+    store.multi_delete(lost)
+    result = dynamo("check", "--json")
+    assert result.exit_code == 1
+    counts = {"of_files": 0, "of_deleted_files": 1, "in_progress": 1, "unnamed": 1, "missing": 1}
+    assert json.loads(result.stdout) == {"files": 2, "chunks": counts, "damaged": {"/d/a": lost}}
+    assert "/d/a" in dynamo("check").stdout
