@@ -1,0 +1,62 @@
+"""Collectors and clients that each leave out one step of the protocol."""
+
+from contextlib import ExitStack
+from unittest.mock import patch
+
+from dynamo.catalog import leases, moves, sharing, trash
+from dynamo.catalog.collector import Collector
+from dynamo.catalog.scan import Scan
+from tests.simulation.files.run import Run
+
+
+class Hasty(Collector):
+    """Trusts a single scan. That is enough where every key has one copy, and without the second
+    scan the simulation finds a wrong order of steps much sooner."""
+
+    def _garbage(self, unnamed):
+        return set(unnamed)
+
+
+def nothing(*arguments):
+    return set()
+
+
+def swapped(first, second):
+    return [(Scan, first, getattr(Scan, second)), (Scan, second, getattr(Scan, first))]
+
+
+def scan_of_one_replica(self):
+    scan = Scan(self._store)
+    scan._r = 1
+    return scan.run()
+
+
+def drop_and_free(store, records):
+    store.multi_delete(records)
+    sharing.free(store, (key for one in records.values() for key in one.manifest.chunk_keys))
+
+
+BROKEN = {
+    "the scan reads no leases": [(Scan, "_read_leases", nothing)],
+    "the scan reads no jobs": [(Scan, "_read_runs", nothing)],
+    "the scan reads no backups": [(Scan, "_read_backups", nothing)],
+    "the scan reads no deleted files": [(Scan, "_read_deleted", nothing)],
+    "the scan compares no marks": [(Scan, "_compare_marks", nothing)],
+    "the scan reads leases after files": swapped("_read_leases", "_read_files"),
+    "the scan reads deleted files first": swapped("_read_files", "_read_deleted"),
+    "the scan reads one replica": [(Collector, "_scan", scan_of_one_replica)],
+    "no lease ever ends": [(Collector, "_end_silent_leases", nothing)],
+    "a stopped process loses its lease": [(Collector, "_has_stopped_holder", nothing)],
+    "an upload has no heartbeat": [(leases, "beat", nothing)],
+    "an upload does not confirm its lease": [(leases, "ended", nothing)],
+    "a copy does not confirm its source": [(moves, "_is_named", lambda *_: True)],
+    "a purge reads no marks": [(sharing, "free", lambda store, keys: store.multi_delete(keys))],
+    "an unsettled record frees chunks": [(trash, "drop", drop_and_free)],
+}
+
+
+def broken_run(name, seed):
+    with ExitStack() as stack:
+        for owner, attribute, value in BROKEN[name]:
+            stack.enter_context(patch.object(owner, attribute, value))
+        return Run(seed, Hasty, on_nodes="replica" in name).run()

@@ -1,0 +1,291 @@
+"""Users upload, copy, move, delete and restore files, and jobs replace their output, while
+collectors run and any process is stopped or killed.
+
+What must hold:
+
+- A file whose upload, copy, move or undelete has succeeded has all its chunks while it is there.
+- Contents that nobody has deleted or replaced are at some path in the end.
+- A deleted file keeps its chunks for `KEEP_S`.
+- An upload succeeds however slow it is, unless the store fails or its process is stopped on
+  another machine.
+- In the end the store has nothing but the files, their chunks and their marks.
+"""
+
+import json
+from contextlib import suppress
+from itertools import count
+from random import Random
+
+import msgspec
+
+from dynamo import files, smallfiles
+from dynamo.catalog import keys, moves, trash
+from dynamo.catalog.collector import Collector
+from dynamo.errors import DynamoError
+from dynamo.manifest import among
+from mapreduce.data.outputs.store import StoreOutput, sweep
+from mapreduce.jobs import store_keys
+from tests.simulation.files.processes import CHUNK_BYTES, Process, current, virtual
+from tests.simulation.files.stores import Nodes, OneCopy
+
+LEASE_S, KEEP_S = 10.0, 4.0
+BUSY_S = 30.0
+
+
+class Run:
+    def __init__(self, seed, collector_type=Collector, on_nodes=False):
+        self.random = random = Random(seed)
+        self.store = Nodes(random, BUSY_S) if on_nodes else OneCopy(random)
+        self.store.before_call, self.store.after_delete = self._disturb, self._after_delete
+        self.clock = self.store.clock
+        self.violations = []
+        self._collector_type = collector_type
+        self._processes = {}
+        self._numbers = count()
+        self._paths = []
+        """All that were ever written."""
+        self._promised = {}
+        """The file that each path was given by a call that has succeeded."""
+        self._precious = {}
+        """By upload: files that nobody has tried to delete or replace."""
+        self._given_up, self._purged = set(), set()
+        self._kept = []
+        """Deleted files, each with the time until which it must stay."""
+        self._disturbing = random.choice([0.0, 0.01, 0.03])
+        self._pause_s = random.choice([0.1, 0.5, 2.0])
+        self._is_calm = False
+        self._actions = [self._upload, self._upload_many, self._delete, self._purge, self._undelete]
+        self._actions += [self._copy] * random.choice([0, 1, 4])
+        self._actions += [self._move] * random.choice([0, 2, 20])
+
+    def run(self):
+        with virtual(self.clock, self.random):
+            workers = [self._start(self._user) for _ in range(3)] + [self._start(self._master)]
+            for _ in range(self.random.choice([1, 2])):
+                self._start(self._supervise_collector)
+            self.clock.run(for_s=BUSY_S)
+            self._is_calm = True
+            self.store.calm()
+            self.clock.run(until=lambda: all(one.has_ended for one in workers))
+            last = self._start(self._check_the_end)
+            self.clock.run(until=lambda: last.has_ended)
+            for process in self._processes.values():
+                process.is_killed = True
+        return self.violations
+
+    # Processes -----------------------------------------------------------------------------------
+
+    def _start(self, work):
+        name = f"process-{next(self._numbers)}"
+        process = self._processes[name] = Process(self.clock, name, work)
+        process.is_local = self.random.random() < 0.5
+        return process
+
+    def _command(self, work):
+        """Run `work` in a process that faults can hit; true if it has succeeded."""
+        done = []
+
+        def tolerant():
+            with suppress(DynamoError):
+                work()
+                done.append(True)
+
+        process = self._start(tolerant)
+        while not process.has_ended:
+            current().sleep(0.2 if process.is_stopped else 0.05)
+        return bool(done)
+
+    def _disturb(self):
+        process, random = current(), self.random
+        if self._is_calm or random.random() >= self._disturbing:
+            return
+        if random.random() < 0.3:
+            process.is_killed = True
+        else:
+            process.stopped_until = self.clock.now + random.choice([0.3, 1, 3, 3 * LEASE_S])
+            process.was_disturbed |= not process.is_local
+        process.sleep(0)
+
+    def _supervise_collector(self):
+        def is_stopped(holder):
+            process = self._processes[holder.host]
+            return process.is_local and process.is_stopped
+
+        def collect():
+            collector = self._collector_type(self.store, LEASE_S, KEEP_S, is_stopped)
+            while True:
+                with suppress(DynamoError):
+                    collector.collect()
+                current().sleep(self.random.uniform(0, 4 if self._is_calm else self._pause_s))
+
+        while True:
+            self._command(collect)
+
+    # Users ---------------------------------------------------------------------------------------
+
+    def _user(self):
+        while not self._is_calm:
+            self._command(self.random.choice(self._actions))
+            current().sleep(self.random.uniform(0, self._pause_s))
+
+    def _new_path(self):
+        self._paths.append(f"/{self.random.randrange(1000):03d}-{next(self._numbers)}")
+        return self._paths[-1]
+
+    def _some_file(self, also=()):
+        there = [path for path in (*self._paths, *also) if self.store.truth(path)]
+        return self.random.choice(there or ["/none"])
+
+    def _contents(self):
+        return self.random.randbytes(self.random.randint(520, 2 * CHUNK_BYTES)).replace(b"\n", b"")
+
+    def _upload(self):
+        path = self._some_file() if self.random.random() < 0.3 else self._new_path()
+        with files.Writer(self.store) as writer:
+            writer.write(self._contents() + bytes(20))
+        current().sleep(self.random.choice([0, 0, 0, 0, 2 * LEASE_S]))
+        before = files.read_target(self.store, path)
+        self._give_up(path, before)
+        try:
+            files.publish(self.store, path, writer.manifest, before)
+        except DynamoError as error:
+            if not current().was_disturbed and isinstance(self.store, OneCopy):
+                self._violated(f"an upload has failed for no reason: {error}")
+            raise
+        self._promise(path, writer.manifest)
+
+    def _upload_many(self):
+        contents = {self._new_path(): self.random.randbytes(550) for _ in range(2)}
+        for path, manifest in smallfiles.write_many(self.store, contents).items():
+            self._promise(path, manifest)
+            self._precious.update(dict.fromkeys(keys.uploads_in([manifest]), manifest))
+
+    def _copy(self):
+        source, target = self._some_file(also=["/out/part-00000"]), self._new_path()
+        links = moves.copies_of(self.store, {target: source})
+        is_sound = self._promised.get(source) in among(links[target].reading.values)
+        moves.link(self.store, links)
+        if is_sound:
+            self._promise(target, links[target].manifest)
+
+    def _move(self):
+        source, target = self._some_file(), self._new_path()
+        promised = self._promised.get(source)
+        moves.move(self.store, {target: source})
+        if promised:
+            self._promise(target, promised)
+
+    def _delete(self):
+        path, began_at = self._some_file(), self.clock.now
+        before = self.store.get(path)
+        promised = self._promised.get(path)
+        self._give_up(path, before)
+        files.remove(self.store, path, before)
+        if promised in among(before.values):
+            self._kept.append((promised, began_at + KEEP_S))
+
+    def _purge(self):
+        path = self._some_file()
+        before = self.store.get(path)
+        self._give_up(path, before)
+        self._purged |= keys.uploads_in(among(before.values))
+        files.remove(self.store, path, before, purge=True)
+
+    def _undelete(self):
+        key, record = self.random.choice(list(trash.under(self.store)) or [("", None)])
+        if record and record.path in self._paths:
+            self._give_up(record.path, self.store.get(record.path))
+            moves.undelete(self.store, [(key, record)])
+            if record.is_settled and not keys.uploads_in([record.manifest]) & self._purged:
+                self._promise(record.path, record.manifest)
+
+    def _give_up(self, path, before):
+        self._given_up |= keys.uploads_in(among([*before.values, *self.store.truth(path)]))
+
+    # A job ---------------------------------------------------------------------------------------
+
+    def _master(self):
+        while not self._is_calm:
+            self._run_job(f"job-{next(self._numbers)}")
+
+    def _insist(self, work):
+        """A master that dies has a successor, which repeats the step."""
+        while not self._command(work):
+            current().sleep(0.5)
+
+    def _run_job(self, run):
+        store, parts = self.store, []
+        output = StoreOutput(store, "/out", run)
+
+        def record(state):
+            value = json.dumps({"run": run, "state": state}).encode()
+            self._insist(lambda: store.put(store_keys.status("job"), value))
+
+        record("running")
+        while not parts:
+            blocks = [(self._contents() + bytes(20), 1)]
+            self._command(
+                lambda blocks=blocks: parts.append(output.write("part-00000", "", blocks))
+            )
+        current().sleep(self.random.choice([0, 1, 2 * LEASE_S]))
+        succeeds = self.random.random() < 0.6
+        if succeeds:
+            self._insist(lambda: output.replace(run, parts, {"job": "job"}))
+            manifest = msgspec.msgpack.decode(parts[0].token, type=files.Manifest)
+            self._promise("/out/part-00000", manifest)
+        else:
+            self._insist(lambda: output.back_up(run))
+            current().sleep(self.random.uniform(0, 3))
+        self._insist(lambda: output.recover(run))
+        record("succeeded" if succeeds else "failed")
+        self._command(lambda: sweep(store, run, parts if succeeds else None))
+
+    # Checks --------------------------------------------------------------------------------------
+
+    def _violated(self, text):
+        self.violations.append(f"{self.clock.now:.2f} s: {text}")
+
+    def _promise(self, path, manifest):
+        self._promised[path] = manifest
+        self._check_file(path, manifest)
+
+    def _is_whole(self, manifest):
+        return all(map(self.store.truth, manifest.chunk_keys))
+
+    def _check_file(self, path, manifest):
+        if manifest in among(self.store.truth(path)) and not self._is_whole(manifest):
+            self._violated(f"{path} has lost a chunk")
+
+    def _after_delete(self, key):
+        if not (upload := keys.upload_of(key)):
+            return
+        for path, manifest in self._promised.items():
+            if key in manifest.chunk_keys:
+                self._check_file(path, manifest)
+        for manifest, until in () if upload in self._purged else self._kept:
+            if (
+                key in manifest.chunk_keys
+                and self.clock.now < until
+                and not self._is_whole(manifest)
+            ):
+                self._violated(f"a deleted file has lost the chunk {key} too early")
+
+    def _check_the_end(self):
+        give_up_at, left = self.clock.now + 12 * LEASE_S, None
+        while left != set() and self.clock.now < give_up_at:
+            current().sleep(LEASE_S / 2)
+            with suppress(DynamoError):
+                manifests = files.stat_many(self.store, self.store.list("/"))
+                left = set(self.store.list("")) - self._needed(manifests)
+        if left != set():
+            self._violated(f"these keys stay for ever: {sorted(left or ())[:3]}")
+        for path, manifest in self._promised.items():
+            self._check_file(path, manifest)
+        there = keys.uploads_in(one for one in manifests.values() if self._is_whole(one))
+        for upload in sorted(self._precious.keys() - self._given_up - there):
+            self._violated(f"nobody has deleted the upload {upload}, and it is gone")
+
+    def _needed(self, manifests):
+        chunks = {key for manifest in manifests.values() for key in manifest.chunk_keys}
+        marks = {keys.SHARED + upload for upload in keys.uploads_in(manifests.values())}
+        return {*manifests, *chunks, *marks, store_keys.status("job")}

@@ -1,0 +1,170 @@
+"""Two stores for simulated processes. In both, the keys of a call are written one by one, and a
+listing comes in small pages, so that others can act in between."""
+
+from itertools import count
+
+import msgspec
+
+from dynamo.catalog.calls import attempt, raise_failed
+from dynamo.errors import OutcomeUnknown, Unreachable
+from dynamo.net.transport.failures import failure
+from dynamo.protocol.messages import Envelope, ErrorReply, Get, Item, ListKeys, Put
+from dynamo.protocol.overtaken import OvertakenPut
+from dynamo.simulation.network import Clock
+from dynamo.simulation.plan import Plan
+from dynamo.simulation.world import EPOCH_S, World
+from dynamo.store import MemoryStore, Reading, Store, Written
+from dynamo.values.versions import reconcile
+from tests.simulation.files.processes import current
+
+PAGE_KEYS = 3
+
+
+class SimulatedStore(Store):
+    """`before_call` injects the faults of processes. `after_delete` gets each deleted key."""
+
+    before_call = after_delete = None
+
+    def _read_many(self, keys, options):
+        return {key: self._read(key, options) for key in keys}
+
+    def _write_many(self, items, options):
+        done, failed = {}, {}
+        for key in sorted(items):
+            one = attempt(lambda key=key: {key: self._write(key, items[key], options)}, [key])
+            done, failed = done | one[0], failed | one[1]
+        raise_failed("put", items, failed)
+        return done
+
+    def _write(self, key, value, options):
+        try:
+            return self._put(key, value, options)
+        finally:
+            if value is None:
+                self.after_delete(key)
+
+
+class OneCopy(SimulatedStore):
+    """A store whose calls take any time, and may fail before or after their effect. It is quick
+    enough for many orders of events."""
+
+    def __init__(self, random):
+        self.clock = Clock()
+        self._random = random
+        self._memory = MemoryStore(lambda: EPOCH_S + self.clock.now)
+        self._failing = random.choice([0.0, 0.0, 0.01])
+
+    def calm(self):
+        self._failing = 0.0
+
+    def truth(self, key):
+        return self._memory.get(key).values
+
+    def locate(self, key, **options):
+        return ("memory",)
+
+    def _call(self, effect):
+        self.before_call()
+        self._travel()
+        result = effect()
+        self._travel()
+        return result
+
+    def _travel(self):
+        current().sleep(self._random.expovariate(100))
+        if self._random.random() < self._failing:
+            current().was_disturbed = True
+            raise Unreachable("the message was lost")
+
+    def _read(self, key, options):
+        return self._call(lambda: self._memory._read(key, options))
+
+    def _put(self, key, value, options):
+        return self._call(lambda: self._memory._write(key, value, options))
+
+    def _list(self, prefix, after, options):
+        def page():
+            return list(self._memory.list(prefix, after=after))[:PAGE_KEYS]
+
+        while keys := self._call(page):
+            yield from keys
+            after = keys[-1]
+
+
+class Nodes(SimulatedStore):
+    """Five real nodes. Some are down for long, and their hints may wait for ever, so a write that
+    was acknowledged can be on one owner alone."""
+
+    def __init__(self, random, faults_s):
+        slow_repair = {"anti_entropy_s": 0.0, "gossip_s": 0.0, "hint_retry_s": 20.0}
+        settings = type(Plan.settings)(**vars(Plan.settings) | slow_repair)
+        self._world = World(Plan(random.getrandbits(30), nodes=5, settings=settings), partitions=8)
+        self.clock = self._world.clock
+        self._random = random
+        self._ids = count(1)
+        self._waiting = {}
+        self._world.network.receivers["client"] = self._receive
+        for _ in range(4):
+            down = random.sample(list(self._world.machines.values()), random.choice([1, 2, 2]))
+            at, for_s = random.uniform(1, faults_s), random.uniform(2, 15)
+            for machine in down:
+                self.clock.after(at, machine.crash)
+                self.clock.after(at + for_s + random.uniform(0, 10), machine.start)
+
+    def calm(self):
+        for machine in self._world.machines.values():
+            machine.start()
+
+    def truth(self, key):
+        return reconcile(self._world.stored_copies(key).values()).values
+
+    def locate(self, key, **options):
+        return self._world.owners(key)
+
+    def _receive(self, envelope):
+        self._answer(envelope.message.id, envelope.message)
+        return True
+
+    def _answer(self, id, reply):
+        if wake := self._waiting.pop(id, None):
+            wake(reply)
+
+    def _ask(self, key, request):
+        self.before_call()
+        request = msgspec.structs.replace(request, id=next(self._ids))
+        up = [name for name, machine in self._world.machines.items() if machine.answers()]
+        node = self._random.choice([one for one in self.locate(key) if one in up] or up or ["n1"])
+
+        def send(wake):
+            self._waiting[request.id] = wake
+            self._world.network.send(Envelope("client", node, request))
+            self.clock.after(2.5, self._answer, request.id, None)
+
+        reply = current().wait(send)
+        if reply is None or isinstance(reply, ErrorReply):
+            current().was_disturbed = True
+            raise failure(reply, "request", key) if reply else Unreachable("no answer")
+        return reply
+
+    def _read(self, key, options):
+        reply = self._ask(key, Get(0, (key,), r=options.r or 0))
+        return Reading(reply.siblings[0].values, reply.siblings[0].context, reply.nodes)
+
+    def _put(self, key, value, options):
+        now, items = self._world.wall, (Item(key, value, options.context),)
+        put = Put(0, items, now, w=options.w or 0, durable=options.fsync, first_try=True)
+        rounds = OvertakenPut(now, self.clock.now, self._random.random)
+        reply = self._ask(key, put)
+        while put := rounds.next_round(put, reply, self.clock.now, self._world.wall):
+            reply = self._ask(key, put)
+        if rounds.unknown:
+            current().was_disturbed = True
+            raise OutcomeUnknown("put", key, rounds.unknown[key])
+        return Written(reply.nodes)
+
+    def _list(self, prefix, after, options):
+        while True:
+            page = self._ask(prefix or "/", ListKeys(0, prefix, after, 50, r=options.r or 0))
+            yield from page.keys
+            if not (after := page.after):
+                return

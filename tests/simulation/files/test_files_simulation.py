@@ -1,0 +1,32 @@
+"""The collector loses nothing and leaves nothing, and the simulation notices if it does."""
+
+import pytest
+
+from tests.simulation.files.broken import BROKEN, Hasty, broken_run
+from tests.simulation.files.run import Run
+
+CAUGHT_BY = {
+    "the scan reads no backups": 30,
+    "an upload does not confirm its lease": 49,
+    "an unsettled record frees chunks": 24,
+}
+"""Where the search for a seed begins, for the faults that few runs show."""
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_nothing_is_lost_and_nothing_is_left(seed):
+    assert Run(seed).run() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_nothing_is_lost_while_nodes_are_down(seed):
+    assert Run(seed, on_nodes=True).run() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", BROKEN)
+def test_each_rule_is_needed(name):
+    first = CAUGHT_BY.get(name, 0)
+    seed = next(seed for seed in range(first, first + 500) if broken_run(name, seed))
+    assert Run(seed, Hasty, on_nodes="replica" in name).run() == []
