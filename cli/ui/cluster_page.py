@@ -10,7 +10,6 @@ from dynamo.cli.views.node_view import milliseconds, rate
 from dynamo.cli.views.show import Table
 from dynamo.config import ClusterConfig
 from dynamo.net.server.metrics import SHORT_S
-from dynamo.values.ring import Ring
 
 SEGMENTS = 256
 """The picture of a ring with more partitions has only some of them: others would be too narrow."""
@@ -56,13 +55,12 @@ def draw_ring(ring: Mapping[str, Any], chosen: str = "") -> RingPicture:
     """The picture of `ring`, as `ring_commands.describe` gives it; it shows what `chosen` stores,
     or without it all partitions."""
     owners = ring["owners"]
-    table = Ring(tuple(owners), ring["epoch"])
     names = [member["name"] for member in ring["members"]]
     colours = {name: ring_picture.colour(place) for place, name in enumerate(names)}
     step = max(1, len(owners) // SEGMENTS)
     segments = []
     for position, partition in enumerate(range(0, len(owners), step)):
-        holders = table.partition_owners(partition, ring["replicas"])
+        holders = ring["preference_lists"][partition]
         text = f"partition {partition}: {', '.join(holders)}"
         role = _role(chosen if chosen in colours else holders[0], holders)
         segments.append(Segment(position, colours[holders[0]], role, text))
@@ -163,12 +161,12 @@ def warnings(found: Mapping[str, Any], report: Mapping[str, Any] | None) -> list
 def is_available(ring: Mapping[str, Any], silent: Sequence[str]) -> bool:
     """True if all keys can be read and written while the nodes in `silent` don't answer.
 
-    >>> ring = {"replicas": 3, "read_quorum": 2, "write_quorum": 2}
+    >>> ring = {"preference_lists": [["n1", "n2", "n3"]], "read_quorum": 2, "write_quorum": 2}
     >>> is_available(ring, ["n1"]), is_available(ring, ["n1", "n2"])
     (True, False)
     """
     needed = max(ring["read_quorum"], ring["write_quorum"])
-    return bool(ring["replicas"] - len(silent) >= needed)
+    return all(len(set(nodes).difference(silent)) >= needed for nodes in ring["preference_lists"])
 
 
 def details(found: Mapping[str, Any], ring: Mapping[str, Any] | None) -> Iterable[str]:

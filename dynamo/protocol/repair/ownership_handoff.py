@@ -215,7 +215,7 @@ class OwnershipHandoff(Requester):
         if self._dropping is not None:
             return self._drop_slice(self._dropping)
         for partition in self.unowned:
-            owners = self._view.ring.partition_owners(partition, self._view.table.n)
+            owners = self._view.ring.partition_owners(partition, self._view.ring.n)
             up = [owner for owner in owners if owner in self._members.up]
             if up:
                 owner = up[self._refusals % len(up)]
@@ -306,7 +306,7 @@ class OwnershipHandoff(Requester):
         """Send a copy to the nodes that would get a write of `key` now. The last member of the
         cluster keeps a hint as its own copy."""
         view, me = self._view, self._view.me
-        places = view.placements(key, view.table.n, self._members.up - {me})
+        places = view.placements(key, 0, self._members.up - {me})
         if not places and self._members.others:  # wait until one is up
             return []
         if me in view.replicas(view.partition_of(key)):
@@ -340,8 +340,7 @@ class OwnershipHandoff(Requester):
     # Leaving -------------------------------------------------------------------------------------
 
     def _is_owner(self) -> bool:
-        table = self._view.table
-        return self._view.me in table.owners or self._view.me in table.target
+        return bool(self._view.local_partitions)
 
     def _may_depart(self) -> bool:
         """True if this node is leaving and has nothing left to give away."""
