@@ -18,9 +18,11 @@ from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed, NotPermitted, OutcomeUnknown
+from dynamo.keyfiles import Role
 from dynamo.net import layout, wire
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
+from dynamo.net.server.collecting import collecting
 from dynamo.net.server.loop import OWN, NodeLoop
 from dynamo.net.server.permissions import refusal_for
 from dynamo.net.transport.access import access_control, caller
@@ -101,6 +103,17 @@ class NodeService:
         """Puts, gets and latency of this node in each ten seconds; see `Metrics.last_hour`."""
         return self._loop.metrics.last_hour(time.monotonic())
 
+    def log_delete(self, path: str, files: int, size_bytes: int, purge: bool, user: str) -> None:
+        """Log that the caller is about to delete a folder. `user` is what it says of itself."""
+        who = caller.get()
+        if refusal := who.refusal(Role.USER, "delete files"):
+            raise NotPermitted(refusal)
+        log.warning(
+            "recursive %s of %.1100r by %.200r%s: %d files, %d bytes",
+            *("purge" if purge else "delete", path, user),
+            *(f" with the key of {who.name}" if who.name else "", int(files), int(size_bytes)),
+        )
+
     def _write(
         self, operation: str, key: str, value: bytes | None, options: PutOptions
     ) -> dict[str, Any]:
@@ -170,7 +183,8 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     log.info("node %s listens on %s", name, node.listen or node.address)
     announcement = gevent.spawn(_announce, config, loop, ready)
     try:
-        loop.run()
+        with collecting(config, lambda: loop.node):
+            loop.run()
     finally:
         announcement.kill()
         calls.kill()
