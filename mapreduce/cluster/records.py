@@ -8,11 +8,10 @@ import contextlib
 import logging
 import re
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any, TypeVar
 
 import msgspec
-from msgspec.structs import astuple
 
 from dynamo import files
 from dynamo.errors import CorruptData, QuorumFailed
@@ -23,11 +22,8 @@ from mapreduce.data.locations import RUNS
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import checks, store_keys
-from mapreduce.jobs.progress import AttemptProgress
-from mapreduce.jobs.run import End, Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
 from mapreduce.usercode.shipping import sidefiles, source_check
 
@@ -167,73 +163,6 @@ def unrecoverable(record: JobRecord) -> JobRecord:
     """The record of a run that no master can continue."""
     error = f"the state of the run was lost; `mapreduce run_job {record.name}` starts it again"
     return msgspec.structs.replace(record, state=JobState.FAILED, error=error, ended_at=time.time())
-
-
-def summed(run: Run) -> dict[str, Any]:
-    """The fields that depend on all results. With 100,000 tasks this takes 20 ms."""
-    written = run.last.parts() if run.last.is_scheduled else []
-    parts = [run.rewritten.get(part.name, part) for part in written]
-    names = run.output_names() if run.end == End(JobState.SUCCEEDED) else []
-    return {
-        "counters": run.counters(),
-        "skipped": tuple(run.skipped()),
-        "output_bytes": sum(part.size_bytes for part in parts),
-        "output_records": sum(part.records for part in parts),
-        "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),
-    }
-
-
-def refreshed(
-    record: JobRecord,
-    run: Run,
-    tasks: Iterable[TaskRecord] = (),
-    sums: Callable[[Run], dict[str, Any]] = summed,
-) -> JobRecord:
-    """`record` with the present progress of its run, and its running `tasks`."""
-    record = msgspec.structs.replace(record, told=tuple(run.step_summaries()), **sums(run))
-    status = run.status()
-    if status is None:
-        return record
-    return msgspec.structs.replace(
-        record,
-        **msgspec.structs.asdict(_step(status)),
-        parallel=tuple(map(_step, status.parallel)),
-        committing=status.committing,
-        first_error=record.first_error or status.first_error,
-        set_aside=status.set_aside,
-        backups=record.backups + status.backups,
-        tasks=tuple(tasks),
-    )
-
-
-def _step(status: JobStatus) -> StepRecord:
-    return StepRecord(
-        status.step, status.sampling, since_1970(status.map), since_1970(status.reduce)
-    )
-
-
-def running_tasks(
-    run: Run, scheduler: Scheduler, progress: Iterable[AttemptProgress]
-) -> list[TaskRecord]:
-    """The oldest running attempts of a run."""
-    reported = {one.attempt: one for one in progress}
-    current = next(iter(run.unfinished()), None)
-    tasks = []
-    for subjob in run.running():
-        step = "" if subjob is current else subjob.name.removeprefix(f"{run.id}.")
-        for attempt, worker, seconds in map(astuple, scheduler.running(subjob.name)[:TASKS_LIMIT]):
-            note = reported.get(attempt) or AttemptProgress(attempt=attempt)
-            tasks.append(
-                TaskRecord(
-                    attempt=str(attempt),
-                    worker=worker,
-                    seconds=seconds,
-                    status=note.status,
-                    progress=note.progress,
-                    step=step,
-                )
-            )
-    return sorted(tasks, key=lambda task: -task.seconds)[:TASKS_LIMIT]
 
 
 def since_1970(status: Status) -> Status:

@@ -15,7 +15,7 @@ from dynamo.keyfiles import Role
 from dynamo.net.transport.access import caller
 from mapreduce.cluster import history, records
 from mapreduce.cluster.history import PastTask
-from mapreduce.cluster.master import replacement, runs
+from mapreduce.cluster.master import live_record, replacement, runs
 from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
@@ -291,14 +291,16 @@ class ClientService:
 
     # Read-only calls -----------------------------------------------------------------------------
 
-    def record(self, name: str, sums: Callable[..., dict[str, Any]] = records.summed) -> JobRecord:
+    def record(
+        self, name: str, sums: Callable[..., dict[str, Any]] = live_record.summed
+    ) -> JobRecord:
         record = self._known(name)
         run = self._tracker.run(record.run)
         if record.state is not JobState.RUNNING or run is None:
             return record
         progress = (one for reported in self._dispatcher.notes.values() for one in reported)
-        tasks = records.running_tasks(run, self._scheduler, progress)
-        return records.refreshed(record, run, tasks, sums)
+        tasks = live_record.running_tasks(run, self._scheduler, progress)
+        return live_record.refreshed(record, run, tasks, sums)
 
     def job_status(self, name: str) -> JobRecord:
         """The record of one job, for readers, any number of which may watch it. If it has 100,000
@@ -309,12 +311,12 @@ class ClientService:
         return record
 
     def _recent_sums(self, run: Run) -> dict[str, Any]:
-        """What `records.summed` returns, or has returned a moment ago."""
+        """What `live_record.summed` returns, or has returned a moment ago."""
         known, running = self._sums.get(run.spec.name), [one.name for one in run.running()]
         if known and known.running == running and time.monotonic() < known.valid_until:
             return known.fields
         began_s = time.thread_time()
-        fields = records.summed(run)
+        fields = live_record.summed(run)
         valid_s = (time.thread_time() - began_s) / SUMS_SHARE
         self._sums[run.spec.name] = Sums(running, fields, time.monotonic() + valid_s)
         return fields

@@ -11,9 +11,9 @@ import gevent
 from msgspec.structs import replace
 
 from dynamo.store import Store
-from mapreduce.cluster import history, records
+from mapreduce.cluster import history
 from mapreduce.cluster.history import PastTask
-from mapreduce.cluster.master import rewritten_parts, runs, saved_subjobs, takeover
+from mapreduce.cluster.master import live_record, rewritten_parts, runs, saved_subjobs, takeover
 from mapreduce.cluster.master.decisions import Decisions
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.masterlog import MasterLog
@@ -125,7 +125,7 @@ class RunDriver:
         assert run.end
         tasks = {subjob.name: self._note_tasks(subjob) for subjob in run.unfinished()}
         record = replace(
-            records.refreshed(self._record, run),
+            live_record.refreshed(self._record, run),
             state=run.end.state,
             error=run.end.error,
             ended_at=time.time(),

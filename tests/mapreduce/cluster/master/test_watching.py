@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from mapreduce.cluster import records
-from mapreduce.cluster.master import client_service
+from mapreduce.cluster.master import client_service, live_record
 from mapreduce.cluster.master.client_service import ClientService
 from mapreduce.data.inputs import Split
 from mapreduce.jobs.lifecycle import Begin
@@ -33,13 +33,13 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Any:
     clock = SimpleNamespace(now=100.0, worked_s=0.0, time=lambda: 0.0)
     clock.monotonic, clock.thread_time = lambda: clock.now, lambda: clock.worked_s
     monkeypatch.setattr(client_service, "time", clock)
-    summed = records.summed
+    summed = live_record.summed
 
     def slowly(*args: Any) -> dict[str, Any]:
         clock.worked_s += SUMMING_S
         return summed(*args)
 
-    monkeypatch.setattr(records, "summed", slowly)
+    monkeypatch.setattr(live_record, "summed", slowly)
     scheduler = Scheduler()
     run, tracker = Run("wc-1", job_spec("wc"), scheduler, "store", "/_runs"), Tracker(scheduler)
     run.last.layout = Layout([Split(())] * 3)

@@ -1,0 +1,88 @@
+"""The record of a running job, with the present progress of its run."""
+
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import msgspec
+from msgspec.structs import astuple
+
+from mapreduce.cluster.records import (
+    PARTS_LIMIT,
+    TASKS_LIMIT,
+    JobRecord,
+    StepRecord,
+    TaskRecord,
+    since_1970,
+)
+from mapreduce.jobs.progress import AttemptProgress
+from mapreduce.jobs.run import End, Run
+from mapreduce.scheduling.events import JobState
+from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.scheduling.status import JobStatus
+
+
+def summed(run: Run) -> dict[str, Any]:
+    """The fields that depend on all results. With 100,000 tasks this takes 20 ms."""
+    written = run.last.parts() if run.last.is_scheduled else []
+    parts = [run.rewritten.get(part.name, part) for part in written]
+    names = run.output_names() if run.end == End(JobState.SUCCEEDED) else []
+    return {
+        "counters": run.counters(),
+        "skipped": tuple(run.skipped()),
+        "output_bytes": sum(part.size_bytes for part in parts),
+        "output_records": sum(part.records for part in parts),
+        "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),
+    }
+
+
+def refreshed(
+    record: JobRecord,
+    run: Run,
+    tasks: Iterable[TaskRecord] = (),
+    sums: Callable[[Run], dict[str, Any]] = summed,
+) -> JobRecord:
+    """`record` with the present progress of its run, and its running `tasks`."""
+    record = msgspec.structs.replace(record, told=tuple(run.step_summaries()), **sums(run))
+    status = run.status()
+    if status is None:
+        return record
+    return msgspec.structs.replace(
+        record,
+        **msgspec.structs.asdict(_step(status)),
+        parallel=tuple(map(_step, status.parallel)),
+        committing=status.committing,
+        first_error=record.first_error or status.first_error,
+        set_aside=status.set_aside,
+        backups=record.backups + status.backups,
+        tasks=tuple(tasks),
+    )
+
+
+def _step(status: JobStatus) -> StepRecord:
+    return StepRecord(
+        status.step, status.sampling, since_1970(status.map), since_1970(status.reduce)
+    )
+
+
+def running_tasks(
+    run: Run, scheduler: Scheduler, progress: Iterable[AttemptProgress]
+) -> list[TaskRecord]:
+    """The oldest running attempts of a run."""
+    reported = {one.attempt: one for one in progress}
+    current = next(iter(run.unfinished()), None)
+    tasks = []
+    for subjob in run.running():
+        step = "" if subjob is current else subjob.name.removeprefix(f"{run.id}.")
+        for attempt, worker, seconds in map(astuple, scheduler.running(subjob.name)[:TASKS_LIMIT]):
+            note = reported.get(attempt) or AttemptProgress(attempt=attempt)
+            tasks.append(
+                TaskRecord(
+                    attempt=str(attempt),
+                    worker=worker,
+                    seconds=seconds,
+                    status=note.status,
+                    progress=note.progress,
+                    step=step,
+                )
+            )
+    return sorted(tasks, key=lambda task: -task.seconds)[:TASKS_LIMIT]
