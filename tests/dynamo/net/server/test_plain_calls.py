@@ -66,6 +66,7 @@ def test_only_the_calls_meant_for_it_are_published(plain: zerorpc.Client) -> Non
         "get",
         "last_hour",
         "locate",
+        "log_delete",
         "put",
         "status",
     ]
