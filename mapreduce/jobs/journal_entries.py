@@ -15,19 +15,20 @@ class JournalState(NamedTuple):
     failed: tuple[FailureCounted, ...]
 
 
-def replay(entries: Iterable[Entry], *, is_committed: bool = False) -> JournalState:
-    """The state after `entries`, which are in the order of terms and then of time.
+def replay(entries: Iterable[Entry], decided: Iterable[Entry] | None = None) -> JournalState:
+    """The state after `entries`, which are in the order of terms and then of time. `decided` are
+    those in the decision to commit the subjob, if there is one.
 
     A master may write entries after its term has ended. Once a later leader has decided the commit,
     such an entry must not undo a task.
     """
     done: dict[TaskId, AttemptWon] = {}
     failed: dict[AttemptId, FailureCounted] = {}
-    for entry in entries:
+    for entry in (*entries, *(decided or ())):
         match entry:
             case AttemptWon(attempt=attempt):
                 done[attempt.task] = entry
-            case OutputLost(task=task) if not is_committed:
+            case OutputLost(task=task) if decided is None:
                 done.pop(task, None)
             case FailureCounted(attempt=attempt):
                 failed[attempt] = entry

@@ -217,10 +217,8 @@ class Lifecycle:
             if name in stored.begun:
                 subjob.layout, entries = stored.begun[name]
                 decision = stored.decisions.get(name)
-                is_committed = isinstance(decision, Commit)
-                if isinstance(decision, Commit):
-                    entries = (*entries, *decision.entries)
-                journals[subjob] = journal_entries.replay(entries, is_committed=is_committed)
+                decided = decision.entries if isinstance(decision, Commit) else None
+                journals[subjob] = journal_entries.replay(entries, decided)
         return journals
 
     # Committing ----------------------------------------------------------------------------------
@@ -351,7 +349,7 @@ class Lifecycle:
             yield from requests.FlushJournal()
             yield from requests.ConfirmTerm()
             yield lambda: self.run.end or not self.run.ending
-            with contextlib.suppress(DynamoError, OSError):  # the sweep finds what is left
+            with contextlib.suppress(Exception):  # the sweep finds what is left
                 yield from requests.Delete(self._unused[:count])
             del self._unused[:count]
 
@@ -363,7 +361,7 @@ def _persistently(*cleanup: Request[None]) -> Procedure:
             for request in cleanup:
                 yield from request
             return
-        except DynamoError:
+        except Exception:  # whatever it is, the run must be closed in the end
             yield from requests.Wait(CLEANUP_RETRY_S)
 
 
