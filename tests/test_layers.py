@@ -64,6 +64,16 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.options",
         "dynamo.store",
     ),
+    "dynamo.backup": (
+        "dynamo.errors",
+        "dynamo.values",
+        "dynamo.store",
+        "dynamo.people",
+        "dynamo.paths",
+        "dynamo.manifest",
+        "dynamo.catalog",
+        "dynamo.files",
+    ),
     "dynamo.finalizers": (),
     "dynamo.streams": (
         "dynamo.errors",
