@@ -75,7 +75,7 @@ class RestartsWithAnOldDisk(Machine):
         super().crash()
         present = dict(self.disk.scan(b"", b"\xff"))
         writes = [Write(key, self.backup.get(key)) for key in present]
-        self.disk.commit(writes, sync=True)
+        self.disk.commit(writes, sync=True, use_reserve=True)
 
 
 class BrokenReplicaNode(Node):
