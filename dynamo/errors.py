@@ -170,8 +170,8 @@ class Overloaded(DynamoError):
 class ReadOnly(DynamoError):
     """A node's disk is full or read-only; nothing was written.
 
-    The message names the node, its folder, and the free and the required space. Reads still work;
-    writes work again as soon as there is space.
+    The message names the node, its folder, and the free and the required space. Reads still work,
+    and on a full disk deletes too; other writes work again as soon as there is space.
     """
 
 
