@@ -12,12 +12,14 @@ VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/installed
 DEVELOPERS := $(VENV)/installed-dev
+CORE := $(VENV)/built-core
+CORE_SOURCES := setup.py $(wildcard mapreduce/data/shuffle/pairs/core/*.pyx mapreduce/data/shuffle/pairs/core/*.pxi)
 SPARK := $(VENV)/installed-spark
 # "compat" is a plain line in a .pth file; the finder of other editable installs costs each process 14 ms.
 INSTALL := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt \
 	--config-settings editable_mode=compat --editable
 
-.PHONY: help demo test test-rest test-all check lint types simulate simulate-jobs faults fuzz soak systems bench picture clean
+.PHONY: help core demo test test-python test-rest test-all check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -27,9 +29,14 @@ $(READY): pyproject.toml constraints.txt
 	@echo 'Creating $(VENV) and installing dynamo-mapreduce with its libraries:'
 	@$(PYTHON) -m venv $(VENV)
 	@$(INSTALL) '.[ui]'
+	@touch $@ $(CORE)
+
+$(CORE): $(CORE_SOURCES) | $(READY)
+	@echo 'Compiling the core of the shuffle:'
+	@$(INSTALL) . --no-deps
 	@touch $@
 
-$(DEVELOPERS): $(READY)
+$(DEVELOPERS): $(READY) | $(CORE)
 	@echo 'Installing the packages for tests, types and layout:'
 	@$(INSTALL) '.[dev]'
 	@touch $@
@@ -39,7 +46,10 @@ $(SPARK): $(DEVELOPERS)
 	@$(INSTALL) '.[spark]'
 	@touch $@
 
-demo: $(READY)  ## Start a cluster, count the words of Python's own library on it, check the answer, stop it
+core: $(READY) $(CORE)  ## Compile the core of the shuffle again if its sources changed, and say whether it is used
+	@$(BIN)/mapreduce --version
+
+demo: $(READY) $(CORE)  ## Start a cluster, count the words of Python's own library on it, check the answer, stop it
 	$(BIN)/python -m examples.demo
 
 # Tests start hundreds of processes, which should find their modules compiled.
@@ -47,6 +57,12 @@ PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dis
 
 test: $(DEVELOPERS)  ## The quick tests, in a few minutes (PROCESSES=n)
 	$(PYTEST) -m 'not slow and not faults and not systems'
+
+test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs, without the compiled core
+	MAPREDUCE_CORE=python $(PYTEST) -m 'not faults and not systems' tests/mapreduce/data/shuffle \
+		tests/mapreduce/data/test_ordering.py tests/mapreduce/usercode/test_calling.py \
+		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
+		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/data/shuffle/test_core.py
 
 test-rest: $(SPARK)  ## The tests that `make test` leaves out
 	$(PYTEST) -m 'slow or faults or systems'
@@ -72,10 +88,24 @@ simulate-jobs: $(READY)  ## The same for the scheduler of jobs (SEED=n, or SEEDS
 faults: $(DEVELOPERS)  ## All that may be killed while jobs run or the ring changes, and some minutes of random faults (SEED=n)
 	FAULTS_SEED=$(SEED) $(BIN)/python -m pytest -m faults -raP --timeout 1200
 
-fuzz: $(DEVELOPERS)  ## Random messages to the parsers of all that arrives over the network (SEED=n EXAMPLES=n)
-	FUZZ_EXAMPLES=$(EXAMPLES) $(BIN)/python -m pytest tests/fuzz --hypothesis-seed $(SEED) --timeout 3600
+FUZZ := -m pytest --hypothesis-seed $(SEED) --timeout 3600
 
-soak: $(READY)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
+fuzz: fuzz-core  ## Random messages to the parsers of all that arrives over the network (SEED=n EXAMPLES=n)
+	FUZZ_EXAMPLES=$(EXAMPLES) $(BIN)/python $(FUZZ) tests/fuzz --ignore tests/fuzz/test_core.py
+
+# In a copy, because a core with the sanitizers runs only in a process that has loaded them.
+SANITIZERS := -fsanitize=address,undefined -fno-sanitize-recover=all
+fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSanitizer (needs gcc)
+	rm -rf build/fuzz && mkdir -p build/fuzz && cp -RP cli dynamo mapreduce tests setup.py build/fuzz
+	find build/fuzz -name '*.so' -delete
+	cd build/fuzz && CC=gcc CFLAGS='-O1 $(SANITIZERS)' LDFLAGS='$(SANITIZERS)' \
+		$(abspath $(BIN))/python setup.py --quiet build_ext --inplace
+	cd build/fuzz && LD_PRELOAD="$$(gcc -print-file-name=libasan.so)" \
+		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
+		$(abspath $(BIN))/python $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
+		tests/mapreduce/data/shuffle/test_core.py -k 'not other_sources'
+
+soak: $(READY) $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --seed $(SEED)
 
 systems: $(DEVELOPERS)  ## What the systems we come from promise, at full length: their suites, ssh, sandboxes (some minutes)
@@ -88,4 +118,4 @@ picture: $(DEVELOPERS)  ## The picture of the dashboard in README.md (needs chro
 	$(BIN)/python pictures/dashboard.py
 
 clean:  ## Remove the environment and caches
-	rm -rf $(VENV) .ci/pythons build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) .ci/pythons build *.egg-info mapreduce/data/shuffle/pairs/core/*.so .pytest_cache .mypy_cache .ruff_cache .hypothesis

@@ -117,15 +117,6 @@ class NotAPair(BadPair):
         super().__init__(f"{repr(value)[:80]} is no pair (key, value): {remedy}")
         self.is_about = lambda value: not is_pair(value)
 
-    @classmethod
-    def unseen(cls, error: Exception) -> "NotAPair":
-        """The error for an unknown value that Python failed to unpack, with `error`."""
-        not_a_pair = cls(None)
-        not_a_pair.args = (
-            f"a returned value is no pair (key, value): {error}: write: yield key, value",
-        )
-        return not_a_pair
-
 
 class NotLeader(DynamoError):
     """The master `name` is not the leader. `leader` and `address` are the leader's, if known."""

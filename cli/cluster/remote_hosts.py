@@ -79,7 +79,7 @@ def _prepare(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> N
         raise CommandError(
             f"host {host.name} has version {there} of this package, this host has {here}"
         )
-    _report_placed(host, config.path, f"{host.folder}/{config.path.name}", ended.lines[1], say)
+    _report_placed(host, config.path, f"{host.folder}/{config.path.name}", ended.lines[-1], say)
     if config.keys is not None:
         _place_key(config, host, copy, say)
 

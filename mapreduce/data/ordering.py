@@ -6,6 +6,8 @@ depend on whether all pairs fit into memory or sorted runs are merged from disk.
 """
 
 import functools
+import itertools
+import operator
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
@@ -77,13 +79,19 @@ class Ordering(NamedTuple):
         """The values of one key in the order for the reducer. May return the same list."""
         if not self.sort_values:
             return values
-        plain = self.sort_values is True and is_plain(shape_of(values))
+        rank: Callable[[Any], Rank]
+        if not callable(self.sort_values):
+            chosen, rank = values, order
+        else:
+            chosen, rank = call_for_each(self.sort_values, values, what="value"), comparable
         try:
-            return sorted(values, key=None if plain else self.value_rank)
+            ranks = chosen if is_plain(shape_of(chosen)) else list(map(rank, chosen))
+            # `sorted` asks for the key of each value once, in order.
+            return sorted(
+                values, key=None if ranks is values else functools.partial(next, iter(ranks))
+            )
         except TypeError as error:
-            raise BadPair(
-                f"values can't be sorted: {error}; give sort_values a function of the value"
-            ) from error
+            raise unsortable(error) from error
 
     def _incomparable(self, keys: Iterable[Any], error: TypeError) -> BadPair:
         one, other = _first_incomparable(keys, self.rank)
@@ -103,6 +111,26 @@ def asked(function: Callable[[Any], Any], item: Any, what: str = "key") -> Any:
     except Exception as error:
         error = raised_by(function, error, f", for the {what} {shown(item)}")
         raise error
+
+
+def call_for_each(
+    function: Callable[..., Any], keys: Collection[Any], *more: Any, what: str = "key"
+) -> list[Any]:
+    """Call a user's function for each key or value. An error names it."""
+    rest = iter(keys)
+    try:
+        # `map` would treat a StopIteration from the function as the end.
+        return [function(key, *more) for key in rest]
+    except Exception as error:
+        at = len(keys) - operator.length_hint(rest) - 1
+        [key] = itertools.islice(keys, at, at + 1)
+        error = raised_by(function, error, f", for the {what} {shown(key)}")
+        raise error
+
+
+def unsortable(error: TypeError) -> BadPair:
+    """The error for values that can't be compared."""
+    return BadPair(f"values can't be sorted: {error}; give sort_values a function of the value")
 
 
 @functools.cmp_to_key

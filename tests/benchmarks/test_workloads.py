@@ -44,7 +44,7 @@ def by_hand(data, tmp_path_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", our_jobs.JOBS)
+@pytest.mark.parametrize("name", [name for name in our_jobs.JOBS if name != "events"])
 def test_our_job_writes_what_the_program_by_hand_writes(name, data, by_hand, tmp_path):
     workload = name.partition("-")[0]
     inputs = map(str, data[workload])

@@ -25,7 +25,9 @@ PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["class
 BOOK = "to be or not to be\n"
 COUNTS = "be\t2\nnot\t1\nor\t1\nto\t2\n"
 ENVIRONMENT = {
-    name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "VIRTUAL_ENV")
+    name: value
+    for name, value in os.environ.items()
+    if name not in ("PYTHONPATH", "VIRTUAL_ENV", "MAPREDUCE_CORE")
 }
 
 pytestmark = pytest.mark.systems
@@ -104,6 +106,8 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
         assert {"dynamo/cli/mapreduce.py", "mapreduce/py.typed"} <= names
         assert {f"mapreduce/manual/{name}" for name in manual} <= names
         assert not [name for name in names if "__pycache__" in name]
+    assert [name for name in in_wheel if name.endswith(".so")]
+    assert not [name for name in in_sdist if name.endswith(".so")]
     folders = {name.partition("/")[0] for name in in_wheel}
     assert {name for name in folders if ".dist-info" not in name} == {"dynamo", "mapreduce"}
 
@@ -121,16 +125,27 @@ def test_an_installed_package_runs_jobs(
     assert (tmp_path / "out/part-00000").read_text() == COUNTS
 
 
+def test_without_a_compiler_it_installs_and_runs_jobs(
+    packages: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(ENVIRONMENT, "CC", str(tmp_path / "no-compiler"))
+    python = new_python(tmp_path / "environment")
+    # A folder, because pip may have a wheel of the sdist in its cache.
+    run(tmp_path, "tar", "-xf", next(packages.glob("*.tar.gz")))
+    [source] = tmp_path.glob("dynamo_mapreduce-*")
+    check_first_commands(tmp_path, python, source, CONSTRAINTS, core="python")
+
+
 def test_the_lowest_allowed_versions_run_a_cluster(packages: Path, tmp_path: Path) -> None:
     python = new_python(tmp_path / "environment", find_python(PYTHONS[0]))
     constraints = tmp_path / "lowest.txt"
     constraints.write_text("\n".join(map(lowest, PYPROJECT["project"]["dependencies"])))
-    check_first_commands(tmp_path, python, next(packages.glob("*.whl")), constraints)
+    check_first_commands(tmp_path, python, next(packages.glob("*.tar.gz")), constraints)
 
 
 def test_the_newest_python_runs_a_cluster(packages: Path, tmp_path: Path) -> None:
     python = new_python(tmp_path / "environment", find_python(PYTHONS[-1]))
-    check_first_commands(tmp_path, python, next(packages.glob("*.whl")), CONSTRAINTS)
+    check_first_commands(tmp_path, python, next(packages.glob("*.tar.gz")), CONSTRAINTS)
 
 
 def lowest(dependency: str) -> str:
@@ -151,7 +166,7 @@ def find_python(version: str) -> Path:
 
 
 def check_first_commands(
-    folder: Path, python: Path, package: str | Path, constraints: Path
+    folder: Path, python: Path, package: str | Path, constraints: Path, core: str = "compiled"
 ) -> None:
     """The README's four commands install the package and count words on a cluster."""
     install, *others = first_commands((ROOT / "README.md").read_text())
@@ -161,6 +176,7 @@ def check_first_commands(
     arguments = shlex.join([str(package), "--constraint", str(constraints)])
     assert install.endswith("PATH-OR-URL")
     run(folder, *shell, install.replace("PATH-OR-URL", arguments))
+    assert f"shuffle: {core}" in run(folder, *shell, "mapreduce --version")
     try:
         for command in others:
             run(folder, *shell, command)

@@ -1,7 +1,7 @@
 """The shuffle: partition, combine, sort, spill, store as pieces, merge, group.
 
-The map side is `Collector`, or `LineCollector` for the output of executables. The reduce side is
-`grouped` or `by_map`. They exchange pieces: a `Piece` is one run of one map attempt for one
+`contract` says what the shuffle promises; the folders `pairs`, `lines` and `tables` implement it.
+The map side and the reduce side exchange pieces: a `Piece` is one run of one map attempt for one
 partition. Both sides have a memory limit. `blocks` describes the stored format; docs/shuffle.md
 explains the whole path of a pair.
 """
@@ -13,6 +13,7 @@ from mapreduce.data.shuffle.contract import Gather
 from mapreduce.data.shuffle.gathering import by_map, grouped, reduced_or_grouped
 from mapreduce.data.shuffle.lines.collector import can_be_sorted
 from mapreduce.data.shuffle.lines.text import LineGroups, LinePairs, Lines, whole_lines
+from mapreduce.data.shuffle.pairs.core import IS_COMPILED
 from mapreduce.data.shuffle.pairs.grouping import SortedGroups
 from mapreduce.data.shuffle.partial_aggregation import aggregate_of, partial_aggregation
 from mapreduce.data.shuffle.partitioning import HashPartitioner, Partitioning
@@ -20,7 +21,8 @@ from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.data.shuffle.progress import ReduceProgress
 from mapreduce.data.shuffle.standalone import Collector, LineCollector
 
-CORE = "python"
+CORE = "compiled" if IS_COMPILED else "python"
+"""What this process has for the shuffle of pairs."""
 
 __all__ = [
     "CORE",

@@ -3,16 +3,17 @@
 A block is
 
     4 bytes  CRC-32 of the rest, big-endian
-    zstd     pickle, protocol 5: (keys, counts, values), or `Lines`
+    zstd     pickle, protocol 5: (keys, counts, values), or `Packed`, or `Lines`
              or a table: see `mapreduce.data.shuffle.tables.blocks`
 
-`keys` are sorted, except in the run of a `PairWriter`, which sorts only its chunks. `counts` has
-the number of values of each key, or is None if each key has one value. The values of a key may
-continue in the next block, or in another entry with the same key. `values` is a list or a
-`Repeated`. `Lines` are complete lines of executables, sorted by key.
+`keys` are sorted. `counts` has the number of values of each key, or is None if each key has one
+value. The values of a key may continue in the next block, or in another entry with the same key.
+`Packed` has the same columns as bytes. `Lines` are complete
+lines of executables, sorted by key.
 """
 
 import bisect
+import io
 import itertools
 import pickle
 import struct
@@ -25,7 +26,6 @@ import zstandard
 
 from dynamo.store import VALUE_LIMIT_BYTES
 from mapreduce.api import Pair
-from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.lines.text import Lines
 from mapreduce.data.shuffle.sizes import deep_size, sampled_size
 from mapreduce.errors import BadPair
@@ -36,8 +36,6 @@ MAX_BLOCK_BYTES = 4 << 20
 """A block that is larger after compression is cut in two, unless it has a single value."""
 CUT_VALUES = 1024
 """The most values in an entry. A key may have several entries, which need not be in one block."""
-CUT_SAME = 1 << 16
-"""The same limit for values that are all the same object."""
 
 _TABLE = b"\xff\xff\xff\xff"
 """The first bytes of a serialized table. Every pickle begins with 0x80."""
@@ -59,6 +57,7 @@ class _Zstd(threading.local):
 
     def __init__(self) -> None:
         self.compress = zstandard.ZstdCompressor(level=1).compress
+        self.compress_quickly = zstandard.ZstdCompressor(level=-5).compress
         self.decompress = zstandard.ZstdDecompressor().decompress
 
 
@@ -74,7 +73,44 @@ class Block(NamedTuple):
 
 
 class CorruptBlock(Exception):
-    """A block fails its checksum."""
+    """A block fails its checksum, or is not in its format."""
+
+
+class Packed(NamedTuple):
+    """The columns of a block as the compiled core writes them. `keys` and `values` are sequences of
+    pickle's codes (pairs/core/values.pxi). Numbers have 4 bytes, little-endian.
+
+        sizes   for each entry: the number of its values, and their size
+        orders  empty in pieces. In spilled runs, for each entry: the sizes of its key, of its
+                group's order and of its order, then the order (pairs/core/sorting.pxi)
+    """
+
+    keys: bytes
+    sizes: bytes
+    values: bytes
+    orders: bytes
+
+    def columns(self) -> Columns:
+        """Decode it without the core.
+
+        >>> Packed(b"\\x8c\\x02to", struct.pack("<II", 2, 3), b"K\\x07N", b"").columns()
+        (['to'], [2], [7, None])
+        """
+        counts = list(struct.unpack(f"<{len(self.sizes) // 4}I", self.sizes)[::2])
+        keys, values = _unpickled(self.keys), _unpickled(self.values)
+        return keys, None if len(keys) == len(values) else counts, values
+
+
+class _Unpickler(pickle.Unpickler):
+    def persistent_load(self, pickled: bytes) -> Any:
+        return pickle.loads(pickled)
+
+
+def _unpickled(codes: bytes) -> list[Any]:
+    """The objects in a column of `Packed`."""
+    body = pickle.MARK + codes + pickle.LIST + pickle.STOP
+    head = pickle.PROTO + b"\5" + pickle.FRAME + len(body).to_bytes(8, "little")
+    return _Unpickler(io.BytesIO(head + body)).load()  # type: ignore[no-any-return]
 
 
 def encoded(
@@ -98,16 +134,6 @@ def encoded(
             size_bytes += block.size_bytes
         # At most twice as many keys, because the next ones may be much larger.
         step = max(1, min(2 * step, block_bytes * len(batch) // max(size_bytes, 1)))
-
-
-def encoded_pairs(pairs: Sequence[Pair], block_bytes: int = BLOCK_BYTES) -> Iterator[Block]:
-    """Encode pairs in their order, in which keys may repeat."""
-    keys, values = map(list, zip(*pairs))
-    held_bytes = sampled_size(keys) + sampled_size(values)
-    step = max(1, len(pairs) * _LARGEST * block_bytes // max(2 * held_bytes, 1))
-    for start in range(0, len(pairs), step):
-        stop = start + step
-        yield from _blocks(keys[start:stop], None, values[start:stop], block_bytes)
 
 
 def encoded_entries(entries: Iterable[Entry], block_bytes: int) -> Iterator[Block]:
@@ -146,7 +172,13 @@ def encoded_lines(lines: Iterable[Lines], block_bytes: int = BLOCK_BYTES) -> Ite
 
 def decoded(data: bytes) -> Columns:
     """Decode any block. Raises `CorruptBlock`."""
-    content = unpacked(data)
+    return columns_of(unpacked(data))
+
+
+def columns_of(content: Any) -> Columns:
+    """Decode the content of any block."""
+    if isinstance(content, Packed):
+        return content.columns()
     if isinstance(content, bytes):
         import mapreduce.data.shuffle.tables.blocks as table_blocks  # it needs pyarrow
 
@@ -158,7 +190,8 @@ def decoded(data: bytes) -> Columns:
 
 
 def unpacked(data: bytes) -> Any:
-    """The content of a block: `Columns`, `Lines`, or a serialized table. Raises `CorruptBlock`."""
+    """The content of a block: `Columns`, `Packed`, `Lines`, or a serialized table. Raises
+    `CorruptBlock`."""
     if not is_intact(data):
         raise CorruptBlock
     content = _zstd.decompress(memoryview(data)[_CHECKSUM.size :])
@@ -182,12 +215,17 @@ def lists(columns: Columns) -> Iterator[list[Any]]:
     return (list(itertools.islice(rest, count)) for count in counts)
 
 
+def pairs_of(columns: Columns) -> Iterator[Pair]:
+    """The pairs in a block."""
+    keys, counts, values = columns
+    if counts is None:
+        return zip(keys, values)
+    return zip(itertools.chain.from_iterable(map(itertools.repeat, keys, counts)), values)
+
+
 def _blocks(
     keys: list[Any], counts: list[int] | None, values: Sequence[Any], block_bytes: int
 ) -> Iterable[Block]:
-    if isinstance(values, Repeated):
-        assert counts is not None
-        return _encoded(*_cut_counts(keys, counts, CUT_SAME), values)
     is_large = sampled_size(keys) + sampled_size(values) > _LARGEST * block_bytes
     if counts is None:
         if not is_large:
@@ -308,6 +346,12 @@ def encoded_content(content: bytes, records: int, key: Any) -> Block | None:
     return Block(_CHECKSUM.pack(zlib.crc32(packed)) + packed, records, len(content))
 
 
+def spilled_content(content: bytes, records: int) -> Block:
+    """A block for the local disk, of any size. It is read once, so it is compressed in a hurry."""
+    packed = _zstd.compress_quickly(content)
+    return Block(_CHECKSUM.pack(zlib.crc32(packed)) + packed, records, len(content))
+
+
 def _check_fits(packed: bytes, key: Any) -> None:
     """Raise `BadPair` for a single pair that is too large for the store."""
     if len(packed) > VALUE_LIMIT_BYTES - _CHECKSUM.size:
@@ -323,18 +367,22 @@ def pickled(columns: Columns) -> bytes:
     try:
         return pickle.dumps(columns, protocol=5)
     except Exception as error:  # an object's __reduce__ may raise anything
-        keys, counts, values = columns
-        owners = itertools.chain.from_iterable(
-            map(itertools.repeat, keys, counts or [1] * len(keys))
-        )
-        key, value = next(
-            ((k, v) for k, v in zip(owners, values) if not _is_picklable((k, v))), (None,) * 2
-        )
-        raise BadPair(
-            f"the pair ({repr(key)[:60]}, {repr(value)[:60]}) can't be sent to its reducer: "
-            f"{error}; keys and values have to be picklable: yield plain data, or objects of "
-            "classes at the top level of a module"
-        ).late(lambda pair: not _is_picklable(pair)) from error
+        bad = (pair for pair in pairs_of(columns) if not _is_picklable(pair))
+        raise unpicklable(*next(bad, (None, None))) from error
+
+
+def unpicklable(key: Any, value: Any) -> BadPair:
+    """The error for a pair that can't be encoded."""
+    reason = "it is too large"
+    try:
+        pickle.dumps((key, value), protocol=5)
+    except Exception as error:
+        reason = str(error)
+    return BadPair(
+        f"the pair ({repr(key)[:60]}, {repr(value)[:60]}) can't be sent to its reducer: "
+        f"{reason}; keys and values have to be picklable: yield plain data, or objects of "
+        "classes at the top level of a module"
+    ).late(lambda pair: not _is_picklable(pair))
 
 
 def _is_picklable(value: Any) -> bool:

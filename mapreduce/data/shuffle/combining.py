@@ -1,10 +1,8 @@
 """Combiners, which reduce the number of pairs before a map task stores them."""
 
-import functools
-import itertools
 import operator
 from collections.abc import Callable, Container, Iterable, Iterator
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import mapreduce.aggregates as aggregates
 from mapreduce.api import Pair
@@ -15,6 +13,13 @@ from mapreduce.snapshots import IMMUTABLE, snapshot
 
 Combine = Callable[[Any, Iterator[Any]], Iterable[Pair] | None]
 """The method `reduce` of a combiner class."""
+
+
+class KeyValues(Protocol):
+    """The values of a key in a buffer. They can be read several times."""
+
+    def __len__(self) -> int: ...
+    def __iter__(self) -> Iterator[Any]: ...
 
 
 class Fold(NamedTuple):
@@ -32,24 +37,6 @@ class Fold(NamedTuple):
             return aggregates.PLAIN_NUMBERS
         return IMMUTABLE if self.function is operator.add else ()
 
-    def times_each(self, value: Any, keys: Iterable[Any], counts: list[int]) -> list[Any]:
-        """For each key, fold `value` repeated as often as `counts` says.
-
-        >>> add = Fold(operator.add)
-        >>> add.times_each(2, ["to", "be"], [3, 1]), add.times_each("ab", ["to"], [2])
-        ([6, 2], ['abab'])
-        """
-        if type(value) is int and int in self.added_types:
-            return counts if value == 1 else [value * count for count in counts]
-        return [self._times(value, key, count) for key, count in zip(keys, counts)]
-
-    def _times(self, value: Any, key: Any, count: int) -> Any:
-        try:
-            return functools.reduce(self.function, itertools.repeat(value, count))
-        except Exception as error:
-            error = failed(self.function, error, key)
-            raise error
-
 
 class CombineAll(NamedTuple):
     """A combiner that is called once for each run. It gets all groups, sorted by key, and may
@@ -64,6 +51,29 @@ Combiner = Combine | Fold | CombineAll
 def failed(combine: Callable[..., Any], error: Exception, key: Any) -> Exception:
     """The exception to raise for an error in a combiner."""
     return raised_by(combine, error, f", for the key {repr(key)[:60]}")
+
+
+def fold_failed(
+    fold: Callable[..., Any],
+    error: Exception,
+    key: Any,
+    held: Any,
+    value: Any,
+    *,
+    is_late: bool = False,
+) -> Exception:
+    """The exception to raise for an error in a `Fold`, where it was caught. A built-in function has
+    no traceback of its own, so its values are named."""
+    is_built_in = error.__traceback__ is None or error.__traceback__.tb_next is None
+    if not is_built_in or not isinstance(error, TypeError | ValueError):
+        return failed(fold, error, key)
+    name = getattr(fold, "__name__", repr(fold))
+    wrong = BadPair(
+        f"the combiner {name} can't fold the values {repr(held)[:60]} and {repr(value)[:60]} of "
+        f"the key {repr(key)[:60]}: {error}"
+    )
+    wrong.__suppress_context__ = True
+    return wrong.of_key(key) if is_late else wrong
 
 
 def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:

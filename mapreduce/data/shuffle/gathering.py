@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from mapreduce.data.pieces import Fetch, Group, Piece
-from mapreduce.data.shuffle.blocks import decoded
+from mapreduce.data.shuffle.blocks import unpacked
 from mapreduce.data.shuffle.contract import GroupingOptions
 from mapreduce.data.shuffle.lines.merging import mergeable_form, merged_lines
 from mapreduce.data.shuffle.lines.text import LineGroups
@@ -24,7 +24,7 @@ def grouped(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[G
     if form := mergeable_form(pieces):
         lines = merged_lines(blocks, form, chosen.scratch)
         return LineGroups(chosen.progress.merging_lines(lines), form)
-    return SortedGroups((opened(block, decoded) for block in blocks), chosen)
+    return SortedGroups((opened(block, unpacked) for block in blocks), chosen)
 
 
 def by_map(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[Group]:
@@ -37,7 +37,7 @@ def by_map(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[Gr
     chosen = GroupingOptions(**options)
     blocks = chosen.progress.reading(read_ahead(pieces, fetch))
     for map_index, its_blocks in itertools.groupby(blocks, lambda block: block[0].map_index):
-        groups = SortedGroups((opened(block, decoded) for block in its_blocks), chosen)
+        groups = SortedGroups((opened(block, unpacked) for block in its_blocks), chosen)
         yield f"map-{map_index:05d}", ((key, value) for key, values in groups for value in values)
 
 

@@ -4,16 +4,15 @@ This does not change the output. Values whose result would depend on their order
 into tasks, such as a sum of floats, stay as they are.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import mapreduce.aggregates as aggregates
 from mapreduce.api import COMBINERS, PYTHON_COMBINERS, REDUCERS
-from mapreduce.data.shuffle.blocks import Values, flattened
-from mapreduce.data.shuffle.columns import Repeated
+from mapreduce.data.shuffle.combining import KeyValues
 from mapreduce.partials import Partial
 
-_LEAST_VALUES = 8
+LEAST_VALUES = 8
 """To fold fewer values of a key would take longer than to store them."""
 _COMPARED = {frozenset([kind]) for kind in (int, str, bytes)}
 """Types of which equal values are the same for the user, and any two can be compared."""
@@ -23,22 +22,16 @@ class PartialAggregation(NamedTuple):
     """Folds the values of keys. `fold` returns one value for several, and raises an exception if
     that could change the output."""
 
-    fold: Callable[[Sequence[Any]], Any]
+    fold: Callable[[KeyValues], Any]
 
-    def folded(self, values: Sequence[Any]) -> Sequence[Any]:
+    def folded(self, values: KeyValues) -> KeyValues:
         """What to store for the values of a key."""
-        if len(values) < _LEAST_VALUES:
+        if len(values) < LEAST_VALUES:
             return values
         try:
             return [self.fold(values)]
         except (TypeError, ValueError, OverflowError):
             return values
-
-    def repeated(self, value: Any, counts: list[int]) -> Values:
-        """What to store for keys that have the same value, as often as `counts` says."""
-        if sum(counts) < _LEAST_VALUES * len(counts):
-            return counts, Repeated(value, sum(counts))
-        return flattened(list(self.folded(Repeated(value, count))) for count in counts)
 
 
 def aggregate_of(reducer: Any, combiner: Any = None) -> str | None:
@@ -60,35 +53,35 @@ def partial_aggregation(reducer: Any) -> PartialAggregation | None:
     return fold and PartialAggregation(fold)
 
 
-def _types(values: Sequence[Any]) -> frozenset[type]:
-    return frozenset([type(values.value)] if isinstance(values, Repeated) else map(type, values))
+def _types(values: KeyValues) -> frozenset[type]:
+    return frozenset(map(type, values))
 
 
-def _count(values: Sequence[Any]) -> Partial:
+def _count(values: KeyValues) -> Partial:
     return Partial(aggregates.count(values) if Partial in _types(values) else len(values))
 
 
-def _sum(values: Sequence[Any]) -> int:
+def _sum(values: KeyValues) -> int:
     if not _types(values) <= {int, bool}:
         raise TypeError
     return sum(values)
 
 
-def _min(values: Sequence[Any]) -> Any:
+def _min(values: KeyValues) -> Any:
     return min(_comparable(values))
 
 
-def _max(values: Sequence[Any]) -> Any:
+def _max(values: KeyValues) -> Any:
     return max(_comparable(values))
 
 
-def _comparable(values: Sequence[Any]) -> Sequence[Any]:
+def _comparable(values: KeyValues) -> KeyValues:
     if _types(values) not in _COMPARED:
         raise TypeError
     return values
 
 
-_FOLDS: dict[str, Callable[[Sequence[Any]], Any]] = {
+_FOLDS: dict[str, Callable[[KeyValues], Any]] = {
     "sum": _sum,
     "min": _min,
     "max": _max,

@@ -1,14 +1,14 @@
 """Computes the partitions of many keys at once, and checks what a user's partitioner returns."""
 
-import itertools
 import operator
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
 from mapreduce.canonical import has_nan
+from mapreduce.data.ordering import call_for_each
 from mapreduce.data.portable_hash import NAN_KEY, has_partition, is_plain, partitions_of, shape_of
-from mapreduce.errors import BadPair, place_of, raised_by
+from mapreduce.errors import BadPair, place_of
 
 Partition = Callable[[Any, int], int]
 """A partitioner: a function of a key and the number of partitions."""
@@ -116,16 +116,3 @@ class HashPartitioner:
 def _refuse_nan(keys: Collection[Any]) -> None:
     if not is_plain(shape_of(keys)) and any(map(has_nan, keys)):
         raise BadPair(NAN_KEY).late(lambda pair: has_nan(pair[0]))
-
-
-def call_for_each(function: Callable[..., Any], keys: Collection[Any], *more: Any) -> list[Any]:
-    """Call a user's function for each key. An error names the key."""
-    rest = iter(keys)
-    try:
-        # `map` would treat a StopIteration from the function as the end.
-        return [function(key, *more) for key in rest]
-    except Exception as error:
-        at = len(keys) - operator.length_hint(rest) - 1
-        [key] = itertools.islice(keys, at, at + 1)
-        error = raised_by(function, error, f", for the key {repr(key)[:60]}")
-        raise error

@@ -33,14 +33,14 @@ class ReduceProgress:
             yield piece, data
             self._read += piece.records / piece.blocks
 
-    def merging(self, entries: Iterable[Any]) -> Iterator[Any]:
-        """Count the values that are merged for the reducer."""
-        for entry in entries:
-            self.reduced += len(entry[3])
-            yield entry
+    def unread(self, values: list[Any]) -> Iterator[Any]:
+        """An iterator over values for the reducer, which counts them."""
+        self.reduced += len(values)
+        self.values = iter(values)
+        return self.values
 
     def merging_lines(self, texts: Iterable[bytes]) -> Iterator[bytes]:
-        """The same for lines."""
+        """Count the lines that are merged for the reducer."""
         for text in texts:
             self.reduced += text.count(b"\n")
             yield text

@@ -10,9 +10,12 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import TypeVar
 
-from mapreduce.data.shuffle.blocks import Block, CorruptBlock
+from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, CorruptBlock
 from mapreduce.errors import ScratchFailed
 
+FAN_IN = 64
+"""The most runs in one merge. Each needs a block in memory."""
+_LEAST_BLOCK_BYTES = 16 << 10
 _LENGTH = struct.Struct(">I")
 Content = TypeVar("Content")
 
@@ -21,7 +24,8 @@ class Runs:
     """Runs of blocks in a separate folder below `scratch`, which `close` removes."""
 
     def __init__(self, scratch: Path) -> None:
-        self.failure: ScratchFailed | None = None
+        self.failure: Exception | None = None
+        """An error that user code may have ignored while it read values."""
         self._runs: list[Path] = []
         self._scratch = scratch
         self._folder: Path | None = None
@@ -31,6 +35,16 @@ class Runs:
         """Remove all runs."""
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
+
+    def _merge_in_passes(self, merge: Callable[[list[Path]], Iterable[Block]]) -> None:
+        """Merge adjacent runs until at most `FAN_IN` are left. Equal keys so keep their order."""
+        while len(self._runs) > FAN_IN:
+            batches = [self._runs[at : at + FAN_IN] for at in range(0, len(self._runs), FAN_IN)]
+            self._runs = []
+            for batch in batches:
+                self._runs.append(self._stored(merge(batch)))
+                for run in batch:
+                    run.unlink()
 
     def _stored(self, run: Iterable[Block]) -> Path:
         """Write a run. Raises `ScratchFailed` if the disk is full."""
@@ -61,6 +75,11 @@ class Runs:
         except (OSError, CorruptBlock, struct.error) as error:
             self.failure = ScratchFailed(run, f"it can't be read again ({error!r})")
             raise self.failure from error
+
+
+def block_bytes_for(memory_bytes: int) -> int:
+    """The size of blocks with which a merge needs so much memory."""
+    return min(BLOCK_BYTES, max(_LEAST_BLOCK_BYTES, memory_bytes // FAN_IN))
 
 
 def written(file: Path, texts: Iterable[bytes]) -> Path:

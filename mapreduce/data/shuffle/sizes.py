@@ -14,6 +14,8 @@ POINTER_BYTES = 17
 """The memory of a list for each element, with spare capacity and a copy while a run is written."""
 LIST_BYTES = 104
 """The memory of a short list without its elements, including its entry in a dict."""
+OBJECT_FACTOR = 10
+"""Objects take up to about ten times the memory of their pickles."""
 _LEAVES = (str, bytes, int, float, type(None))
 _SAMPLED = 64
 """The size of a long container is estimated from this number of elements."""

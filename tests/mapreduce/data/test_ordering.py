@@ -15,8 +15,7 @@ from hypothesis import strategies as st
 from mapreduce.api import Pair
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.portable_hash import partition_of
-from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped
-from mapreduce.data.shuffle.pairs import sorted_runs
+from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped, runs
 from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadPair
 
@@ -127,7 +126,7 @@ def test_every_choice_gives_what_a_sequential_evaluation_gives(
 def test_more_runs_than_are_merged_at_once_are_merged_in_passes(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, descending: bool, sort_values: bool
 ) -> None:
-    monkeypatch.setattr(sorted_runs, "FAN_IN", 3)
+    monkeypatch.setattr(runs, "FAN_IN", 3)
     ordering = Ordering(descending=descending, sort_values=sort_values)
     generator = random.Random(4)
     maps = [

@@ -7,28 +7,23 @@ several. Another merge would read and write all data again, only to save the red
 trips, which are batched anyway.
 """
 
+import functools
 import itertools
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+import mapreduce.data.shuffle.pairs.core as core
 from mapreduce.api import Pair
 from mapreduce.data.ordering import PLAIN, Ordering
-from mapreduce.data.pieces import MEMORY_BYTES, Group, Piece
-from mapreduce.data.shuffle.blocks import encoded
+from mapreduce.data.pieces import MEMORY_BYTES, Piece
 from mapreduce.data.shuffle.columns import Repeated
-from mapreduce.data.shuffle.combining import CombineAll, Combiner
+from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold, combined
 from mapreduce.data.shuffle.lines.text import LinePairs
-from mapreduce.data.shuffle.pairs.buffers import (
-    BATCH_PAIRS,
-    CountingBuffer,
-    ListBuffer,
-    PairBuffer,
-    Rest,
-)
-from mapreduce.data.shuffle.pairs.pair_writer import PairWriter
-from mapreduce.data.shuffle.partial_aggregation import PartialAggregation
+from mapreduce.data.shuffle.pairs.buffer import PairBuffer, Rest
+from mapreduce.data.shuffle.pairs.object_buffers import FoldingBuffer, ListBuffer
+from mapreduce.data.shuffle.partial_aggregation import LEAST_VALUES, PartialAggregation
 from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadPair
@@ -56,111 +51,118 @@ class Collector:
 
     def __post_init__(self) -> None:
         self.counters = Counter[str]()
-        """Those of the job. `spills` are runs that were written because the memory was full."""
-        self._held: PairBuffer = CountingBuffer(self.combine)
-        self._direct: PairWriter | None = None
-        """Writes all pairs once it is clear that almost all keys are distinct."""
+        self.memory_bytes = min(self.memory_bytes, core.MAX_HELD_BYTES)
+        self._fold = self.combine if isinstance(self.combine, Fold) else None
+        self._on_bytes = core.IS_COMPILED
+        self._held = self._new_buffer()
 
     def collect(self, pairs: Iterable[Pair]) -> None:
         """Collect all pairs. Raises `BadPair` for what is not a pair, or has no hashable key."""
-        if isinstance(pairs, LinePairs):
-            for lines in pairs.lines():
-                self._collect_column(*lines.columns())
-        else:
-            self._collect(iter(pairs))
-
-    def _collect_column(self, keys: Sequence[Any], values: Sequence[Any]) -> None:
-        held = self._held
-        is_taken = False
-        if isinstance(values, Repeated) and isinstance(held, CountingBuffer):
-            is_taken = held.gather_same(keys, values.value)
-        if not is_taken:
-            self._collect(zip(keys, values))
-        elif held.held_bytes > self.memory_bytes:
-            self._make_room()
-
-    def _collect(self, rest: Rest) -> None:
+        rest: Rest = _of_lines(pairs) if isinstance(pairs, LinePairs) else iter(pairs)
         while rest is not None:
-            if self._direct is not None:
-                return self._direct.write(rest)
-            self._held, rest = _gathered(self._held, rest, self.memory_bytes)
-            if rest is not None and isinstance(self._held, ListBuffer) and self._held.is_distinct:
-                self._write_directly(self._held)
+            held: Any = self._held
+            rest = held.gather(rest, self.memory_bytes)
+            if self._on_bytes and held.has_refused:
+                self._hand_over(held.pairs())
             elif rest is not None:
                 self._make_room()
-        return None
 
     def finish(self) -> tuple[Piece, ...]:
         """Write the last run. Returns all pieces, in order of run and partition."""
-        if self._direct is None:
-            self._write_run()
-        else:
-            self.counters["map_output_records"] += self._direct.records
+        self._write_run()
         return self.writer.pieces
 
-    def _write_directly(self, held: ListBuffer) -> None:
-        """Write the buffer's pairs and all further pairs without grouping them."""
-        self.writer.runs += 1
-        self._direct = PairWriter(self.writer, self.partitioning, self.ordering, self.memory_bytes)
-        self._direct.write(held.pairs())
-        self._held = CountingBuffer(self.combine)
+    def _new_buffer(self) -> PairBuffer:
+        # A `CombineAll` gets all keys in order, and its results may have other keys.
+        partitioning = (
+            Partitioning(1) if isinstance(self.combine, CombineAll) else self.partitioning
+        )
+        if self._on_bytes:
+            from mapreduce.data.shuffle.pairs.byte_buffer import ByteBuffer  # it needs the core
+
+            return ByteBuffer(self.ordering, partitioning, self._fold)
+        if self._fold is not None:
+            return FoldingBuffer(self.ordering, partitioning, self._fold)
+        return ListBuffer(self.ordering, partitioning)
+
+    def _hand_over(self, pairs: Iterator[Pair]) -> None:
+        """Go on with objects, as if the task had begun with them. `pairs` are those it holds."""
+        self._count(self._held.records)
+        self._on_bytes = False
+        self._held = self._new_buffer()
+        self.collect(self._taken_back(pairs))
+
+    def _taken_back(self, pairs: Iterator[Pair]) -> Iterator[Pair]:
+        """The same pairs, which are going to be counted again."""
+        count = 0
+        for count, pair in enumerate(pairs, 1):  # noqa: B007
+            yield pair
+        self._count(-count)
+
+    def _count(self, records: int) -> None:
+        self.counters["map_output_records"] += records
+        if isinstance(self.combine, Fold | CombineAll):
+            self.counters["combine_input_records"] += records
 
     def _make_room(self) -> None:
-        self._held.shrink()
+        is_only_counted = self._on_bytes and self._held.is_uniform
+        if not is_only_counted:
+            self._combine()
         if self._held.held_bytes > self.memory_bytes // 2:
             self.counters.update(spills=1, spilled_records=self._write_run())
+
+    def _combine(self) -> None:
+        """Apply a combiner that is called for each key."""
+        combine, held = self.combine, self._held
+        if isinstance(combine, PartialAggregation):
+            if not held.is_uniform or held.records >= LEAST_VALUES * len(held):
+                held.combine(lambda _, values: combine.folded(values), LEAST_VALUES)
+        elif callable(combine):
+            least = 1 if held.is_uniform else 2
+            before, after = held.combine(functools.partial(combined, combine), least)
+            self.counters.update(combine_input_records=before, combine_output_records=after)
 
     def _write_run(self) -> int:
         """Write the buffer as a run. Returns its number of records."""
         before, held = self.writer.runs, self._held
-        self.counters["map_output_records"] += held.records
+        self._count(held.records)
         try:
-            if held.groups and isinstance(self.combine, CombineAll):
-                self._write_combined(held, self.combine)
-            elif held.groups:
-                self._write_pieces(held.keys)
+            if len(held) and isinstance(self.combine, CombineAll):
+                self._write_combined(self.combine)
+            elif len(held):
+                self._write_pieces()
         except BadPair as error:
             error.late()
             raise
-        self.counters.update(
-            combine_input_records=held.combine_input_records,
-            combine_output_records=held.combine_output_records,
-        )
-        self._held = CountingBuffer(self.combine)
+        self._held = self._new_buffer()
         return sum(piece.records for piece in self.writer.pieces if piece.run >= before)
 
-    def _write_combined(self, held: PairBuffer, combine: CombineAll) -> None:
+    def _write_combined(self, combine: CombineAll) -> None:
         """Write the combiner's results for all groups."""
-        keys = self.ordering.sorted(held.keys)
-        self.counters["combine_input_records"] += held.records
         results = Collector(self.writer, self.partitioning, None, self.ordering, self.memory_bytes)
-        results.collect(combine.function(_groups(keys, held)))
+        results.collect(combine.function(self._held.groups()))
         results.finish()
         self.counters["combine_output_records"] += results.counters["map_output_records"]
 
-    def _write_pieces(self, keys: Collection[Any]) -> None:
+    def _write_pieces(self) -> None:
+        self._combine()
+        if self._fold is not None:
+            self.counters["combine_output_records"] += len(self._held)
         self.writer.runs += 1
-        for partition, part in enumerate(self.partitioning.divided(keys, keys)):
-            if part:
-                blocks = encoded(self.ordering.sorted(part), self._held.values_of)
-                self.writer.write(partition, blocks)
+        for partition, blocks in self._held.pieces():
+            self.writer.write(partition, blocks)
 
 
-def _gathered(held: PairBuffer, pairs: Iterator[Pair], limit_bytes: int) -> tuple[PairBuffer, Rest]:
-    """Take pairs until they end, exceed the limit, or have almost all distinct keys. Changes the
-    kind of buffer when necessary."""
-    rest = held.gather(pairs, limit_bytes)
-    if rest is not None and isinstance(held, CountingBuffer) and held.held_bytes <= limit_bytes:
-        held = held.with_other_values()
-        rest = held.gather(rest, limit_bytes)
-    return held, rest
+def _of_lines(pairs: LinePairs) -> Iterator[Pair]:
+    """The pairs of lines. While all have the same value, that is one object."""
 
+    def each_block() -> Iterator[Iterator[Pair]]:
+        shared: dict[Any, Any] = {}
+        for lines in pairs.lines():
+            keys, values = lines.columns()
+            if isinstance(values, Repeated):
+                shared = shared or {values.value: values.value}
+                values = Repeated(shared.get(values.value, values.value), len(values))
+            yield zip(keys, values)
 
-def _groups(keys: list[Any], held: PairBuffer) -> Iterator[Group]:
-    """The keys with their values from the buffer."""
-    for start in range(0, len(keys), BATCH_PAIRS):
-        batch = keys[start : start + BATCH_PAIRS]
-        counts, values = held.values_of(batch)
-        rest = iter(values)
-        for key, count in zip(batch, counts or itertools.repeat(1)):
-            yield key, itertools.islice(rest, count)
+    return itertools.chain.from_iterable(each_block())

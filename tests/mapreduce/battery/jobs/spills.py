@@ -16,14 +16,14 @@ class Expanded(Mapper):
         chosen = random.Random(int(value))
         for place in range(1500):
             number = chosen.randrange(200)
-            yield (f"key {number % 50}", number), (number, place, "x" * (number % 40))
+            yield (f"key {number % 50}", number), (number, place, "x" * (number % 40 * 8))
 
 
 class ExpandedNumbers(Mapper):
     def map(self, key, value):
         chosen = random.Random(int(value))
-        for _ in range(8000):
-            yield PLAIN_KEYS[chosen.randrange(len(PLAIN_KEYS))], chosen.randrange(1000)
+        for _ in range(2000):
+            yield PLAIN_KEYS[chosen.randrange(len(PLAIN_KEYS))], f"{chosen.randrange(1000):150}"
 
 
 class ExpandedTexts(Mapper):

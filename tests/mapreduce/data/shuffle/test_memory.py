@@ -11,10 +11,9 @@ from typing import Any
 
 import pytest
 
-from mapreduce.data.ordering import Ordering
+from mapreduce.data.shuffle import SortedGroups
 from mapreduce.data.shuffle.blocks import Values, decoded, encoded, flattened, lists
-from mapreduce.data.shuffle.pairs.originals import Originals
-from mapreduce.data.shuffle.pairs.sorted_runs import SortedRuns
+from mapreduce.data.shuffle.contract import GroupingOptions
 from mapreduce.data.shuffle.sizes import deep_size
 from mapreduce.errors import ScratchFailed
 
@@ -74,7 +73,7 @@ def test_both_sides_stay_within_their_budget(name: str, given: str, tmp_path: Pa
         env={**os.environ, "PYTHONHASHSEED": "1"},
     )
     peak, map_spills, reduce_spills, _, values = json.loads(done.stdout)
-    assert (map_spills > 0) == (name != "distinct keys")  # these are stored as they come
+    assert map_spills > 0
     assert reduce_spills > 1
     assert values == int(given.split("range(")[1].split(")")[0].replace("_", ""))
     assert peak < BUDGET + SPARE, f"{peak / MIB:.0f} MiB"
@@ -82,26 +81,31 @@ def test_both_sides_stay_within_their_budget(name: str, given: str, tmp_path: Pa
 
 
 def test_a_full_disk_names_the_folder_the_bytes_and_the_remedy(tmp_path: Path) -> None:
-    runs = SortedRuns(tmp_path, Ordering(), BUDGET)
-    runs.write({"a": [1]}, Originals())
-    [folder] = tmp_path.iterdir()
-    (folder / "run-00001").symlink_to("/dev/full")
+    def contents():
+        yield ["a"], None, [1]
+        [folder] = tmp_path.iterdir()
+        folders.append(folder)
+        (folder / "run-00001").symlink_to("/dev/full")
+        yield ["b"], None, [os.urandom(1000)]
+
+    folders: list[Path] = []
     with pytest.raises(
         ScratchFailed, match=r"No space left on device after [\d,]+ bytes"
     ) as caught:
-        runs.write({"b": [os.urandom(1000)]}, Originals())
-    assert str(folder) in str(caught.value)
+        list(SortedGroups(contents(), GroupingOptions(tmp_path, memory_bytes=0)))
+    assert str(folders[0]) in str(caught.value)
     assert "TMPDIR" in str(caught.value)
     assert "memory_bytes" in str(caught.value)
 
 
 def test_a_damaged_run_is_told_and_not_read_as_less(tmp_path: Path) -> None:
-    runs = SortedRuns(tmp_path, Ordering(), BUDGET)
-    runs.write({"a": [1], "b": [2]}, Originals())
-    [path] = tmp_path.glob("*/run-00000")
-    path.write_bytes(path.read_bytes()[:-1] + b"?")
+    def contents():
+        yield ["a", "b"], None, [1, 2]
+        [path] = tmp_path.glob("*/run-00000")
+        path.write_bytes(path.read_bytes()[:-1] + b"?")
+
     with pytest.raises(ScratchFailed, match="can't be read again"):
-        list(runs.merged())
+        list(SortedGroups(contents(), GroupingOptions(tmp_path, memory_bytes=0)))
 
 
 def test_sizes_are_those_of_the_objects() -> None:

@@ -1,0 +1,72 @@
+"""The map side on bytes: a `PairBuffer` of the compiled core."""
+
+import bisect
+import itertools
+import pickle
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import mapreduce.data.shuffle.pairs.core._core as _core
+from mapreduce.api import Pair
+from mapreduce.data.borders import RangePartitioner
+from mapreduce.data.ordering import Ordering
+from mapreduce.data.pieces import Group
+from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, Packed, encoded_content
+from mapreduce.data.shuffle.combining import Fold
+from mapreduce.data.shuffle.partitioning import Partitioning
+
+_PARTITIONED_KEYS = 4096
+"""So many keys are decoded at a time for a user's partitioner."""
+
+
+class ByteBuffer(_core.Buffer):
+    """Encodes each pair when it is emitted. So it copies no objects, and knows its size."""
+
+    def __init__(self, ordering: Ordering, partitioning: Partitioning, fold: Fold | None) -> None:
+        self._partitioning = partitioning
+        self._is_hashed = (
+            partitioning.partition is None and partitioning.group_key is ordering.group_key
+        )
+        partitions = partitioning.partitions if self._is_hashed else 1
+        is_sum = fold is not None and int in fold.added_types
+        super().__init__(ordering, partitions, fold and fold.function, is_sum)
+
+    def pairs(self) -> Iterator[Pair]:
+        """All pairs. Those with equal keys are in order of emission."""
+        for index in range(len(self)):
+            yield from zip(itertools.repeat(self.key(index)), self.values(index))
+
+    def groups(self) -> Iterator[Group]:
+        self.sort()
+        return ((self.key(index), iter(self.values(index))) for index in range(len(self)))
+
+    def pieces(self) -> Iterator[tuple[int, Iterable[Block]]]:
+        for partition, (start, stop) in enumerate(itertools.pairwise([0, *self._sorted()])):
+            if start < stop:
+                yield partition, itertools.starmap(_stored, self.blocks(start, stop, BLOCK_BYTES))
+
+    def _sorted(self) -> list[int]:
+        """Sort the keys by partition and order. Returns where each partition ends."""
+        partitions, partition, _ = self._partitioning
+        indexes = range(len(self))
+        if isinstance(partition, RangePartitioner):
+            self.sort()
+
+            def partition_at(index: int) -> int:
+                return partition(self.key(index), partitions)
+
+            return [bisect.bisect_right(indexes, n, key=partition_at) for n in range(partitions)]
+        if not self._is_hashed:
+            for start in indexes[::_PARTITIONED_KEYS]:
+                keys = list(map(self.key, indexes[start : start + _PARTITIONED_KEYS]))
+                self.assign(start, self._partitioning.numbers(keys))
+        return self.sort(partitions)
+
+
+def _stored(columns: tuple[bytes, bytes, bytes, bytes], records: int) -> Block:
+    """A block for the store. One that is too large has a single pair, which the error names."""
+    packed = Packed(*columns)
+    key: Any = _core.decoded(packed.keys, 1)[0] if records == 1 else None
+    block = encoded_content(pickle.dumps(packed, protocol=5), records, key)
+    assert block is not None
+    return block

@@ -1,0 +1,320 @@
+# The buffer of a map or reduce task: a table of keys, each with a list of chunks of encoded values.
+
+cdef enum:
+    NUMBER_BYTES = 40  # a number and its place in a list
+    LIST_VALUES = 4096  # a combiner gets more values than this lazily
+
+
+cdef class Buffer:
+    """See _core.pyi."""
+
+    cdef readonly uint64_t records
+    cdef readonly bint is_uniform, has_refused
+    cdef KeyTable table
+    cdef Queue queue
+    cdef Bytes chunks
+    cdef object first, last  # immutable values, or NOTHING
+    cdef Bytes encoded_first, encoded_last
+    cdef object fold
+    cdef bint is_sum
+    cdef list folded  # with a `fold`, the value of each key; `Key.repeats` is its index plus 1
+
+    def __cinit__(self):
+        self.table, self.chunks, self.folded = KeyTable(PLAIN_ORDER, 1), no_chunks(), []
+        self.queue = Queue()
+        self.first = self.last = NOTHING
+        self.encoded_first, self.encoded_last = Bytes(), Bytes()
+
+    def __init__(self, ordering, size_t partitions=1, fold=None, bint is_sum=False):
+        self.table = KeyTable(ordering, partitions)
+        self.fold, self.is_sum = fold, is_sum
+        self.clear()
+
+    def clear(self):
+        self.table.clear()
+        self.chunks, self.folded = no_chunks(), []
+        self.first = self.last = NOTHING
+        self.records, self.is_uniform = 0, self.fold is None
+
+    def __len__(self):
+        return self.table.count
+
+    @property
+    def held_bytes(self):
+        return self.size()
+
+    @cython.final
+    cdef inline uint64_t size(self) except? 0:
+        return self.table.held_bytes() + self.chunks.size + NUMBER_BYTES * len(self.folded)
+
+    # Taking pairs --------------------------------------------------------------------------------
+
+    def gather(self, pairs, uint64_t limit_bytes):
+        cdef uint64_t taken = 0, room = self.room(limit_bytes)
+        for pair in pairs:
+            if type(pair) is tuple and len(<tuple>pair) == 2:
+                key, value = <tuple>pair
+            elif is_pair(pair):
+                key, value = pair
+            else:
+                return self.refuse(pair, pairs)
+            if not self.encode_value(value) or not self.queue.add(
+                self.table, key, self.encoded_last.span(), 0 if self.is_uniform else 1
+            ):
+                return self.refuse(pair, pairs)
+            if self.queue.is_full() or self.queue.data.size > room:
+                left = self.flush()
+                room = self.room(limit_bytes)
+                if self.has_refused:
+                    return chain(left, pairs)
+                if room == 0:
+                    return pairs
+            taken += 1
+            if taken % PAUSE_ITEMS == 0:
+                pause()
+        left = self.flush()
+        return iter(left) if self.has_refused else None
+
+    def load(self, block):
+        cdef BlockReader reader = BlockReader(*block)
+        cdef Entry entry
+        self.is_uniform = False
+        while reader.has_entry() and not self.has_refused:
+            reader.read_values(&entry)
+            if not self.queue.add(self.table, decode(&reader.keys, 0), entry.values, entry.count):
+                self.refuse(None, ())
+            elif self.queue.is_full():
+                self.flush()
+        self.flush()
+
+    cdef uint64_t room(self, uint64_t limit_bytes) except? 0:
+        return limit_bytes - min(limit_bytes, self.size())
+
+    cdef refuse(self, pair, pairs):
+        left = self.flush()
+        self.has_refused = True
+        return chain(left, (pair,), pairs)
+
+    @cython.final
+    cdef inline bint encode_value(self, value) except -1:
+        """Set `encoded_last`. Returns False if the value is refused."""
+        if value is self.last:  # a mapper often emits one object with many keys
+            return True
+        self.last = NOTHING
+        cdef int encoding = encode(self.encoded_last, value)
+        if encoding == REFUSED or (self.fold is not None and not is_small_number(value)):
+            return False
+        cdef bint is_first = self.records == 0 and self.queue.size == 0
+        if encoding == PLAIN or (is_first and snapshot(value) is value):
+            self.last = value
+        if is_first:
+            self.first = self.last
+            self.encoded_first.size = 0
+            self.encoded_first.add(self.encoded_last.data, self.encoded_last.size)
+        self.is_uniform = self.is_uniform and value is self.first
+        return True
+
+    cdef list flush(self):
+        """Empty the queue into the table. Returns the pairs that are left after a refusal."""
+        cdef Queue queue = self.queue
+        cdef size_t size = queue.size, index = 0
+        cdef list left = []
+        queue.prefetch_keys(self.table, self.chunks)
+        queue.size = queue.data.size = 0  # also if user code raises an error
+        while index < size and not self.has_refused and self.add(queue, index):
+            index += 1
+        for index in range(index, size):
+            self.has_refused = True
+            values = [] if queue.waiting[index].count else [self.first]
+            if not values:
+                decode_into(values, queue.values(index), queue.waiting[index].count)
+            left.extend(zip(repeat(queue.keys[index]), values))
+        return left
+
+    @cython.final
+    cdef inline bint add(self, Queue queue, size_t index) except -1:
+        cdef Waiting* waiting = &queue.waiting[index]
+        cdef Key* key = self.table.find(queue.keys[index], queue.rank(index), waiting.hash)
+        if key == NULL:
+            return False
+        if self.fold is not None:
+            self.add_folded(key, queue.keys[index], queue.values(index))
+        elif waiting.count:
+            append(self.chunks, key, queue.values(index), waiting.count)
+        else:
+            key.repeats += 1
+        self.records += waiting.count or 1
+        return True
+
+    cdef int add_folded(self, Key* key, original, Span encoded) except -1:
+        value = decode(&encoded, 0)
+        if not key.repeats:
+            self.folded.append(value)
+            key.repeats = len(self.folded)
+            return 0
+        held = self.folded[key.repeats - 1]
+        try:
+            result = held + value if self.is_sum else self.fold(held, value)
+        except Exception as error:
+            raise fold_failed(self.fold, error, original, held, value, is_late=True)
+        if not is_small_number(result):  # its size is unknown, and the function may change it
+            result, self.has_refused = snapshot(result), True
+        self.folded[key.repeats - 1] = result
+        return 0
+
+    # Keys and values as objects ------------------------------------------------------------------
+
+    cdef Key* checked_key(self, size_t index) except NULL:
+        if index >= self.table.count:
+            raise IndexError(index)
+        return self.table.key(index)
+
+    def key(self, size_t index):
+        return self.key_of(index)
+
+    def values(self, size_t index):
+        return self.values_of(index)
+
+    cdef key_of(self, size_t index):
+        cdef Span encoded = encoding_of(self.checked_key(index))
+        return decode(&encoded, 0)
+
+    cdef values_of(self, size_t index):
+        cdef Key* key = self.checked_key(index)
+        if self.fold is not None:
+            return [self.folded[key.repeats - 1]]
+        cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
+        cdef uint64_t count = self.count(key)
+        cdef list parts = [] if count > LIST_VALUES else [self.first] * <Py_ssize_t>key.repeats
+        while chunk != NULL:
+            if count > LIST_VALUES:
+                parts.append((copy_of(values_in(chunk)), chunk.count))
+            else:
+                decode_into(parts, values_in(chunk), chunk.count)
+            chunk = chunk_at(self.chunks, chunk.next)
+        return ManyValues(self.first, key.repeats, parts, count) if count > LIST_VALUES else parts
+
+    cdef uint64_t count(self, const Key* key) noexcept:
+        cdef uint64_t count = key.repeats
+        cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
+        while chunk != NULL:
+            count += chunk.count
+            chunk = chunk_at(self.chunks, chunk.next)
+        return count
+
+    def combine(self, function, uint64_t least):
+        cdef Bytes chunks = no_chunks()
+        cdef Key* key
+        cdef uint64_t before = 0, after = 0, count
+        self.last, self.is_uniform = NOTHING, False
+        for index in range(self.table.count):
+            key = self.table.key(index)
+            count = self.count(key)
+            if count >= least:
+                original, values = self.key_of(index), self.values_of(index)
+                results = function(original, values)
+                if results is not values:
+                    before += count
+                    after += self.replace_values(chunks, key, original, results)
+                    continue
+            self.move_values(chunks, key)
+        self.chunks = chunks
+        return before, after
+
+    cdef Py_ssize_t replace_values(self, Bytes chunks, Key* key, original, values) except -1:
+        key.repeats = key.first_chunk = key.last_chunk = 0
+        for value in values:
+            if encode(self.encoded_last, value) == REFUSED:
+                raise unpicklable(original, value)
+            append(chunks, key, self.encoded_last.span(), 1)
+        return len(values)
+
+    cdef int move_values(self, Bytes chunks, Key* key) except -1:
+        cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
+        key.first_chunk = key.last_chunk = 0
+        while chunk != NULL:
+            append(chunks, key, values_in(chunk), chunk.count)
+            chunk = chunk_at(self.chunks, chunk.next)
+        return 0
+
+    # Writing blocks ------------------------------------------------------------------------------
+
+    def assign(self, size_t start, partitions):
+        for partition in partitions:
+            self.checked_key(start)
+            self.table.item(start).partition = partition
+            start += 1
+
+    def sort(self, size_t partitions=1):
+        return self.table.sort(partitions)
+
+    def blocks(self, size_t start, size_t stop, size_t block_bytes, bint has_orders=False):
+        cdef BlockWriter writer = BlockWriter(block_bytes, has_orders)
+        cdef Bytes scratch = Bytes()
+        cdef Entry entry
+        cdef Key* key
+        cdef uint64_t repeats
+        cdef uint32_t chunk
+        cdef size_t index
+        cdef bint is_first
+        for index in range(start, stop):
+            key = self.checked_key(index)
+            if index + 16 < self.table.count:  # keys are in memory in order of arrival
+                prefetch(self.table.key(index + 16))
+                prefetch(chunk_at(self.chunks, self.table.key(index + 8).first_chunk))
+            entry.key, entry.order = encoding_of(key), order_of(key)
+            entry.group_bytes, repeats, chunk = key.group_bytes, key.repeats, key.first_chunk
+            is_first = True
+            while repeats or chunk:
+                if self.fold is not None:
+                    encode(scratch, self.folded[repeats - 1])
+                    entry.values, entry.count, repeats = scratch.span(), 1, 0
+                elif repeats:
+                    entry.count = self.write_repeats(scratch, repeats)
+                    entry.values = scratch.span()
+                    repeats -= entry.count
+                else:
+                    entry.values = values_in(chunk_at(self.chunks, chunk))
+                    entry.count = chunk_at(self.chunks, chunk).count
+                    chunk = chunk_at(self.chunks, chunk).next
+                if not writer.has_room(&entry):
+                    yield writer.finish()
+                if is_first:
+                    writer.add(&entry)
+                else:
+                    writer.add_more(&entry)
+                is_first = False
+        if writer.records:
+            yield writer.finish()
+
+    cdef size_t write_repeats(self, Bytes out, uint64_t repeats) except 0:
+        """Replace the content of `out` with one chunk of the first value. Returns how often."""
+        cdef size_t count = min(repeats, CHUNK_BYTES // self.encoded_first.size or 1)
+        out.size = 0
+        for _ in range(count):
+            out.add(self.encoded_first.data, self.encoded_first.size)
+        return count
+
+
+cdef inline bint is_small_number(value) except -1:
+    cdef int overflow = 0
+    if type(value) is int:
+        PyLong_AsLongLongAndOverflow(value, &overflow)
+    return is_number(value) and not overflow
+
+
+@cython.final
+cdef class ManyValues:
+    """The values of a key, decoded in parts while they are read."""
+
+    cdef object first, repeats, chunks, count
+
+    def __cinit__(self, first, repeats, chunks, count):
+        self.first, self.repeats, self.chunks, self.count = first, repeats, chunks, count
+
+    def __len__(self):
+        return self.count
+
+    def __iter__(self):
+        rest = chain.from_iterable(starmap(decoded, self.chunks))
+        return chain(repeat(self.first, self.repeats), rest)

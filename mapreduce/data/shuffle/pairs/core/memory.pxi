@@ -1,0 +1,122 @@
+# Growing arrays of bytes. All memory of the core is in them, so none needs to be freed by hand.
+
+cdef enum:
+    MAX_DEPTH = 32  # of tuples in tuples; it limits the recursion
+    MAX_ITEM_BYTES = 1 << 28  # of one key or value, so that sizes fit into 32 bits
+    PAUSE_ITEMS = 1 << 16  # a loop calls `pause` after so many items
+
+
+cdef struct Span:
+    # Bytes that another object owns.
+    const uint8_t* data
+    size_t size
+
+
+@cython.final
+cdef class Bytes:
+    """Pointers into `data` are valid until it grows."""
+
+    cdef uint8_t* data
+    cdef size_t size, capacity
+
+    def __cinit__(self):
+        self.grow(0)
+
+    def __dealloc__(self):
+        PyMem_RawFree(self.data)
+
+    cdef int grow(self, size_t needed) except -1:
+        # By a quarter only: unused capacity counts towards a task's limit of address space.
+        cdef size_t capacity = needed + needed // 4 + 64
+        cdef void* data = PyMem_RawRealloc(self.data, capacity)
+        if data == NULL:
+            raise MemoryError
+        self.data, self.capacity = <uint8_t*>data, capacity
+        return 0
+
+    cdef inline uint8_t* extend(self, size_t size) except NULL:
+        """Append bytes that the caller fills."""
+        if self.size + size > self.capacity:
+            self.grow(self.size + size)
+        self.size += size
+        return self.data + self.size - size
+
+    cdef inline int add(self, const void* data, size_t size) except -1:
+        memcpy(self.extend(size), data, size)
+        return 0
+
+    cdef inline int add_byte(self, uint8_t byte) except -1:
+        self.extend(1)[0] = byte
+        return 0
+
+    cdef inline int add_little_endian(self, uint64_t number, int size) except -1:
+        cdef uint8_t* at = self.extend(size)
+        for i in range(size):
+            at[i] = number >> 8 * i
+        return 0
+
+    cdef inline int add_big_endian(self, uint64_t number, int size) except -1:
+        write_big_endian(self.extend(size), number, size)
+        return 0
+
+    cdef inline Span span(self) noexcept:
+        return Span(self.data, self.size)
+
+    cdef bytes copy(self):
+        return copy_of(self.span())
+
+
+cdef inline void write_big_endian(uint8_t* at, uint64_t number, int size) noexcept:
+    for i in range(size):
+        at[i] = number >> 8 * (size - 1 - i)
+
+
+cdef inline Span span_of(bytes data) noexcept:
+    return Span(<const uint8_t*>PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+
+
+cdef inline bytes copy_of(Span span):
+    return PyBytes_FromStringAndSize(<const char*>span.data, span.size)
+
+
+cdef inline bint are_equal(Span one, Span other) noexcept:
+    return one.size == other.size and memcmp(one.data, other.data, one.size) == 0
+
+
+cdef inline int compare(Span one, Span other) noexcept:
+    cdef int order = memcmp(one.data, other.data, min(one.size, other.size))
+    return order if order else (one.size > other.size) - (one.size < other.size)
+
+
+# All that comes from a block is read with these functions, which never pass its end.
+
+cdef inline const uint8_t* read(Span* unread, size_t size) except NULL:
+    if size > unread.size:
+        raise CorruptBlock
+    unread.data += size
+    unread.size -= size
+    return unread.data - size
+
+
+cdef inline uint64_t read_little_endian(Span* unread, int size) except? 0xFFFFFFFFFFFFFFFF:
+    cdef const uint8_t* at = read(unread, size)
+    cdef uint64_t number = 0
+    for i in range(size):
+        number |= <uint64_t>at[i] << 8 * i
+    return number
+
+
+cdef inline bint skip(Span* unread, uint8_t byte) noexcept:
+    """Read the next byte if it is this one."""
+    if unread.size == 0 or unread.data[0] != byte:
+        return False
+    unread.data += 1
+    unread.size -= 1
+    return True
+
+
+cdef int pause() except -1:
+    """Let other threads report progress, and raise KeyboardInterrupt after Ctrl-C."""
+    with nogil:
+        pass
+    return PyErr_CheckSignals()

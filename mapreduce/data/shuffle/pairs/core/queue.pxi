@@ -1,0 +1,65 @@
+# Pairs that are encoded, and not yet in the table.
+#
+# To add a pair takes three reads at random places of the memory: its slot, its key, and the key's
+# last chunk. Each takes as long as the mapper needs for a pair. For several pairs at once, the
+# processor waits for these reads in parallel.
+
+cdef enum:
+    QUEUE_PAIRS = 32
+    QUEUE_BYTES = 16 << 10
+
+
+cdef struct Waiting:
+    uint32_t hash
+    uint32_t start, rank_bytes, values_bytes  # in `Queue.data`: the rank, then the values
+    uint32_t count  # of values; 0 stands for the buffer's first value
+
+
+@cython.final
+cdef class Queue:
+    cdef Waiting waiting[QUEUE_PAIRS]
+    cdef list keys  # they have ranks, so they are immutable
+    cdef Bytes data
+    cdef size_t size
+
+    def __cinit__(self):
+        self.keys, self.data = [None] * QUEUE_PAIRS, Bytes()
+
+    cdef inline bint add(self, KeyTable table, key, Span values, size_t count) except -1:
+        """Returns False if the key has no rank. The queue must not be full."""
+        cdef size_t start = self.data.size
+        if not add_rank(self.data, key, 0) or self.data.size > MAX_ITEM_BYTES:
+            self.data.size = start
+            return False
+        if table.descending:
+            invert(self.data, start)
+        cdef size_t rank_bytes = self.data.size - start
+        cdef uint32_t hashed = hash_of(self.data, start)
+        prefetch(table.slot(hashed))
+        if count:
+            self.data.add(values.data, values.size)
+        self.waiting[self.size] = Waiting(hashed, start, rank_bytes, values.size, count)
+        self.keys[self.size] = key
+        self.size += 1
+        return True
+
+    cdef inline bint is_full(self) noexcept:
+        return self.size == QUEUE_PAIRS or self.data.size > QUEUE_BYTES
+
+    cdef inline Span rank(self, size_t index) noexcept:
+        return Span(self.data.data + self.waiting[index].start, self.waiting[index].rank_bytes)
+
+    cdef inline Span values(self, size_t index) noexcept:
+        cdef Span rank = self.rank(index)
+        return Span(rank.data + rank.size, self.waiting[index].values_bytes)
+
+    cdef void prefetch_keys(self, KeyTable table, Bytes chunks) noexcept:
+        cdef Key* likely[QUEUE_PAIRS]
+        for i in range(self.size):
+            likely[i] = table.likely_key(self.waiting[i].hash)
+            if likely[i] != NULL:
+                prefetch(likely[i])
+                prefetch(<uint8_t*>(likely[i] + 1) + self.waiting[i].rank_bytes)
+        for i in range(self.size):
+            if likely[i] != NULL and self.waiting[i].count:
+                prefetch(chunk_at(chunks, likely[i].last_chunk))

@@ -1,0 +1,181 @@
+# The rank of a key: bytes that compare as `portable_hash.order` compares the keys. Equal keys, such
+# as 1, 1.0 and True, have the same rank.
+#
+#     rank    = 01                     None
+#             / 02 nearest rest        a number: the nearest float, and the integer that is left
+#             / 03 escaped             a text in UTF-8, which has the order of code points
+#             / 04 escaped             bytes
+#             / 05 *rank 00            a tuple
+#     nearest = 8bytes                 big-endian; sign bit set if positive, else all bits inverted
+#     rest    = (80 + n) nbytes        big-endian
+#             / (80 - n) nbytes        256**n + rest, if the rest is negative
+#     escaped = *byte 00               with 01 01 for 00, and 01 02 for 01
+#
+# No rank is the beginning of another. So ranks can be concatenated, and inverted bits descend.
+
+cdef enum Kind:
+    END
+    NULL_KEY
+    NUMBER_KEY
+    TEXT_KEY
+    BYTES_KEY
+    TUPLE_KEY
+
+cdef int64_t EXACT = 1LL << 53  # up to here, floats have all integers
+cdef uint64_t SIGN = 1ULL << 63
+
+
+cdef bint add_rank(Bytes out, key, int depth) except -1:
+    """Append the rank of a key. Returns False if it has none: NaN, and keys of other types."""
+    cdef Span text
+    if type(key) is str:
+        owner = utf8(key, &text)
+        add_escaped(out, TEXT_KEY, text)
+    elif type(key) is int or type(key) is bool:
+        return add_int_rank(out, key)
+    elif type(key) is tuple:
+        if depth == MAX_DEPTH:
+            return False
+        out.add_byte(TUPLE_KEY)
+        for part in <tuple>key:
+            if not add_rank(out, part, depth + 1):
+                return False
+        out.add_byte(END)
+    elif type(key) is bytes:
+        add_escaped(out, BYTES_KEY, span_of(key))
+    elif type(key) is float and not isnan(<double>key):
+        add_nearest(out, key)
+        out.add_byte(0x80)
+    elif key is None:
+        out.add_byte(NULL_KEY)
+    else:
+        return False
+    return True
+
+
+cdef inline int add_escaped(Bytes out, uint8_t kind, Span span) except -1:
+    cdef uint8_t* at = out.extend(2 * span.size + 2)
+    cdef uint8_t byte
+    at[0] = kind
+    at += 1
+    for i in range(span.size):
+        byte = span.data[i]
+        if byte < 2:
+            at[0] = 1
+            at += 1
+            byte += 1
+        at[0] = byte
+        at += 1
+    at[0] = END
+    out.size = at + 1 - out.data
+    return 0
+
+
+cdef inline int add_nearest(Bytes out, double number) except -1:
+    cdef uint64_t bits = bits_of(fabs(number))  # -0.0 equals 0.0
+    out.add_byte(NUMBER_KEY)
+    return out.add_big_endian(~(bits | SIGN) if number < 0 else bits | SIGN, 8)
+
+
+cdef bint add_int_rank(Bytes out, key) except -1:
+    cdef int overflow
+    cdef int64_t number = PyLong_AsLongLongAndOverflow(key, &overflow)
+    if not overflow and -EXACT <= number <= EXACT:
+        add_nearest(out, <double>number)
+        out.add_byte(0x80)
+        return True
+    if key.bit_length() > 1000:  # floats end at 1,024 bits
+        return False
+    nearest = float(key)
+    rest = key - int(<object>nearest)
+    size = (rest.bit_length() + 7) // 8
+    add_nearest(out, nearest)
+    out.add_byte(0x80 - size if rest < 0 else 0x80 + size)
+    data = (rest + (1 << 8 * size) if rest < 0 else rest).to_bytes(size, "big")
+    out.add(PyBytes_AS_STRING(data), size)
+    return True
+
+
+cdef inline void invert(Bytes out, size_t start) noexcept:
+    for i in range(start, out.size):
+        out.data[i] = ~out.data[i]
+
+
+cdef bint are_alike(one, other) except -1:
+    """True if two objects with ranks are of one kind, in all parts. Python's `<` then agrees with
+    their ranks; for others it may raise an error."""
+    if type(one) is not tuple or type(other) is not tuple:
+        return type(one) is type(other) or (is_number(one) and is_number(other))
+    if len(<tuple>one) != len(<tuple>other):
+        return False
+    for i in range(len(<tuple>one)):
+        if not are_alike((<tuple>one)[i], (<tuple>other)[i]):
+            return False
+    return True
+
+
+cdef inline bint is_number(value) noexcept:
+    return type(value) is int or type(value) is float or type(value) is bool
+
+
+# Partitions --------------------------------------------------------------------------------------
+
+
+cdef int add_written(Bytes out, key) except -1:
+    """Append `portable_hash.written` of a key that has a rank."""
+    cdef Span text
+    cdef size_t start
+    cdef int overflow = 1, size = 1
+    cdef int64_t number = 0
+    if type(key) is str:
+        owner = utf8(key, &text)
+        return out.add(text.data, text.size)
+    if type(key) is tuple:
+        out.add_byte(b"t")
+        for part in <tuple>key:
+            out.extend(4)
+            start = out.size
+            add_written(out, part)
+            write_big_endian(out.data + start - 4, out.size - start, 4)
+        return 0
+    if type(key) is bytes:
+        out.add_byte(b"b")
+        return out.add(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+    if type(key) is int:
+        number = PyLong_AsLongLongAndOverflow(key, &overflow)
+    if overflow or <uint64_t>number == SIGN:
+        data = written(key)
+        return out.add(PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+    while (-number if number < 0 else number) >> (8 * size - 1):
+        size += 1
+    out.add_byte(b"i")
+    return out.add_big_endian(number, size)
+
+
+cdef uint32_t CRC_TABLE[256]
+
+
+cdef void fill_crc_table() noexcept:
+    cdef uint32_t crc
+    for byte in range(256):
+        crc = byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0xEDB88320U if crc & 1 else 0)
+        CRC_TABLE[byte] = crc
+
+
+fill_crc_table()
+
+
+cdef inline uint32_t crc32(Span span) noexcept:
+    """That of zlib (RFC 1952, section 8)."""
+    cdef uint32_t crc = 0xFFFFFFFFU
+    for i in range(span.size):
+        crc = CRC_TABLE[(crc ^ span.data[i]) & 0xFF] ^ crc >> 8
+    return ~crc
+
+
+def rank_of(key):
+    """The rank of a key, or None if it has none."""
+    out = Bytes()
+    return out.copy() if add_rank(out, key, 0) else None

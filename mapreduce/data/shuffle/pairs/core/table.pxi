@@ -1,0 +1,157 @@
+# A hash table of keys, found by their ranks. All that depends only on a key is computed once, when
+# the key is added: its encoding, its order and its partition.
+
+cdef struct Slot:
+    uint32_t hash
+    uint32_t key  # 0 if the slot is free
+
+
+cdef uint64_t SEED = <uint64_t><int64_t>hash("seed")  # random, unless PYTHONHASHSEED is set
+cdef object NOTHING = object()
+
+
+@cython.final
+cdef class KeyTable:
+    cdef Bytes keys  # each a `Key`, its order and its encoding
+    cdef Bytes slots  # open addressing, at most half full
+    cdef Bytes items  # one for each key, in order of arrival until they are sorted
+    cdef Bytes order, scratch  # of the current key
+    cdef size_t count, mask, partitions
+    cdef object sort_key, group_key
+    cdef object example  # a result of `sort_key`, which all others must be like
+    cdef bint descending
+
+    def __cinit__(self, ordering, size_t partitions):
+        self.keys, self.items = Bytes(), Bytes()
+        self.order, self.scratch = Bytes(), Bytes()
+        self.sort_key, self.group_key = ordering.sort_key, ordering.group_key
+        self.descending, self.partitions = ordering.descending, partitions
+        self.example = NOTHING
+        self.clear()
+
+    cdef int clear(self) except -1:
+        self.keys.size = self.items.size = self.count = 0
+        self.keys.extend(UNIT)  # so that no key is at 0
+        self.slots = Bytes()
+        return self.resize(4)
+
+    cdef inline size_t held_bytes(self) noexcept:
+        return self.keys.size + self.slots.size + 2 * self.items.size  # sorting copies the items
+
+    cdef inline Item* item(self, size_t index) noexcept:
+        return <Item*>self.items.data + index
+
+    cdef inline Key* key(self, size_t index) noexcept:
+        return key_at(self.keys.data, self.item(index).key)
+
+    cdef inline Slot* slot(self, size_t at) noexcept:
+        return <Slot*>self.slots.data + (at & self.mask)
+
+    cdef inline Key* likely_key(self, uint32_t hashed) noexcept:
+        """The first key with this hash, or NULL. It reads only slots."""
+        cdef size_t at = hashed
+        while self.slot(at).key and self.slot(at).hash != hashed:
+            at += 1
+        return key_at(self.keys.data, self.slot(at).key) if self.slot(at).key else NULL
+
+    cdef inline Key* find(self, key, Span rank, uint32_t hashed) except? NULL:
+        """Find a key or add it. NULL if it is refused. The result is valid until the next call."""
+        cdef size_t at = hashed
+        cdef Key* found
+        while self.slot(at).key:
+            found = key_at(self.keys.data, self.slot(at).key)
+            if self.slot(at).hash == hashed and are_equal(rank_in(found), rank):
+                return found
+            at += 1
+        cdef uint32_t offset = self.keys.size // UNIT
+        if not self.add(key, rank):
+            return NULL
+        self.slot(at)[0] = Slot(hashed, offset)
+        if 2 * self.count > self.mask:
+            self.resize(2 * (self.mask + 1))
+        return key_at(self.keys.data, offset)
+
+    cdef bint add(self, key, Span rank) except -1:
+        cdef Item item = Item(0, self.keys.size // UNIT, 0)
+        cdef Key head = Key(0, 0, rank.size, 0, 0, 0, 0)
+        group = key if self.group_key is None else asked(self.group_key, key)
+        self.order.size = 0
+        if self.group_key is not None and not add_rank(self.order, group, 0):
+            return False
+        head.group_bytes = self.order.size
+        if self.sort_key is not None and not self.add_sort_rank(key):
+            return False
+        if self.descending:
+            invert(self.order, 0)
+        self.order.add(rank.data, rank.size)
+        if self.partitions > 1:
+            self.scratch.size = 0
+            add_written(self.scratch, group)
+            item.partition = crc32(self.scratch.span()) % self.partitions
+        if self.order.size > MAX_ITEM_BYTES or encode(self.scratch, key) == REFUSED:
+            return False
+        head.order_bytes, head.encoded_bytes = self.order.size, self.scratch.size
+        head.group_bytes = head.group_bytes or head.order_bytes
+        item.prefix = prefix_of(self.order.span(), 0)
+        self.keys.add(&head, sizeof(Key))
+        self.keys.add(self.order.data, self.order.size)
+        self.keys.add(self.scratch.data, self.scratch.size)
+        self.keys.extend(-self.keys.size % UNIT)
+        self.items.add(&item, sizeof(Item))
+        self.count += 1
+        return True
+
+    cdef bint add_sort_rank(self, key) except -1:
+        """As in `Ordering.rank`."""
+        chosen = asked(self.sort_key, key)
+        if not add_rank(self.order, chosen, 0):
+            return False
+        if self.example is NOTHING:
+            self.example = chosen
+        self.scratch.size = 0
+        add_written(self.scratch, key)
+        add_escaped(self.order, type(key) is str, self.scratch.span())
+        return are_alike(chosen, self.example)
+
+    cdef int resize(self, size_t size) except -1:
+        cdef Bytes memory = Bytes()
+        cdef Slot* slots = <Slot*>memory.extend(size * sizeof(Slot))
+        cdef Slot* old = <Slot*>self.slots.data
+        cdef size_t at
+        memset(slots, 0, memory.size)
+        for i in range(self.slots.size // sizeof(Slot)):
+            if old[i].key:
+                at = old[i].hash & (size - 1)
+                while slots[at].key:
+                    at = (at + 1) & (size - 1)
+                slots[at] = old[i]
+        self.slots, self.mask = memory, size - 1
+        return 0
+
+    cdef list sort(self, size_t partitions):
+        """Sort the items by partition and order. Returns where each partition ends."""
+        cdef Bytes memory = Bytes()
+        cdef Item* spare = <Item*>memory.extend(self.items.size)
+        for i in range(self.count):
+            if self.item(i).partition >= partitions:
+                raise ValueError(f"partition {self.item(i).partition} is not below {partitions}")
+        ends = partition_items(self.item(0), spare, self.count, partitions)
+        cdef size_t start = 0, end
+        for end in ends:
+            pause()
+            sort_items(self.item(start), spare, end - start, 0, self.keys.data)
+            start = end
+        return ends
+
+
+cdef inline uint32_t hash_of(Bytes data, size_t start) except? 0:
+    """The hash of the bytes from `start` on."""
+    cdef uint64_t hashed = SEED, word
+    cdef size_t i
+    memset(data.extend(8), 0, 8)  # so that the last word is whole
+    data.size -= 8
+    for i in range(start, data.size, 8):
+        memcpy(&word, data.data + i, 8)
+        hashed = (hashed ^ word) * 0x9E3779B97F4A7C15ULL
+        hashed ^= hashed >> 32
+    return hashed * 0x9E3779B97F4A7C15ULL >> 32

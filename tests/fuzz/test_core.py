@@ -1,0 +1,79 @@
+"""Damaged blocks make the compiled core raise `CorruptBlock`, and nothing worse.
+
+`make fuzz` runs this under AddressSanitizer, which sees each read outside an allocation.
+"""
+
+import contextlib
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mapreduce.data.ordering import PLAIN, Ordering
+from mapreduce.data.shuffle.blocks import CorruptBlock
+from tests.mapreduce.data.shuffle.test_core import LARGE, RANKED, VALUES, _core, first_part
+
+CODES = st.sampled_from(b"N\x88\x89KJ\x8aG\x8cXCB(tQ\0\1\2\x08\xff")
+NOISE = st.one_of(st.binary(max_size=12), st.lists(CODES, max_size=30).map(bytes))
+EDITS = st.lists(st.tuples(st.integers(0, 3), st.integers(0, 999), st.integers(0, 4), NOISE))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def nothing_is_unpickled():
+    """Random bytes as a pickle could run any code."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(_core, "loads", bytes)
+        yield
+
+
+@given(NOISE, st.integers(0, 5))
+def test_any_bytes_are_values_or_corrupt(data, count):
+    with contextlib.suppress(CorruptBlock):
+        assert len(_core.decoded(data, count)) == count
+
+
+@pytest.mark.parametrize("data", [b"(" * 1_000_000, b"X\xff\xff\xff\xff", b"\x8c\1\xff", b"NN"])
+def test_deep_long_and_invalid_values_are_corrupt(data):
+    with pytest.raises(CorruptBlock):
+        _core.decoded(data, 1)
+
+
+@given(st.lists(st.tuples(RANKED, VALUES), min_size=1, max_size=5), EDITS, st.booleans())
+def test_damaged_blocks_are_read_or_corrupt(pairs, edits, joins_groups):
+    buffer = _core.Buffer(Ordering(group_key=first_part))
+    buffer.gather(iter(pairs), LARGE)
+    buffer.sort()
+    [(whole, _)] = buffer.blocks(0, len(buffer), LARGE, True)
+    damaged = list(whole)
+    for column, place, removed, noise in edits[:2]:
+        data = damaged[column]
+        at = place % (len(data) + 1)
+        damaged[column] = data[:at] + noise[: removed or None] + data[at + removed :]
+    for read in (loaded, grouped, paired, merged):
+        with contextlib.suppress(CorruptBlock):
+            read([[tuple(damaged), whole], [whole], [tuple(damaged)]], joins_groups)
+
+
+def loaded(runs, _):
+    buffer = _core.Buffer(PLAIN, 3)
+    for block in runs[0]:
+        buffer.load(block)
+    buffer.sort(3)
+    return [(buffer.key(at), list(buffer.values(at))) for at in range(len(buffer))]
+
+
+def grouped(runs, joins_groups):
+    merge = _core.Merge(runs, joins_groups)
+    while merge.take_groups(8)[0]:
+        for rest in iter(merge.take_rest, None):
+            _core.decoded(*rest)
+
+
+def paired(runs, joins_groups):
+    merge = _core.Merge(runs, joins_groups)
+    while merge.take_pairs(8):
+        pass
+
+
+def merged(runs, joins_groups):
+    return list(_core.Merge(runs, joins_groups).blocks(16))

@@ -1,0 +1,378 @@
+"""The compiled core gives what plain Python gives, and is safe."""
+
+import enum
+import gc
+import itertools
+import math
+import operator
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import tracemalloc
+from collections import Counter, namedtuple
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mapreduce.api import Count, Sum
+from mapreduce.data import shuffle
+from mapreduce.data.borders import RangePartitioner
+from mapreduce.data.ordering import PLAIN, Ordering
+from mapreduce.data.portable_hash import order, partition_of
+from mapreduce.data.shuffle import CombineAll, Fold, Partitioning, PieceWriter, runs
+from mapreduce.data.shuffle.blocks import Packed, unpacked
+from mapreduce.data.shuffle.pairs import core
+from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.errors import BadPair
+from tests.mapreduce.data.shuffle.paths import compiled_core, on_path
+
+_core = compiled_core()
+LARGE = 1 << 30
+Point = namedtuple("Point", "x y")
+
+
+class Text(str):
+    def __repr__(self):
+        return f"Text({str(self)!r})"
+
+
+class Level(enum.IntEnum):
+    ONE = 1
+
+
+def nested(depth):
+    return (nested(depth - 1),) if depth else 1
+
+
+def in_tuples(leaves):
+    return st.recursive(leaves, lambda parts: st.lists(parts, max_size=3).map(tuple), max_leaves=5)
+
+
+EDGES = [
+    sign * (2**bits + more)
+    for bits in (0, 7, 8, 15, 31, 32, 53, 54, 63, 64, 128, 999)
+    for more in (-257, -256, -1, 0, 1, 256)
+    for sign in (1, -1)
+]
+NUMBERS = st.one_of(
+    st.sampled_from([0, 0.0, -0.0, False, 1, 1.0, True, math.inf, -math.inf, 5e-324]),
+    st.sampled_from(EDGES),
+    st.sampled_from(EDGES).map(float),
+    st.integers(-(2**200), 2**200),
+    st.floats(allow_nan=False),
+)
+TEXTS = st.text(st.sampled_from("\0\1\2ab\x7fé\ud7ff\ud800\udfff\uffff\U00010000"), max_size=3)
+BYTES = st.lists(st.sampled_from(b"\0\1\2a\xff"), max_size=3).map(bytes)
+RANKED = in_tuples(st.one_of(st.none(), NUMBERS, TEXTS, BYTES, st.just("long" * 80)))
+OTHERS = st.sampled_from(
+    [Text("a"), Level.ONE, Point(1, "a"), Decimal(1), date(2020, 1, 2), 2**1100, nested(40)]
+)
+VALUES = in_tuples(
+    st.one_of(RANKED, OTHERS, st.just(math.nan), st.lists(st.integers(), max_size=2))
+)
+
+
+# Keys and values ---------------------------------------------------------------------------------
+
+
+@given(st.lists(RANKED, min_size=2, max_size=12))
+def test_ranks_compare_as_keys_do(keys):
+    for one, other in itertools.permutations(keys, 2):
+        ranks = _core.rank_of(one), _core.rank_of(other)
+        assert (ranks[0] < ranks[1]) == (order(one) < order(other))
+        assert ranks[0].startswith(ranks[1]) == (one == other)
+
+
+def test_numbers_near_the_limits_of_their_types_are_ranked_and_partitioned():
+    numbers = [*EDGES, *map(float, EDGES)]
+    assert repr(sorted(numbers, key=_core.rank_of)) == repr(sorted(numbers))
+    check_partitions(numbers)
+
+
+@given(st.lists(RANKED, max_size=12))
+def test_partitions_are_those_of_partition_of(keys):
+    check_partitions(keys)
+
+
+def check_partitions(keys):
+    buffer = _core.Buffer(PLAIN, 997)
+    assert buffer.gather(zip(keys, keys), LARGE) is None
+    for partition, (start, stop) in enumerate(itertools.pairwise([0, *buffer.sort(997)])):
+        assert all(partition_of(buffer.key(at), 997) == partition for at in range(start, stop))
+
+
+@given(st.lists(VALUES, min_size=1, max_size=6))
+def test_values_come_back_with_their_types_with_the_core_and_without(values):
+    buffer = _core.Buffer(PLAIN)
+    assert buffer.gather(zip(itertools.repeat("key"), values), LARGE) is None
+    [(columns, count)] = buffer.blocks(0, 1, LARGE)
+    assert repr(_core.decoded(columns[2], count)) == repr(values)
+    assert repr(Packed(*columns).columns()[2]) == repr(values)
+
+
+@pytest.mark.parametrize("descending", [False, True])
+def test_many_keys_with_long_common_beginnings_are_sorted(descending):
+    draw = random.Random(1)
+    keys = {"x" * draw.choice([0, 6, 7, 15, 300]) + str(draw.random())[2:6] for _ in range(20_000)}
+    keys |= {"a" * size for size in range(3000)}
+    buffer = _core.Buffer(Ordering(descending=descending))
+    buffer.gather(zip(keys, itertools.repeat(1)), LARGE)
+    buffer.sort()
+    assert list(map(buffer.key, range(len(buffer)))) == sorted(keys, reverse=descending)
+
+
+# Whole shuffles ----------------------------------------------------------------------------------
+
+
+def shuffled(paths, maps, *, ordering=PLAIN, partition=None, memory=(LARGE, LARGE), combine=None):
+    """The groups of two partitions as a text, which shows types, and the map side's counters. The
+    tasks take turns in the `paths`."""
+    stored, pieces, counters, paths = {}, [], Counter(), itertools.cycle(paths)
+    for index, pairs in enumerate(maps):
+
+        def put(partition, run, block, data, index=index):
+            stored[index, partition, run, block] = data
+
+        into = PieceWriter(index, 1, put), Partitioning(2, partition, ordering.group_key)
+        with on_path(next(paths)):
+            collector = Collector(*into, combine, ordering, memory[0])
+            collector.collect(pairs)
+            pieces += collector.finish()
+        counters += collector.counters
+
+    def fetch(wanted):
+        return [stored[p.map_index, p.partition, p.run, block] for p, block in wanted]
+
+    parts = []
+    for number in range(2):
+        its = [piece for piece in pieces if piece.partition == number]
+        with tempfile.TemporaryDirectory() as folder, on_path(next(paths)):
+            options = {"scratch": Path(folder), "ordering": ordering, "memory_bytes": memory[1]}
+            parts.append([(k, list(v)) for k, v in shuffle.grouped(its, fetch, **options)])
+    return repr(parts), counters
+
+
+def maps_of(keys, values):
+    """Map tasks whose keys repeat."""
+
+    def with_keys(some):
+        pairs = st.tuples(st.sampled_from(some), values)
+        return st.lists(st.lists(pairs, max_size=50), min_size=1, max_size=3)
+
+    return st.lists(keys, min_size=1, max_size=8).flatmap(with_keys)
+
+
+def first_part(key):
+    return key[0] if isinstance(key, tuple) and key else key
+
+
+def is_text(key):
+    return isinstance(key, str)
+
+
+def day_of_texts(key):
+    return date(2020, 1, 1) if isinstance(key, str) else 0
+
+
+KEYS = st.one_of(RANKED, RANKED, RANKED, OTHERS)
+PATHS = st.sampled_from([("bytes",), ("bytes",), ("bytes", "objects"), ("objects", "bytes")])
+MEMORY = st.sampled_from([1, 1000, LARGE])
+ORDERINGS = st.builds(
+    Ordering,
+    st.sampled_from([None, is_text]),
+    st.booleans(),
+    st.sampled_from([None, first_part, day_of_texts]),
+    st.sampled_from([False, False, repr]),
+)
+
+
+@given(PATHS, maps_of(KEYS, VALUES), ORDERINGS, st.tuples(MEMORY, MEMORY))
+def test_groups_are_those_of_the_python_path(paths, maps, ordering, memory):
+    found, counters = shuffled(paths, maps, ordering=ordering, memory=memory)
+    assert found == shuffled(["objects"], maps, ordering=ordering)[0]
+    assert counters["map_output_records"] == sum(map(len, maps))
+
+
+@given(maps_of(KEYS, st.integers()), KEYS, st.booleans())
+def test_a_total_order_is_that_of_the_python_path(maps, split_point, descending):
+    ordering = Ordering(descending=descending)
+    options = {"ordering": ordering, "partition": RangePartitioner([split_point], ordering)}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+def total(key, values):
+    yield key, sum(values)
+
+
+def totals(groups):
+    return [(key, sum(values)) for key, values in groups]
+
+
+COMBINERS = st.sampled_from(
+    [
+        *(total, CombineAll(totals), Fold(operator.add), Fold(max), Fold(lambda *both: both)),
+        *map(shuffle.partial_aggregation, (Sum, Count)),
+    ]
+)
+SUMMANDS = st.sampled_from([1, 1, True, 0.1, -0.0, 2**62, -(2**63), 2**70, math.nan])
+
+
+@given(st.one_of(maps_of(KEYS, SUMMANDS), maps_of(KEYS, st.just(1))), COMBINERS)
+def test_combiners_and_counters_are_those_of_the_python_path(maps, combine):
+    assert shuffled(["bytes"], maps, combine=combine) == shuffled(
+        ["objects"], maps, combine=combine
+    )
+
+
+@pytest.mark.parametrize("combine", [None, total, Fold(operator.add)])
+@pytest.mark.parametrize("other", [date(2020, 1, 1), Decimal(7), Text("7")])
+def test_another_key_may_come_in_the_middle_of_a_task(other, combine):
+    pairs = [(key, 0.1 * n) for n in range(100) for key in (n % 9, str(n % 9))]
+    maps = [pairs, [*pairs, (other, 1), *pairs], pairs]
+    options = {"combine": combine, "memory": (LARGE, 1)}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+@pytest.mark.parametrize("memory_bytes", [1, LARGE])
+@pytest.mark.parametrize("sort_values", [False, True])
+def test_a_key_may_have_very_many_values(path, memory_bytes, sort_values, monkeypatch):
+    monkeypatch.setattr(runs, "FAN_IN", 2)
+    values = [*[5] * 5000, *random.Random(1).sample(range(1 << 30), 25_000)]
+    maps = [[("k", value) for value in values], [("k", 0), ("z", 1), ("a", 2)]]
+    ordering = Ordering(sort_values=sort_values)
+    options = {"partition": lambda *_: 0, "memory": (LARGE, memory_bytes), "ordering": ordering}
+    of_k = sorted([*values, 0]) if sort_values else [*values, 0]
+    is_right = shuffled([path], maps, **options)[0] == repr(
+        [[("a", [2]), ("k", of_k), ("z", [1])], []]
+    )
+    assert is_right
+    assert f"('k', [{sum(values)}, 0])" in shuffled([path], maps, combine=total)[0]
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+@pytest.mark.parametrize(
+    ("maps", "ordering", "message"),
+    [
+        ([[("a", 1), (("b", math.nan), 1)]], PLAIN, "nan can't be a key"),
+        ([[(1, 1), ("a", 1)]], Ordering(sort_key=first_part), "1 and 'a' can't be compared"),
+        ([[(1, 1)], [("a", 1)]], Ordering(sort_key=first_part), "1 and 'a' can't be compared"),
+    ],
+)
+def test_what_has_no_order_is_refused_on_both_paths(path, maps, ordering, message):
+    with pytest.raises(BadPair, match=message):
+        shuffled([path], maps, ordering=ordering, partition=lambda *_: 0)
+
+
+def test_a_users_function_is_called_once_for_a_key_in_each_task():
+    calls = Counter()
+
+    def negative(key):
+        calls[key] += 1
+        return -key
+
+    shuffled(["bytes"], [[(n % 500, n) for n in range(2000)]], ordering=Ordering(sort_key=negative))
+    assert calls == dict.fromkeys(range(500), 2)
+
+
+def test_usual_pairs_stay_bytes():
+    stored = []
+    with on_path("bytes"):
+        collector = Collector(PieceWriter(0, 1, lambda *b: stored.append(b[3])), Partitioning(1))
+        collector.collect([("a", {"x": [1]}), (("b", 2.5, None, b""), date.min), (2**100, 1)])
+        collector.finish()
+    assert [type(unpacked(data)) for data in stored] == [Packed]
+
+
+# Safety ------------------------------------------------------------------------------------------
+
+
+def test_no_reference_and_no_memory_is_leaked():
+    key, value = ("leak", 2**70, "\ud800"), ("text" * 9, 1e9, [b"x"])
+
+    def work():
+        for combine in (None, lambda k, values: [(k, list(values))]):
+            pairs = [(key, value), (str(random.random()), value), (key, key)] * 20
+            ordering = Ordering(is_text, True, first_part)
+            for maps in ([pairs], [[*pairs, (date.min, 1)]]):
+                shuffled(["bytes"], maps, combine=combine, ordering=ordering, memory=(900, 900))
+        shuffled(["bytes"], [[(key, 1e9), (key, 2**40)] * 40], combine=Fold(max))
+        with pytest.raises(ZeroDivisionError):
+            shuffled(["bytes"], [[(key, value)]], ordering=Ordering(sort_key=lambda _: 1 / 0))
+
+    def measured(rounds):
+        for _ in range(rounds):
+            work()
+        gc.collect()
+        return sys.getallocatedblocks(), [sys.getrefcount(one) for one in (key, value, *value)]
+
+    blocks, references = measured(3)
+    blocks_after, references_after = measured(10)
+    assert references_after == references
+    assert blocks_after - blocks < 200  # there were 5,000 pairs
+
+
+@pytest.mark.parametrize("keys", [10, 50_000])
+def test_the_budget_counts_real_bytes(keys):
+    pairs = ((f"key {n % keys}", "x" * (n % 300)) for n in itertools.count())
+    tracemalloc.start()
+    try:
+        buffer = _core.Buffer(PLAIN)
+        buffer.gather(pairs, 4 << 20)
+        allocated, _ = tracemalloc.get_traced_memory()
+        del buffer
+        left, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert 0.9 < allocated / (4 << 20) < 1.3  # an array grows by a quarter
+    assert left < 10_000
+
+
+def test_other_threads_run_and_ctrl_c_works_during_a_long_sort():
+    buffer = _core.Buffer(PLAIN)
+    buffer.gather(((f"{'common' * 20}{n}", 1) for n in range(200_000)), LARGE)
+    begun = threading.Lock()
+    begun.acquire()
+    is_over = []
+
+    def interrupt():
+        with begun:
+            os.kill(os.getpid(), signal.SIGINT)
+
+    thread = threading.Thread(target=interrupt)
+    thread.start()
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            # No Python code runs between these calls, so only the sort can let the thread run.
+            is_over.extend(map(operator.call, [begun.release, buffer.sort]))
+            thread.join()
+    finally:
+        thread.join()
+        signal.signal(signal.SIGINT, before)
+    assert is_over == [None]
+
+
+def test_a_core_that_was_built_from_other_sources_is_not_used(tmp_path):
+    package = Path(shuffle.__file__).parents[2]
+    shutil.copytree(package, tmp_path / "mapreduce", ignore=shutil.ignore_patterns("manual"))
+    environment = {name: text for name, text in os.environ.items() if name != "MAPREDUCE_CORE"}
+
+    def why_missing():
+        program = f"import {core.__name__} as core; print(core.IS_COMPILED, core.WHY_MISSING)"
+        command = [sys.executable, "-c", program]
+        return subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+
+    assert why_missing() == "True \n"
+    with (tmp_path / "mapreduce/data/shuffle/pairs/core/ranks.pxi").open("a") as source:
+        source.write("\n")
+    assert why_missing().startswith("False the compiled core was built from other sources")
