@@ -4,6 +4,9 @@ The copy of books/emma.txt is /uploads/DIGEST/emma.txt, that of the folder books
 /uploads/DIGEST/books. DIGEST is computed from the names and contents of the files. So a copy never
 changes: unchanged files are uploaded once, changed files get a new path, and jobs that run, or run
 again, keep the input that they were given.
+
+Each argument stays one input, and its files keep their names. So the job has the same splits and
+random numbers as with `mapreduce run`.
 """
 
 import functools
@@ -12,6 +15,7 @@ import hashlib
 import itertools
 import os
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -26,7 +30,8 @@ from dynamo.errors import RequestError
 from dynamo.store import Store
 from mapreduce.cluster.records import may_read
 from mapreduce.data.inputs.local_files import LocalSource
-from mapreduce.data.inputs.naming import is_hidden
+from mapreduce.data.inputs.local_walk import real_path
+from mapreduce.data.inputs.naming import is_hidden, split_glob
 from mapreduce.data.inputs.store import paths_of
 from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_url
 from mapreduce.errors import InputMissing
@@ -49,11 +54,14 @@ class Inputs(NamedTuple):
 
 
 class _Group(NamedTuple):
-    """Local files that are copied into one folder: those of the folder `name`, or single files."""
+    """The local files of one input. They are copied into one folder."""
 
     name: str
+    """The name of the local folder; "" for a single file."""
     files: dict[str, Path]
     """The files by their names in the folder, in the order in which a job reads them."""
+    selection: str = ""
+    """What the input names in the folder: a file or a glob; "" for the folder itself."""
 
 
 def find(store: Store, given: Iterable[str]) -> Inputs:
@@ -64,15 +72,18 @@ def find(store: Store, given: Iterable[str]) -> Inputs:
     digests = _digests(versions)
     paths: list[str] = []
     copies: dict[str, Copy] = {}
+    equals: Counter[str] = Counter()
     for one in found:
         if isinstance(one, str):
             paths.append(one)
             continue
-        folder = _copy_of(one, digests)
+        first = _copy_of(one, digests)
+        folder = _copy_of(one, digests, equals[first])
+        equals[first] += 1
         for name, file in one.files.items():
             path = f"{folder}/{name}"
             copies[path] = Copy(file, path, versions[file][0], versions[file])
-        paths.append(folder if one.name or len(one.files) > 1 else path)
+        paths.append(f"{folder}/{one.selection}" if one.selection else folder)
     return Inputs(tuple(paths), tuple(copies.values()))
 
 
@@ -146,16 +157,15 @@ def _found(store: Store, given: Iterable[str]) -> list[str | _Group]:
     """The inputs in their order: paths for the cluster, and groups of local files."""
     has_files = functools.cache(lambda prefix: any(store.list(prefix)))
     found: list[str | _Group] = []
+    seen: set[str] = set()
     for text in given:
         if not _is_local(
             text, lambda text: has_files(_literal_folder(text)) and _is_in(store, text)
         ):
             found.append(text)
-        elif Path(text).is_dir():
-            found.append(_folder(Path(text)))
-        else:
-            for file in _local_files(text):
-                _add(file, found)
+        elif (group := _group(text, seen)).files:
+            found.append(group)
+            seen.update(map(real_path, group.files.values()))
     return found
 
 
@@ -196,27 +206,16 @@ def _is_in(store: Store, path: str) -> bool:
         return False
 
 
-def _local_files(given: str) -> list[Path]:
-    """The files that a job reads if its input is this file, folder or glob."""
-    return [Path(file.path) for file in LocalSource().find(given, 1)]
-
-
-def _folder(path: Path) -> _Group:
-    name = Path(os.path.abspath(path)).name  # noqa: PTH100  # a link keeps its own name
-    files = {file.relative_to(path).as_posix(): file for file in _local_files(str(path))}
-    return _Group(name, files)
-
-
-def _add(file: Path, found: "list[str | _Group]") -> None:
-    """Add a single file: to the files before it, if a job reads them in this order in a folder too.
-    So the files of a shell's glob are one input, and many small ones share a map task."""
-    last = found[-1] if found else ""
-    if isinstance(last, _Group) and not last.name:
-        before = next(reversed(last.files))
-        if before < file.name and not is_hidden(before) and not is_hidden(file.name):
-            last.files[file.name] = file
-            return
-    found.append(_Group("", {file.name: file}))
+def _group(given: str, seen: set[str]) -> _Group:
+    """The files that a job reads if its input is this file, folder or glob, without those that it
+    has `seen` in earlier inputs."""
+    found = LocalSource().find(given, 1)
+    files = {file.name: Path(file.path) for file in found if file.real_path not in seen}
+    if Path(given).is_file():
+        return _Group("", files, Path(given).name)
+    folder, pattern = split_glob(given, os.path.lexists)
+    name = Path(os.path.abspath(folder)).name  # noqa: PTH100  # a link keeps its own name
+    return _Group(name, files, pattern if any(map(is_hidden, files)) else "")
 
 
 def _version(file: Path) -> tuple[int, int]:
@@ -227,10 +226,11 @@ def _version(file: Path) -> tuple[int, int]:
 # The names of copies -----------------------------------------------------------------------------
 
 
-def _copy_of(group: _Group, digests: Mapping[Path, str]) -> str:
-    """The folder in the store for the copies of a group. It holds no other group."""
+def _copy_of(group: _Group, digests: Mapping[Path, str], equals: int = 0) -> str:
+    """The folder in the store for the copies of a group. It holds no other group. `equals` counts
+    the earlier groups with the same names and contents: a job would read a shared copy once."""
     lines = [group.name, *(f"{digests[file]} {name}" for name, file in group.files.items())]
-    listing = "\0".join(lines)
+    listing = "\0".join(lines) + "\0" * equals
     digest = hashlib.sha256(os.fsencode(listing)).hexdigest()[:DIGEST_DIGITS]
     return f"{FOLDER}/{digest}/{group.name}".rstrip("/")
 

@@ -8,9 +8,8 @@ time:
 - `KEYS` sampled keys for each partition. The random error of a partition's size is then
   1 / sqrt(500), 4.5%, and that of the largest of 200 partitions 13%.
 - At least `PLACES` sampled places for each partition. In sorted input, the distance between places
-  limits the precision of split points. Local files and files in the store get four times as many,
-  because a place there costs only a read of 64 KiB, and each part of the input may be sorted on its
-  own. At a URL each place costs a request.
+  limits the precision of split points. If there is room, there are four times as many, because each
+  part of the input may be sorted on its own.
 - Files that can't be read from the middle (compressed files, CSV with quotes) are read to the end,
   because their first records say nothing about the last ones. That takes up to a fifth of the time
   of the step.
@@ -34,14 +33,15 @@ from mapreduce.data.slices import Slice, Split
 SPLITS = 64
 PLACES = 12
 KEYS = 500
-NEAR, FAR = (4, 64 << 10), (1, 3 << 19)
-"""For cheap and for expensive reads: the factor for the number of places, and the minimum distance
-between them in bytes."""
+MORE_PLACES = 4
+LEAST_APART_BYTES = 64 << 10
+REQUEST_BYTES = 3 << 19
+"""A request to a URL takes about as long as the transfer of so many bytes."""
 LEAST_PLACES = 4
 """The minimum number of places in a split, unless it is too small for them."""
-PLACE_BYTES = 8 << 10
-PART = 64
-"""The size of a place is 1/64 of the distance to the next, at least 8 KiB."""
+PLACE_BYTES = 32 << 10
+PART = 16
+"""The size of a place is 1/16 of the distance to the next, at least 32 KiB."""
 NUMBER_BYTES = 100
 """A number of a range counts as a record of this size."""
 
@@ -75,10 +75,8 @@ def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
     """The places to read in a sampled split, spread over all its bytes. Returns the split itself if
     it must be read completely. `number` is the number of the split. Places are `times` as large as
     usual."""
-    is_near = all(part.source in ("local", "store") for part in split.slices)
-    times, least_apart = NEAR if is_near else FAR
     needed = math.ceil(PLACES * partitions * split.share)
-    count = min(max(times * needed, LEAST_PLACES), split.size_bytes // least_apart)
+    count = min(max(MORE_PLACES * needed, LEAST_PLACES), split.size_bytes // LEAST_APART_BYTES)
     if count < needed or not all(part.splittable for part in split.slices):
         return split
     apart = split.size_bytes // count
@@ -90,6 +88,13 @@ def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
     starts = (at * apart + random.randrange(apart - size) for at in range(count))
     sampled = (_between(split.slices, start, start + size) for start in starts)
     return msgspec.structs.replace(split, slices=tuple(chain.from_iterable(sampled)))
+
+
+def is_fetched_whole(split: Split, sampled: Split) -> bool:
+    """True if it is cheaper to fetch all of a split than each of its `sampled` places."""
+    source = split.slices[0].source
+    is_dense = len(sampled.slices) * REQUEST_BYTES > split.size_bytes
+    return source == "store" or (source == "url" and is_dense)
 
 
 def _between(slices: Sequence[Slice], start: int, stop: int) -> Iterator[Slice]:

@@ -3,6 +3,7 @@
 Plain data that is sent between processes. Formats and sources both import this module.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Literal, Protocol
 
@@ -11,6 +12,9 @@ import msgspec
 Source = Literal["store", "local", "url", "key", "range"]
 """The kind of a slice: a part of a file in the store, of a local file or of an fsspec URL, a plain
 key of the store, or a range of numbers."""
+
+NEARLY = 0.8
+"""A node with this fraction of the best node's bytes is as good a place for a task."""
 
 
 class InputSpec(msgspec.Struct, frozen=True):
@@ -27,8 +31,8 @@ class InputSpec(msgspec.Struct, frozen=True):
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):
-    """The bytes from `start` up to `stop` of one input file, stored on the nodes `nodes`. For a
-    range of numbers, the numbers from `start` up to `stop`.
+    """The bytes from `start` up to `stop` of one input file, most of them on the nodes `nodes`.
+    For a range of numbers, the numbers from `start` up to `stop`.
 
     A record belongs to the slice in which it begins. `starts_record` is False if the slice may
     begin inside a line, which then belongs to the slice before; it applies to formats with lines
@@ -65,6 +69,9 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
     slices: tuple[Slice, ...]
     share: float = 0
     """For a sampled split, the fraction of the whole input that it represents, up to 1."""
+    name: str = ""
+    """Where the split begins, without the input's folder: unique in its step, and the same wherever
+    the input is. The task's random numbers follow from it. Older plans have none."""
 
     @property
     def size_bytes(self) -> int:
@@ -72,11 +79,15 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The store nodes that have every slice of the split, in the order of the first slice."""
-        if not self.slices:
-            return ()
-        common = set(self.slices[0].nodes).intersection(*(part.nodes for part in self.slices[1:]))
-        return tuple(node for node in self.slices[0].nodes if node in common)
+        """The store nodes that have most of the split, or nearly as much; the best first."""
+        if len(self.slices) == 1:
+            return self.slices[0].nodes
+        held: Counter[str] = Counter()
+        for part in self.slices:
+            for node in part.nodes:
+                held[node] += part.size_bytes
+        most = max(held.values(), default=0)
+        return tuple(node for node, size in held.most_common() if size >= NEARLY * most)
 
 
 class Reader(Protocol):

@@ -61,8 +61,8 @@ class KeySource:
                 value = _only_value(key, reading)
                 if value is not None:  # otherwise the key was deleted after the listing
                     largest = max(largest, len(value))
-                    extent = Extent(0, len(value), True, self._store.locate(key))
-                    yield InputFile(key, _version(value), (extent,) if value else ())
+                    extent = Extent(0, len(value), self._store.locate(key))
+                    yield InputFile(key, key, _version(value), (extent,) if value else ())
             window = list(islice(rest, max(1, min(WINDOW_KEYS, WINDOW_BYTES // largest))))
 
     def _fetched(self, window: Sequence[Slice]) -> Iterator[tuple[str, bytes]]:

@@ -21,8 +21,10 @@ class LocalSource:
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
         literal, pattern = split_glob(path, os.path.lexists)
         root = Path(literal or ("/" if path.startswith("/") else "."))
-        is_file = not pattern and root.is_file()
-        return map(_input_file, [root] if is_file else files_below(path, root, pattern))
+        if not pattern and root.is_file():
+            return [_input_file(root, root.name)]
+        below = files_below(path, root, pattern)
+        return (_input_file(file, "/".join(file.parts[len(root.parts) :])) for file in below)
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         for part in slices:
@@ -67,10 +69,10 @@ class _PlannedFile(io.FileIO):
         check_version(self._part, _version(os.fstat(self.fileno())))
 
 
-def _input_file(path: Path) -> InputFile:
+def _input_file(path: Path, name: str) -> InputFile:
     status = path.stat()
     extents = (Extent(0, status.st_size),) if status.st_size else ()
-    return InputFile(str(path), _version(status), extents, real_path=real_path(path))
+    return InputFile(str(path), name, _version(status), extents, real_path=real_path(path))
 
 
 def _version(status: os.stat_result) -> str:

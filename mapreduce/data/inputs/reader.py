@@ -10,7 +10,7 @@ from mapreduce.data.codecs import Archive, archive_of, codec_of, decompress, dec
 from mapreduce.data.formats import ReadFormat
 from mapreduce.data.formats.ranges import BlocksReader
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
-from mapreduce.data.inputs.sources import InputSource
+from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice, Source
 from mapreduce.errors import BadRecord
@@ -121,9 +121,29 @@ class AnyReader:
         return iter(()) if start else decompress(codec, self._read(part, 0, part.stop), part.path)
 
     def _read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        for block in self._sources[part.source].read(part, start, stop):
+        for block in _even_blocks(self._sources[part.source].read(part, start, stop)):
             self.read_bytes += len(block)
             yield block
+
+
+def _even_blocks(blocks: Iterable[bytes]) -> Iterator[bytes]:
+    """The same bytes in blocks of `BLOCK_BYTES`. Blocks become the batches of `map_batch` and
+    `map_table`, so they must not depend on how a source has stored a file."""
+    held: list[memoryview] = []
+    missing = BLOCK_BYTES
+    for block in blocks:
+        if not held and len(block) == BLOCK_BYTES:
+            yield block
+            continue
+        rest = memoryview(block)
+        while len(rest) >= missing:
+            yield b"".join([*held, rest[:missing]])
+            held, rest, missing = [], rest[missing:], BLOCK_BYTES
+        if rest:
+            held.append(rest)
+            missing -= len(rest)
+    if held:
+        yield b"".join(held)
 
 
 class Fetched:

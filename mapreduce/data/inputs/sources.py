@@ -1,6 +1,8 @@
 """The interface of input sources: each finds and reads the files of one kind of location."""
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
+from operator import attrgetter
 from typing import NamedTuple, Protocol
 
 from mapreduce.data.slices import Slice
@@ -12,11 +14,10 @@ SPLITS_LIMIT = 100_000
 
 
 class Extent(NamedTuple):
-    """A range of a file that is stored on the same nodes. `starts_record` is as in `Slice`."""
+    """A range of a file that is stored on the same nodes."""
 
     start: int
     stop: int
-    starts_record: bool = True
     nodes: tuple[str, ...] = ()
 
 
@@ -27,6 +28,9 @@ class InputFile(NamedTuple):
     """
 
     path: str
+    name: str
+    """The path below the folder that the input names, or else the file's own name. Unlike `path`,
+    it is the same for a copy of the input in another place."""
     version: str
     extents: tuple[Extent, ...]
     in_ranges: bool = True
@@ -36,6 +40,17 @@ class InputFile(NamedTuple):
     @property
     def size_bytes(self) -> int:
         return self.extents[-1].stop if self.extents else 0
+
+    def nodes_between(self, start: int, stop: int) -> tuple[str, ...]:
+        """The nodes of the extent that has the largest part of this range."""
+        first = bisect_right(self.extents, start, key=attrgetter("stop"))
+        end = bisect_left(self.extents, stop, key=attrgetter("start"))
+        largest = max(
+            self.extents[first:end],
+            key=lambda extent: min(stop, extent.stop) - max(start, extent.start),
+            default=None,
+        )
+        return largest.nodes if largest else ()
 
 
 class InputSource(Protocol):

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Reading, Store
+from mapreduce.data.formats.ranges import READ_ON_BYTES
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
 from mapreduce.data.locations import is_open_file
@@ -19,6 +20,8 @@ class StoreSource:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._manifests: dict[str, files.Manifest] = {}
+        self._ahead: tuple[str, int, bytes] = "", 0, b""
+        """The path, position and bytes of what follows the slice that was read last."""
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
         if is_open_file(path):
@@ -28,11 +31,11 @@ class StoreSource:
             )
         if path != "/":
             files.check_path(path.rstrip("/"))
-        exact, names = _found(self._store, path)
+        folder, exact, names = _found(self._store, path)
         manifests = {name: files.manifests_in(name, reading)[0] for name, reading in exact.items()}
         if names:
             manifests |= files.stat_many(self._store, names)
-        return (self._input_file(name, manifest) for name, manifest in manifests.items())
+        return (self._input_file(folder, *file) for file in manifests.items())
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         try:
@@ -45,21 +48,37 @@ class StoreSource:
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         try:
-            yield from files.read_range(self._store, self._manifests[part.path], start, stop)
+            yield from filter(None, self._read(part, start, stop))
         except DynamoError:
             self.prepare([part])  # chunks never change, but those of a replaced file are deleted
             raise
 
-    def _input_file(self, path: str, manifest: files.Manifest) -> InputFile:
-        return InputFile(path, _version(manifest), tuple(self._extents(manifest)))
+    def _read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        """Formats read on after a slice, to the end of its last record. These bytes are mostly in
+        the chunk that was just fetched, so they are kept."""
+        path, position, ahead = self._ahead
+        if (path, position) == (part.path, start) and stop <= start + READ_ON_BYTES:
+            yield ahead[: stop - start]
+            return
+        manifest = self._manifests[part.path]
+        reads_on = part.splittable and start < stop == part.stop
+        left, ahead = stop - start, b""
+        for block in files.read_range(
+            self._store, manifest, start, stop + reads_on * READ_ON_BYTES
+        ):
+            wanted, ahead = block[:left], ahead + block[left:]
+            left -= len(wanted)
+            yield wanted
+        if reads_on:
+            self._ahead = part.path, stop, ahead
 
-    def _extents(self, manifest: files.Manifest) -> Iterator[Extent]:
-        starts_record = True
-        for extent in manifest.extents:
-            nodes = self._store.locate(extent.chunk_key(0))
-            stop = extent.offset + extent.size_bytes
-            yield Extent(extent.offset, stop, starts_record, nodes)
-            starts_record = extent.ends_record
+    def _input_file(self, folder: str, path: str, manifest: files.Manifest) -> InputFile:
+        name = path.rpartition("/")[2] if path == folder else path.removeprefix(folder + "/")
+        extents = (
+            Extent(one.offset, one.offset + one.size_bytes, self._store.locate(one.chunk_key(0)))
+            for one in manifest.extents
+        )
+        return InputFile(path, name, _version(manifest), tuple(extents))
 
 
 def _version(manifest: files.Manifest) -> str:
@@ -78,12 +97,13 @@ def paths_of(store: Store, path: str) -> list[str]:
     >>> paths_of(store, "/logs/*/1.txt")
     ['/logs/june/1.txt', '/logs/may/1.txt']
     """
-    exact, names = _found(store, path)
+    _, exact, names = _found(store, path)
     return [*exact, *names]
 
 
-def _found(store: Store, path: str) -> tuple[dict[str, Reading], list[str]]:
-    """The file at `path`, if any, and the others that an input names. Raises `InputMissing`."""
+def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str]]:
+    """The path without its glob, the file at that path, if any, and the other files that an input
+    names. Raises `InputMissing`."""
 
     def exists(name: str) -> bool:
         return bool(store.get(name).values) or any(store.list(name + "/"))
@@ -99,6 +119,6 @@ def _found(store: Store, path: str) -> tuple[dict[str, Reading], list[str]]:
     in_parallel(look, lambda: names.extend(store.list(folder + "/")))
     names = [name.removeprefix(folder + "/") for name in names]
     if exact and not names:
-        return exact, []
+        return folder, exact, []
     remedy = "`dynamo ls /` lists the files in the store"
-    return exact, [f"{folder}/{name}" for name in select(path, names, pattern, remedy)]
+    return folder, exact, [f"{folder}/{name}" for name in select(path, names, pattern, remedy)]

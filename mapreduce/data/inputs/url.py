@@ -1,7 +1,8 @@
 """Input from fsspec URLs: files, folders and globs of remote file systems."""
 
+import functools
 import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote
@@ -19,6 +20,9 @@ from mapreduce.errors import InputMissing, JobError
 
 RANGE_BYTES = 4 << 20
 """The size of each read."""
+
+Infos = dict[str, tuple[str, dict[str, Any]]]
+"""`InputFile.name` -> the path in the file system, and fsspec's info."""
 
 
 class File(NamedTuple):
@@ -51,12 +55,15 @@ class UrlSource:
             except FileNotFoundError as error:
                 reason = error.__cause__ or f"there is nothing at {error.filename or error}"
                 raise InputMissing(path, str(reason)) from error
-        return (
-            _input_file(
-                remote.url_of(path, name), File(fs, name, info.get("size")), info, split_bytes
-            )
-            for name, info in infos.items()
-        )
+        # Each web server decides for each file; other file systems are asked once.
+        any_serves = functools.cache(lambda: _serves_ranges(_largest(fs, infos)))
+
+        def in_ranges(file: File) -> bool:
+            if remote.is_http(fs):
+                return (file.size_bytes or 0) > split_bytes and _serves_ranges(file)
+            return not remote.is_archive(fs) and any_serves()
+
+        return (_input_file(path, fs, name, *found, in_ranges) for name, found in infos.items())
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         self._files, self._versions = {}, {}
@@ -156,7 +163,7 @@ def _gone(part: Slice, error: FileNotFoundError) -> JobError:
     return JobError(f"{part.path!r} can't be read: {reason}")
 
 
-def _local_infos(fs: FileSystem, inside: str, url: str) -> dict[str, dict[str, Any]]:
+def _local_infos(fs: FileSystem, inside: str, url: str) -> Infos:
     """Like `_infos`. The path may also be percent-encoded, as in a URL."""
     try:
         return _infos(fs, inside, url)
@@ -166,18 +173,19 @@ def _local_infos(fs: FileSystem, inside: str, url: str) -> dict[str, dict[str, A
         return _infos(fs, unquote(inside), url)
 
 
-def _infos(fs: FileSystem, inside: str, url: str) -> dict[str, dict[str, Any]]:
-    """The files that an input names: path -> fsspec's info. `inside` is the URL's path in `fs`."""
+def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
+    """The files that an input names. `inside` is the URL's path in `fs`."""
     is_http = remote.is_http(fs)  # there ? begins a query
     folder, pattern = split_glob(inside, fs.exists, "*[" if is_http else WILDCARDS)
     if not pattern and not links(url)[0].endswith("/"):
         info = fs.info(inside)
         redirects_to_folder = is_http and info.get("url", "").endswith("/")
         if info["type"] != "directory" and not redirects_to_folder:
-            return {inside: info}
+            return {_name_below(inside.rpartition("/")[0], inside): (inside, info)}
     if remote.is_local(fs):  # fsspec follows no links
-        paths = map(str, files_below(url, Path(folder or "/"), pattern))
-        return {path: fs.info(path) for path in paths}
+        root = Path(folder or "/")
+        paths = map(str, files_below(url, root, pattern))
+        return {_name_below(str(root), path): (path, fs.info(path)) for path in paths}
     below = _files_below(fs, folder, pattern)
     if below and all(path.endswith("/") for path in below):
         return {}  # object stores represent an empty folder in this way
@@ -190,8 +198,8 @@ def _infos(fs: FileSystem, inside: str, url: str) -> dict[str, dict[str, Any]]:
         by_name = {name: file for name, file in by_name.items() if "/?" not in f"/{name}"}
     names = select(url, by_name, unquote(pattern) if is_http else pattern)
     return {  # a listing of a web server has no sizes
-        path: info if info.get("size") is not None else fs.info(path)
-        for path, info in map(by_name.__getitem__, names)
+        name: (path, info if info.get("size") is not None else fs.info(path))
+        for name, (path, info) in zip(names, map(by_name.__getitem__, names))
     }
 
 
@@ -223,18 +231,29 @@ def _name_below(folder: str, path: str) -> str:
     return "/".join(unquote(part) for part in name.split("/") if part != ".")
 
 
-def _input_file(url: str, file: File, info: dict[str, Any], split_bytes: int) -> InputFile:
-    version = remote.version_of(info)
+def _largest(fs: FileSystem, infos: Infos) -> File:
+    files = (File(fs, path, info.get("size")) for path, info in infos.values())
+    return max(files, key=lambda file: file.size_bytes or 0)
+
+
+def _input_file(
+    given: str,
+    fs: FileSystem,
+    name: str,
+    path: str,
+    info: dict[str, Any],
+    in_ranges: Callable[[File], bool],
+) -> InputFile:
+    """A file of the input `given`."""
+    url, version = remote.url_of(given, path), remote.version_of(info)
+    file = File(fs, path, info.get("size"))
     if file.size_bytes is None:
         # The length is unknown until the file is read. Any extent marks it as not empty.
-        return InputFile(url, version, (Extent(0, 1),), in_ranges=False)
+        return InputFile(url, name, version, (Extent(0, 1),), in_ranges=False)
     if not file.size_bytes:
-        return InputFile(url, version, ())
-    in_ranges = (
-        file.size_bytes > split_bytes and not remote.is_archive(file.fs) and _serves_ranges(file)
-    )
-    real = real_path(Path(file.path)) if remote.is_local(file.fs) else ""
-    return InputFile(url, version, (Extent(0, file.size_bytes),), in_ranges, real)
+        return InputFile(url, name, version, ())
+    real = real_path(Path(path)) if remote.is_local(fs) else ""
+    return InputFile(url, name, version, (Extent(0, file.size_bytes),), in_ranges(file), real)
 
 
 def _can_resume(file: File) -> bool:

@@ -19,6 +19,7 @@ from dynamo.cli.options import open_master
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from dynamo.store import MemoryStore
+from mapreduce.data import inputs
 from mapreduce.data.inputs.store import paths_of
 from tests.cli.conftest import Call, done, failed
 from tests.cli.jobs.test_jobs import SLOW
@@ -217,22 +218,52 @@ def test_a_path_that_is_here_and_in_the_store_is_refused(
 
 
 def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Files in the order of their names become one input, so that small ones share map tasks."""
+    """Each argument stays one input, and a file that is named twice is read once."""
     monkeypatch.chdir(tmp_path)
     for folder in ("x", "y"):
         Path(folder).mkdir()
         for name in ("a", "b", "_c"):
             Path(folder, name).write_text(f"{folder}{name}\n")
     store = MemoryStore()
-    found = input_copies.find(store, ["x/a", "x/b", "keys:k", "x/b", "y/a", "y/b", "x/_c", "y"])
+    found = input_copies.find(store, ["x/a", "x/b", "keys:k", "x/b", "y/a", "x/_c", "y"])
     input_copies.upload(store, found.copies)
     assert [path if path == "keys:k" else words(store, path) for path in found.paths] == [
-        "xa xb", "keys:k", "xb", "ya yb", "x_c", "ya yb",
+        "xa", "xb", "keys:k", "ya", "x_c", "yb",
     ]  # fmt: skip
     assert found.paths[-1].endswith("/y")
-    assert input_copies.find(store, ["x/a", "x/b"]).paths == found.paths[:1]
+    assert input_copies.find(store, ["x/a", "x/b"]).paths == found.paths[:2]
     Path("x", "b").write_text("new")  # of the same size
-    assert input_copies.find(store, ["x/a", "x/b"]).paths != found.paths[:1]
+    assert input_copies.find(store, ["x/a", "x/b"]).paths != found.paths[:2]
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        ["x"],
+        ["x/a"],
+        ["x/a", "x/b", "y/a"],
+        ["*/a"],
+        ["**"],
+        ["./x/*"],
+        ["?/_*"],
+        ["x/b", "x", "y"],
+    ],
+)
+def test_copies_have_the_splits_of_the_local_files(tmp_path, monkeypatch, given):
+    monkeypatch.chdir(tmp_path)
+    for folder in ("x", "y"):
+        Path(folder).mkdir()
+        for name in ("a", "b", "_c"):
+            Path(folder, name).write_text("the same in all files\n")
+    store = MemoryStore()
+    found = input_copies.find(store, given)
+    input_copies.upload(store, found.copies)
+
+    def planned(kind, paths):
+        splits = inputs.plan(kind, list(map(inputs.InputSpec, paths)), store, split_bytes=None)
+        return [(split.name, split.size_bytes) for split in splits]
+
+    assert planned("store", found.paths) == planned("local", given)
 
 
 def words(store: MemoryStore, path: str) -> str:

@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from mapreduce.data.sampling import PLACES, chosen, places
+from mapreduce.data.sampling import PLACES, chosen, is_fetched_whole, places
 from mapreduce.data.slices import Slice, Source, Split
 
 MIB = 1 << 20
@@ -61,12 +61,18 @@ def test_places_are_spread_over_all_bytes_and_are_few_of_them(source: Source) ->
     [
         split(16 * MIB, splittable=False),
         split(100_000),
-        split(16 * MIB, source="url"),  # as it would be a request for each MiB
         Split((Slice("range:9", 0, 9, source="range"),), 1),
     ],
 )
 def test_what_has_no_places_or_too_few_is_read_whole(whole: Split) -> None:
     assert places(whole, 4, 0) is whole
+
+
+def test_dense_places_at_a_url_are_fetched_together_and_sparse_ones_alone() -> None:
+    remote = split(16 * MIB, source="url")
+    assert is_fetched_whole(remote, places(remote, 4, 0))  # else several requests for each MiB
+    one_of_many = Split(remote.slices, share=1 / 64)
+    assert not is_fetched_whole(one_of_many, places(one_of_many, 4, 0))
 
 
 def test_a_place_goes_on_in_the_next_file() -> None:

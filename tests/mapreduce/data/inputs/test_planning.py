@@ -1,9 +1,10 @@
-"""Inputs are checked, cut where it is allowed, and grouped by the nodes that hold them."""
+"""Inputs are checked, cut where it is allowed, and combined."""
 
 import gzip
 import io
 import os
 from collections.abc import Sequence
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -60,7 +61,9 @@ def test_small_files_are_read_together(tmp_path: Path) -> None:
     for number in range(10):
         (tmp_path / f"{number}.txt").write_bytes(b"x" * 3)
     splits = plan("local", [str(tmp_path)], MemoryStore(), split_bytes=10)
-    assert [len(split.slices) for split in splits] == [3, 3, 3, 1]
+    counts = [len(split.slices) for split in splits]
+    assert (sum(counts), max(counts)) == (10, 3)
+    assert min(map(sum, pairwise(counts))) > 3  # no neighbours would fit together
 
 
 def test_folders_and_globs_name_each_file_once_without_the_marks_of_jobs(tmp_path: Path) -> None:
@@ -82,20 +85,14 @@ def test_a_missing_local_input_is_an_error(tmp_path: Path, missing: str) -> None
         plan("local", named, MemoryStore(), split_bytes=10)
 
 
-def test_a_file_in_the_store_is_cut_at_its_extents_with_their_nodes() -> None:
+def test_the_splits_of_a_large_file_have_the_nodes_of_its_extents() -> None:
     store = SpreadStore()
     line = b"y" * 99 + b"\n"
     put(store, "/big", line * 400_000)
     splits = plan("store", ["/big"], store, split_bytes=16 << 20)
-    manifest = files.stat(store, "/big")
-    assert covered(splits, "/big") == [
-        (e.offset, e.offset + e.size_bytes) for e in manifest.extents
-    ]
-    for split in splits:
-        [part] = split.slices
-        extent = next(e for e in manifest.extents if e.offset == part.start)
-        assert split.nodes == store.locate(extent.chunk_key(0))
-        assert part.starts_record
+    assert covered(splits, "/big") == list(pairwise([0, 16 << 20, 32 << 20, 40_000_000]))
+    extents = files.stat(store, "/big").extents
+    assert [split.nodes for split in splits] == [store.locate(e.chunk_key(0)) for e in extents]
 
 
 def test_an_extent_without_a_newline_says_that_the_next_may_begin_inside_a_record() -> None:
@@ -230,7 +227,7 @@ def test_a_rest_below_the_least_size_joins_what_is_before_it(tmp_path: Path) -> 
     for name in "bcdefgh":
         (tmp_path / name).write_bytes(b"x" * 400)
     splits = plan("local", [str(tmp_path / "[b-h]")], MemoryStore(), **sizes)
-    assert [split.size_bytes for split in splits] == [800, 800, 1200]
+    assert sorted(split.size_bytes for split in splits) == [800, 800, 1200]
 
 
 class RoundStore(MemoryStore):
@@ -239,28 +236,6 @@ class RoundStore(MemoryStore):
     def locate(self, key: str, *, n: int | None = None) -> tuple[str, ...]:
         self.turn = getattr(self, "turn", 0) + 1
         return (f"n{self.turn % 3}",)
-
-
-@pytest.mark.parametrize(
-    ("least_split_bytes", "sizes"),
-    [(0, [100, 100, 100, 100]), (101, [200, 200]), (201, [400]), (999, [400])],
-)
-def test_what_is_too_little_on_its_node_is_gathered_from_several(
-    least_split_bytes: int, sizes: list[int]
-) -> None:
-    store = RoundStore()
-    for name in "abcd":
-        put(store, f"/{name}", b"x\n" * 50)
-    splits = plan("store", ["/"], store, split_bytes=1000, least_split_bytes=least_split_bytes)
-    assert [split.size_bytes for split in splits] == sizes
-
-
-def test_too_little_of_the_last_node_joins_what_is_enough() -> None:
-    store = RoundStore()
-    for name, count in (("a", 100), ("b", 100), ("c", 10)):
-        put(store, f"/{name}", b"x\n" * count)
-    splits = plan("store", ["/"], store, split_bytes=1000, least_split_bytes=100)
-    assert [split.size_bytes for split in splits] == [200, 220]
 
 
 def test_a_split_belongs_to_one_input_and_inputs_keep_their_order(tmp_path: Path) -> None:
@@ -290,12 +265,12 @@ def test_no_file_overtakes_another(split_bytes: int, store_class: type[MemorySto
     assert read == sorted(files.paths_under(store, "/books"))
 
 
-def test_far_files_are_read_together_while_they_are_little() -> None:
-    store = RoundStore()
-    for number in range(30):
-        put(store, f"/books/{number:02d}", b"x\n" * 50)
-    splits = plan("store", ["/books"], store, split_bytes=8000)
-    assert {split.size_bytes for split in splits} == {500}
+def test_combined_files_are_read_where_most_of_their_bytes_are() -> None:
+    store = SizedStore()
+    for key, size_bytes in {"k1a": 10, "k2b": 45, "k3c": 50, "k4b": 10, "k5d": 30}.items():
+        store.put(key, b"x" * size_bytes)
+    [split] = plan("store", ["keys:k"], store, split_bytes=8000)
+    assert split.nodes == ("b", "c")
 
 
 @pytest.mark.parametrize(
@@ -366,7 +341,7 @@ def test_splits_cover_every_byte_once_and_keep_to_their_sizes(
         borders = covered(splits, f"k{number:02d}{node}")
         assert [start for start, _ in borders] == [0, *(stop for _, stop in borders[:-1])]
         assert borders[-1][1] == size_bytes
-    # A rest may join a slice, the last ones of a node a split, and those of the last node one more.
+    # A rest may join a slice, and a small neighbour may join it on each side.
     assert max(split.size_bytes for split in splits) <= split_bytes + 3 * least_split_bytes
     assert len(splits) == 1 or min(split.size_bytes for split in splits) >= least_split_bytes
 

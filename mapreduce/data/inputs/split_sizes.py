@@ -1,0 +1,124 @@
+"""Decides where one split ends and the next begins, from the names and sizes of files alone.
+
+A map task's borders show in results: in its random numbers, in `setup` and `cleanup`, in sums of
+floats. So they must not depend on replicas, slots or folders. They should also stay when a file is
+added. Filling one split after the other would move all borders behind the new file. Instead each
+possible border has a hash of its place, and borders are removed in the order of these hashes, so a
+change rarely reaches beyond its neighbours.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterator, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+MOST_BYTES = 16 << 20
+"""The largest default size. It is that of an extent in the store, which is on the same nodes."""
+SMALL_BYTES = 128 << 10
+"""By default an input of this size is one task: sharing it would cost about as much as it saves."""
+SPLITS = 24
+"""By default an input between these sizes gets about this many splits."""
+FREE_BYTES = 2 << 20
+"""So much input does not make splits larger. In a small input, each new file would do so."""
+ALONE = 4
+"""By default two neighbours stay apart if each fills 1/4 of a split: together they would rarely be
+on one node."""
+
+
+class Sizes(NamedTuple):
+    """The limits for the splits of one step."""
+
+    split_bytes: int
+    least_bytes: int = 0
+    input_bytes: int | None = None
+    """The size of all input, if the job leaves the size of splits open. Then they may be smaller
+    than `split_bytes`."""
+
+    def limit(self, rank: float) -> float:
+        """The size above which the border of this rank is needed. It differs between borders, so
+        that they disappear one by one while the input grows, and not all at once."""
+        if self.input_bytes is None:
+            return self.split_bytes
+        wanted = (self.input_bytes - FREE_BYTES) / SPLITS * (2 - rank)
+        return min(self.split_bytes, max(wanted, SMALL_BYTES, self.least_bytes))
+
+
+def rank_of(name: str, position: int) -> float:
+    """A number from 0 to 1 for a place in a file, the same in every process."""
+    place = f"{name} {position}".encode(errors="surrogatepass")
+    return int.from_bytes(hashlib.blake2b(place, digest_size=6).digest()) / (1 << 48)
+
+
+def cut(name: str, size_bytes: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
+    """The start and stop of each range of a file. A rest below `least_bytes` joins the last one.
+
+    >>> list(cut("a.txt", 25, Sizes(10))), list(cut("a.txt", 25, Sizes(10, least_bytes=6)))
+    ([(0, 10), (10, 20), (20, 25)], [(0, 10), (10, 25)])
+    """
+    last_start = size_bytes - max(1, sizes.least_bytes)
+    starts = range(sizes.split_bytes, last_start + 1, sizes.split_bytes)
+    for start, stop in pairwise([0, *starts, size_bytes]):
+        is_open = sizes.input_bytes is not None
+        yield from _halved(name, start, stop, sizes) if is_open else [(start, stop)]
+
+
+def _halved(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
+    """Cut near the middle, at a multiple of a power of two: such a place stays while the file grows
+    a little, and is near the end of a chunk in the store."""
+    step = 1 << ((stop - start) // 4).bit_length()
+    middle = ((start + stop + step) // 2) // step * step
+    if stop - start <= SMALL_BYTES or stop - start <= sizes.limit(rank_of(name, middle)):
+        yield start, stop
+    else:
+        yield from _halved(name, start, middle, sizes)
+        yield from _halved(name, middle, stop, sizes)
+
+
+def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> list[range]:
+    """Group adjacent slices into splits. `ranks` are those of the places where the slices begin.
+
+    A split exceeds `split_bytes` only to take in neighbours of less than `least_bytes`.
+
+    >>> combine([4, 4, 4, 4], [0.5, 0.7, 0.1, 0.9], Sizes(10))
+    [range(0, 1), range(1, 3), range(3, 4)]
+    """
+
+    def fit(left: int, right: int, rank: float) -> bool:
+        limit = sizes.limit(rank)
+        may_join = sizes.input_bytes is None or min(left, right) * ALONE <= limit
+        return left + right <= limit and (may_join or left + right <= SMALL_BYTES)
+
+    groups = _Groups(size_bytes, ranks)
+    groups.join(fit)
+    if sizes.least_bytes:  # small ones join each other first, or one split might take in all
+        groups.join(lambda left, right, _: max(left, right) < sizes.least_bytes)
+        groups.join(lambda left, right, _: min(left, right) < sizes.least_bytes)
+    return groups.ranges()
+
+
+class _Groups:
+    """Runs of adjacent slices. At first each slice is one. Border N is before slice N."""
+
+    def __init__(self, size_bytes: Sequence[int], ranks: Sequence[float]) -> None:
+        count = len(size_bytes)
+        self._ranks = ranks
+        self._borders = sorted(range(1, count), key=ranks.__getitem__)
+        self._bytes = list(size_bytes)
+        """The size of each group, at the border where it begins."""
+        self._before = list(range(-1, count))
+        self._after = list(range(1, count + 1))
+
+    def join(self, belong_together: Callable[[int, int, float], bool]) -> None:
+        """Remove borders, by rank. The function gets the sizes on both sides, and the rank."""
+        kept = []
+        for border in self._borders:
+            start, stop = self._before[border], self._after[border]
+            if belong_together(self._bytes[start], self._bytes[border], self._ranks[border]):
+                self._bytes[start] += self._bytes[border]
+                self._after[start], self._before[stop] = stop, start
+            else:
+                kept.append(border)
+        self._borders = kept
+
+    def ranges(self) -> list[range]:
+        return [range(start, self._after[start]) for start in [0, *sorted(self._borders)]]
