@@ -70,8 +70,8 @@ class CodeState:
         """The places of objects that can change."""
         self.uncopied: list[str] = []
         """The names of objects that can't be copied, and may have been changed."""
-        self.generators: list[tuple[str, Any]] = []
-        """The random generators among the objects, each with the name that leads to it."""
+        self.generators: list[Any] = []
+        """The random generators among the objects."""
         self._save(self._program, {"program"})
         while self._todo:
             self._follow(self._todo.popleft())
@@ -154,19 +154,19 @@ class CodeState:
         try:
             if name in _PYTHON_NAMES or self._is_constant(value):
                 return
-            self._explore(name, value)
+            self._explore(value)
         except Exception:  # an object's own methods may raise any error when it is pickled
             self.uncopied.append(name)
         else:
             self._changeable.append((names, place))
 
-    def _explore(self, name: str, value: Any) -> None:
+    def _explore(self, value: Any) -> None:
         """Pickle an object, to find the code and the random generators in it."""
         generators = []
 
         def is_shared_part(part: Any) -> bool:
             if not (shared := self._is_shared(part)) and is_generator(part):
-                generators.append((name, part))
+                generators.append(part)
             return shared
 
         Pickler(cast(BinaryIO, SavedPickle(self._kept_bytes)), is_shared_part).dump(value)

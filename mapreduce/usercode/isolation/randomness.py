@@ -5,11 +5,10 @@ A map may run again after some reducers have read its first output. The new outp
 """
 
 import contextlib
-import pickle
 import random
 import re
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
@@ -47,10 +46,29 @@ class Randomness:
 
     def begin(self, subjob: SubjobSpec, task_spec: TaskSpec) -> None:
         """Seed the generators for a task."""
-        task = task_spec.attempt.task
-        self._task = f"{subjob.step} {task.kind} {task.index}"
+        task, split = task_spec.attempt.task, task_spec.split
+        # The number of a map task changes when a file is added before its split.
+        self._task = f"{subjob.step} {task.kind} {(split and split.name) or task.index}"
         for module in _imported():
             self._seed_for_task(module)
+
+    @contextlib.contextmanager
+    def reseeded(self, generators: Iterable[Any]) -> Iterator[None]:
+        """Give the code's own generators new numbers for the task that has begun. These follow from
+        the task, and from the state that the code has given to each generator.
+
+        The states are put back afterwards. Otherwise every object with a generator would count as
+        changed, and be copied for each task.
+        """
+        saved = [(generator, _own_state(generator)) for generator in generators]
+        seeds = [f"{self._job} {_peek(generator)} {self._task}" for generator, _ in saved]
+        for (generator, _), seed in zip(saved, seeds, strict=True):
+            _set_own_state(generator, _own_state(_seeded_like(generator, seed)))
+        try:
+            yield
+        finally:
+            for generator, state in saved:
+                _set_own_state(generator, state)
 
     def _seed_for_task(self, module: ModuleType) -> None:
         name = module.__name__
@@ -104,9 +122,36 @@ def is_generator(value: Any) -> bool:
     return issubclass(type(value), kinds) and not isinstance(value, random.SystemRandom)
 
 
-def state_of(generator: Any) -> object:
-    """A value that changes when a number is drawn from the generator."""
-    return generator.getstate() if isinstance(generator, random.Random) else pickle.dumps(generator)
+def _own_state(generator: Any) -> Any:
+    if isinstance(generator, random.Random):
+        return random.Random.getstate(generator)
+    return getattr(generator, "bit_generator", generator).__getstate__()
+
+
+def _set_own_state(generator: Any, state: Any) -> None:
+    if isinstance(generator, random.Random):
+        random.Random.setstate(generator, state)
+    else:
+        getattr(generator, "bit_generator", generator).__setstate__(state)
+
+
+def _peek(generator: Any) -> int:
+    """The next number of a generator, whose state stays as it is."""
+    twin = _seeded_like(generator, "")
+    _set_own_state(twin, _own_state(generator))
+    return twin.getrandbits(64) if isinstance(twin, random.Random) else _draw(twin)
+
+
+def _seeded_like(generator: Any, seed: str) -> Any:
+    """A new generator with the same algorithm."""
+    numbers = random.Random(seed)
+    if isinstance(generator, random.Random):
+        return numbers
+    numpy = sys.modules[_NUMPY]
+    if isinstance(generator, numpy.Generator):
+        return numpy.Generator(type(generator.bit_generator)(numbers.getrandbits(128)))
+    algorithm = getattr(numpy, generator.get_state(legacy=False)["bit_generator"])
+    return numpy.RandomState(algorithm(numbers.getrandbits(128)))
 
 
 def _imported() -> list[ModuleType]:

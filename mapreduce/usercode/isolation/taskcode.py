@@ -11,7 +11,7 @@ from mapreduce.errors import JobError
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
 from mapreduce.usercode.isolation.codestate import KEPT_BYTES, CodeState
 from mapreduce.usercode.isolation.processstate import ProcessState
-from mapreduce.usercode.isolation.randomness import Randomness, state_of
+from mapreduce.usercode.isolation.randomness import Randomness
 from mapreduce.usercode.isolation.working_folder import current_folder, working_in
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.ownership import forget_modules
@@ -42,7 +42,6 @@ class TaskCode:
         self._load = load
         self._is_running = is_running
         self._is_used = False
-        self._has_warned = False
         self._resources = contextlib.ExitStack()
         self._modules = set(sys.modules)
         self._before = ProcessState()
@@ -61,34 +60,15 @@ class TaskCode:
             self._reload()
         self._is_used = True
         self._randomness.begin(subjob, task_spec)
-        states = self._generator_states()
         try:
-            with working_in(self._folder):
+            with self._randomness.reseeded(self._code.generators), working_in(self._folder):
                 yield self._code.program
         finally:
             self._process.restore()
-        self._warn_of_generators(states)
 
     def close(self) -> None:
         """Restore the state of the process from before the code was loaded."""
         self._resources.close()
-
-    def _generator_states(self) -> list[tuple[str, object]]:
-        generators = () if self._has_warned else self._code.generators
-        return [(name, state_of(generator)) for name, generator in generators]
-
-    def _warn_of_generators(self, before: list[tuple[str, object]]) -> None:
-        """Warn once if a task has drawn from a generator of the code. It is not seeded again, as
-        some jobs need equal numbers in all tasks, for example for hash functions."""
-        both = zip(before, self._generator_states(), strict=True)
-        if names := sorted({name for (name, old), (_, new) in both if old != new}):
-            self._has_warned = True
-            print(
-                f"warning: the random generator in {', '.join(names)} is reset for each task, so "
-                "tasks repeat each other's numbers: create it in setup(), with the seed "
-                "random.getrandbits(64)",
-                file=sys.stderr,
-            )
 
     def _load_code(self) -> None:
         self._randomness.loading()

@@ -276,22 +276,46 @@ def test_async_methods_are_refused_also_behind_a_decorator(name, role, method):
 # Random generators -------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    "made", ["random.Random(3)", "numpy.random.default_rng()", "numpy.random.RandomState(3)"]
-)
-def test_the_first_task_that_draws_from_a_generator_of_the_code_warns(made, capsys):
-    source = f"""
-import os, random, numpy
-TOOLS = {{"coin": {made}}}
+GENERATORS = [
+    "random.Random({})",
+    "numpy.random.default_rng({})",
+    "numpy.random.Generator(numpy.random.Philox({}))",
+    "numpy.random.RandomState({})",
+    "numpy.random.RandomState(numpy.random.PCG64({}))",
+]
+
+
+@pytest.mark.parametrize("changes", [False, True])
+@pytest.mark.parametrize("made", GENERATORS)
+def test_a_generator_of_the_code_gives_each_task_its_own_numbers(made, changes, capsys):
+    def drawn(seed, order):
+        source = f"""
+import random, numpy
+TOOLS = {{"coin": {made.format(seed)}, "dice": {made.format(seed + 10)}}}
+COIN = TOOLS["coin"]
 def task():
-    TOOLS["used"] = True
-    return TOOLS["coin"].random() if os.path.exists("draw") else random.random()
+    TOOLS["used"] = {changes}
+    return COIN.random(), TOOLS["coin"].random(), TOOLS["dice"].random()
+TOOLS["used"] = False
+"""
+        with tasks(source) as run:
+            return {index: run(index) for index in order}
+
+    first, other_seed = drawn(3, [0, 1, 2]), drawn(4, [0, 1, 2])
+    assert drawn(3, [2, 0, 0, 1]) == first
+    assert len({number for one in (*first.values(), *other_seed.values()) for number in one}) == 18
+    assert not capsys.readouterr().err
+
+
+@pytest.mark.parametrize("made", GENERATORS)
+def test_drawing_numbers_does_not_make_the_objects_of_the_code_be_copied(made):
+    source = f"""
+import random, numpy
+MODEL = {{"dice": {made.format(3)}}}
+AS_LOADED = id(MODEL)
+def task():
+    MODEL["dice"].random()
+    return id(MODEL) == AS_LOADED
 """
     with tasks(source) as run:
-        run(0), run(1)
-        assert not capsys.readouterr().err
-        Path("draw").touch()
-        run(2)
-        assert "the random generator in TOOLS" in capsys.readouterr().err
-        run(3)
-        assert not capsys.readouterr().err
+        assert [run(index) for index in range(3)] == [True] * 3
