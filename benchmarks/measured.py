@@ -1,7 +1,8 @@
 """One program under measurement: how long it takes, and how much memory its largest process has.
 
 Memory is the high-water mark of a process' resident set (VmHWM in /proc/PID/status, proc(5)), read
-twenty times a second of the program and all its descendants. Linux only: elsewhere it's 0.
+twenty times a second of the program and all its descendants. Linux only: elsewhere it is 0. psutil
+has no such mark, and finds descendants by reading all processes, which would disturb the program.
 """
 
 import subprocess

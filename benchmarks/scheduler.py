@@ -10,12 +10,12 @@ bytes, as if they were numbers and names).
 """
 
 import gc
-import resource
 import time
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
+
+import psutil
 
 from mapreduce.scheduling.events import (
     Action,
@@ -149,8 +149,7 @@ def _row(what: str, cluster: Cluster, mib: float) -> None:
 
 
 def _memory_mib() -> float:
-    pages = int(Path("/proc/self/statm").read_text().split()[1])
-    return pages * resource.getpagesize() / (1 << 20)
+    return psutil.Process().memory_info().rss / (1 << 20)
 
 
 if __name__ == "__main__":

@@ -5,10 +5,11 @@ Three nodes, a master, a worker with two slots, all on this machine. A task is o
 `range:10000`, and its mapper gives nothing. PySpark gets fewer tasks: it takes long for each.
 """
 
-import os
 import tempfile
 from pathlib import Path
 from typing import NamedTuple
+
+import psutil
 
 from benchmarks import warm
 from benchmarks.measured import family
@@ -21,7 +22,6 @@ from mapreduce.cluster.launch.loopback import write_config
 TASKS = 10_000
 FEW = 500
 SLOTS = 2
-_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 class Nothing(Mapper):
@@ -99,9 +99,9 @@ def processor_seconds(config: ClusterConfig, processes: ClusterProcesses) -> dic
 
 
 def processor_s(pid: int) -> float:
-    """User and system time of a process (proc(5)); Linux only."""
+    """User and system time of a process; 0 once it has ended."""
     try:
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    except OSError:
+        used = psutil.Process(pid).cpu_times()
+    except psutil.Error:
         return 0.0
-    return (int(fields[11]) + int(fields[12])) / _TICKS_PER_S
+    return used.user + used.system

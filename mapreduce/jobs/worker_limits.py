@@ -13,7 +13,6 @@ import resource
 import signal
 import socket
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Literal
 
 import msgspec
@@ -22,7 +21,6 @@ from mapreduce.errors import ProgramFailed
 
 MIB = 1 << 20
 Mode = Literal["none", "limits", "bwrap"]
-_PAGE_BYTES = resource.getpagesize()
 _LOWEST_PRIORITY = 19
 """See nice(2)."""
 
@@ -182,5 +180,7 @@ def _limit(kind: int, most: int) -> None:
 
 def _unused_bytes() -> int:
     """The memory that this process has reserved but not used. RLIMIT_DATA counts it too."""
-    _, resident, shared, _, _, data, _ = map(int, Path("/proc/self/statm").read_text().split())
-    return max(0, data - (resident - shared)) * _PAGE_BYTES
+    import psutil  # late, so that tasks without a limit start sooner
+
+    memory = psutil.Process().memory_info()
+    return max(0, int(memory.data - (memory.rss - memory.shared)))

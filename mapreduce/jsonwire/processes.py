@@ -246,8 +246,8 @@ class MasterLiveness:
 
     The protocol has no message for this question, and an unknown message could crash another
     implementation of the master. So the worker reads the system's list of listening sockets, each
-    with a unique number (proc(5), net/tcp and net/udp). Systems other than Linux have no such list:
-    there the end of a master is not noticed.
+    with a unique number (proc(5), net/tcp and net/udp), which psutil leaves out. Other systems than
+    Linux have no such list: there the end of a master is not noticed.
 
     The master is gone when both sockets are. So it is not taken for gone if it never listened for
     heartbeats, or if it opens one of the sockets again for each message.

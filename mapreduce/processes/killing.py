@@ -1,10 +1,12 @@
 """Kills a task's process and every process that user code has started from it.
 
 Each task's process leads its own session, which one signal reaches. Processes that have left the
-session (a daemon forks twice and calls setsid) are found in /proc. The task's process is a
+session (a daemon forks twice and calls setsid) are found by descent. The task's process is a
 subreaper (prctl(2), PR_SET_CHILD_SUBREAPER), so Linux gives it the orphans instead of init, and
 they stay its descendants. If it has died itself, they are found by their environment, which they
-inherit from it (`MARK`). macOS has neither /proc nor subreapers: there only the session is killed.
+inherit from it (`MARK`). macOS has no subreapers.
+
+psutil is imported late: each task's process imports this module, and would start 10 ms later.
 """
 
 import contextlib
@@ -17,7 +19,6 @@ from pathlib import Path
 
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
-_PROC = Path("/proc")
 MARK = "MAPREDUCE_TASK_PROCESS"
 """An environment variable with a value that is unique to each task's process."""
 
@@ -73,11 +74,10 @@ def kill_descendants() -> bool:
             pass  # it had exited already
     except ChildProcessError:
         return False
-    if _PROC.is_dir():
-        _kill_all(lambda: descendants(os.getpid()))
-        with contextlib.suppress(ChildProcessError):
-            while True:
-                os.waitpid(-1, 0)
+    _kill_all(lambda: descendants(os.getpid()))
+    with contextlib.suppress(ChildProcessError):
+        while True:
+            os.waitpid(-1, 0)
     return True
 
 
@@ -114,42 +114,40 @@ def descendants(ancestor: int) -> set[int]:
 
 
 def _children(process: int) -> list[int]:
-    """The children of a process, zombies included."""
+    """The children of a process, zombies included. psutil would read all processes of the machine,
+    which is too slow to catch one that keeps forking."""
     found: list[int] = []
     with contextlib.suppress(OSError):
-        for thread in os.listdir(f"{_PROC}/{process}/task"):  # noqa: PTH208  # fifty times a second
-            with open(f"{_PROC}/{process}/task/{thread}/children", "rb", buffering=0) as file:  # noqa: PTH123
+        for thread in os.listdir(f"/proc/{process}/task"):  # noqa: PTH208  # fifty times a second
+            with open(f"/proc/{process}/task/{thread}/children", "rb", buffering=0) as file:  # noqa: PTH123
                 found += map(int, file.read().split())
     return found
 
 
 def _all_children() -> dict[int, list[int]]:
-    """The children of all processes, for a kernel without CONFIG_PROC_CHILDREN."""
+    """The children of all processes, for macOS and a kernel without CONFIG_PROC_CHILDREN."""
+    import psutil
+
     children: dict[int, list[int]] = defaultdict(list)
-    for entry in _PROC.iterdir() if _PROC.is_dir() else ():
-        if entry.name.isdigit() and (parent := _parent(entry)):
-            children[parent].append(int(entry.name))
+    for process in psutil.pids():
+        with contextlib.suppress(psutil.Error):
+            children[psutil.Process(process).ppid()].append(process)
     return children
 
 
 def marked(mark: str) -> set[int]:
-    """The ids of all processes that have this mark in their initial environment."""
+    """The ids of all processes that have this mark in their initial environment; none on macOS.
+
+    This runs at the end of every local job. psutil can only parse whole environments, which takes
+    four times as long as searching them.
+    """
     wanted = f"{MARK}={mark}\0".encode()
     result = set()
-    for entry in _PROC.glob("[0-9]*"):
+    for entry in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has exited, or belongs to another user
             if wanted in (entry / "environ").read_bytes():
                 result.add(int(entry.name))
     return result
-
-
-def _parent(entry: Path) -> int:
-    """The parent of a live process; 0 for a zombie or a missing one (proc(5), stat)."""
-    try:
-        state, parent = (entry / "stat").read_text().rpartition(")")[2].split()[:2]
-    except OSError:
-        return 0
-    return 0 if state == "Z" else int(parent)
 
 
 def send(process: int, number: signal.Signals) -> None:

@@ -1,7 +1,10 @@
-"""Measures the resources that a process and its descendants use, from /proc (proc(5)).
+"""Measures the resources that a process and its descendants use.
 
 While the first process lives, all of them can be found by descent: a task's process adopts orphans
 (`killing.adopt_orphans`), and so does the first process of a sandbox.
+
+Memory and open files are read from /proc (proc(5)), because psutil neither tells shared memory from
+mapped files, which cost nothing, nor lists deleted files.
 """
 
 import contextlib
@@ -14,7 +17,6 @@ import stat
 from mapreduce.processes import killing
 
 _PROC = "/proc"
-_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _BLOCK_BYTES = 512
 """The unit of `st_blocks` (stat(2))."""
 _ENTRY_BYTES = 4096
@@ -41,11 +43,14 @@ def resume(leader: int) -> None:
 
 def cpu_s(processes: list[int]) -> float:
     """The processor time of these processes and of all children that they have waited for."""
-    ticks = 0
+    import psutil  # late, as most workers never measure
+
+    total_s = 0.0
     for process in processes:
-        fields = _read(f"{_PROC}/{process}/stat").rpartition(b")")[2].split()
-        ticks += sum(map(int, fields[11:15]))
-    return ticks / _TICKS_PER_S
+        with contextlib.suppress(psutil.Error):
+            used = psutil.Process(process).cpu_times()
+            total_s += used.user + used.system + used.children_user + used.children_system
+    return total_s
 
 
 def memory_bytes(processes: list[int], enough: int) -> int:

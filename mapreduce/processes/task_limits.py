@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 MIB = 1 << 20
-_STATUS = Path("/proc/self/status")
 
 
 def too_slow(limit_s: float) -> str:
@@ -70,8 +69,6 @@ def _limited(limit_bytes: int) -> Iterator[None]:
 
 def _data_bytes() -> int:
     """The memory of this process that counts for RLIMIT_DATA; 0 if the system is not Linux."""
-    with contextlib.suppress(OSError):
-        for line in _STATUS.read_text().splitlines():
-            if line.startswith("VmData:"):
-                return int(line.split()[1]) << 10
-    return 0
+    import psutil  # late, so that tasks without a limit start sooner
+
+    return getattr(psutil.Process().memory_info(), "data", 0)

@@ -13,6 +13,8 @@ from pathlib import Path
 
 import msgspec
 
+from mapreduce.processes import killing
+
 POLL_S = 0.02
 
 
@@ -80,16 +82,8 @@ def stop(processes: Iterable[Process], grace_s: float) -> list[Process]:
 
 def descendants(processes: Iterable[Process]) -> list[Process]:
     """All descendants of the processes that are alive."""
-    parents: dict[int, list[int]] = {}
-    for pid, parent in _parents().items():
-        parents.setdefault(parent, []).append(pid)
-    waiting = [process.pid for process in processes if process.alive]
-    found: list[Process] = []
-    while waiting:
-        children = parents.get(waiting.pop(), [])
-        waiting += children
-        found += [Process(pid, started) for pid in children if (started := start_time(pid))]
-    return found
+    pids = (pid for one in processes if one.alive for pid in sorted(killing.descendants(one.pid)))
+    return [Process(pid, started) for pid in pids if (started := start_time(pid))]
 
 
 def wait_for(condition: Callable[[], bool], timeout_s: float, poll_s: float = POLL_S) -> bool:
@@ -104,34 +98,15 @@ def wait_for(condition: Callable[[], bool], timeout_s: float, poll_s: float = PO
 
 def start_time(pid: int) -> str | None:
     """The start time of the process `pid`, as a text that never changes; None if it has ended."""
-    if not _HAS_PROC:
-        state, _, started = _ps("state=,lstart=", "-p", str(pid)).partition(" ")
-        return None if state[:1] in ("", "Z") else started.strip()
-    fields = _stat(pid)
-    return None if not fields or fields[0] in "ZX" else fields[19]
+    import psutil  # late, as most commands look at no process
 
-
-def _parents() -> dict[int, int]:
-    """Process id -> id of its parent, for all processes of this machine."""
-    if not _HAS_PROC:
-        pairs = map(str.split, _ps("pid=,ppid=", "-A").splitlines())
-        return {int(pid): int(parent) for pid, parent in pairs}
-    pids = [int(path.name) for path in Path("/proc").glob("[0-9]*")]
-    return {pid: int(fields[1]) for pid in pids if (fields := _stat(pid))}
-
-
-def _stat(pid: int) -> list[str]:
-    """The fields of /proc/PID/stat from the third (the state) on; [] if the process has ended."""
     try:
-        stat = Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return []
-    return stat[stat.rindex(")") + 2 :].split()  # the name, in brackets, may hold spaces
-
-
-def _ps(columns: str, *which: str) -> str:
-    command = ["ps", "-o", columns, *which]
-    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
-
-
-_HAS_PROC = Path("/proc/self/stat").exists()
+        process = psutil.Process(pid)
+        if process.status() in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD):
+            return None
+        started_s = process.create_time()
+    except psutil.Error:
+        return None
+    if psutil.LINUX:  # it counts ticks since the boot, whose time changes when the clock is set
+        return str(round((started_s - psutil.boot_time()) * os.sysconf("SC_CLK_TCK")))
+    return str(started_s)

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -11,6 +10,7 @@ import pytest
 
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.processes import Process
+from mapreduce.processes import killing
 from tests.waiting import wait_until
 
 SLEEPER = "import signal; print('ready', flush=True); signal.pause()"
@@ -99,17 +99,16 @@ def test_an_ended_child_is_not_alive(tmp_path: Path) -> None:
     wait_until(lambda: not process.alive, "the end of an empty program")
 
 
-def test_without_proc_ps_says_the_same(
-    start: Callable[[str], Process], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    try:
-        subprocess.run(["ps", "-V"], capture_output=True, check=True)
-    except FileNotFoundError:
-        pytest.skip("this machine has no ps")
+def test_descendants_are_found_where_the_kernel_lists_no_children(start, monkeypatch):
     process = start(PARENT)
     (child,) = processes.descendants([process])
-    monkeypatch.setattr(processes, "_HAS_PROC", False)
-    again = Process(process.pid, processes.start_time(process.pid) or "")
-    assert again.alive
-    assert [found.pid for found in processes.descendants([again])] == [child.pid]
+    monkeypatch.setattr(killing, "_LISTS_CHILDREN", False)
+    assert processes.descendants([process]) == [child]
     assert processes.start_time(2**22 + 1) is None
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
+def test_the_start_time_is_the_one_that_earlier_versions_have_stored(start):
+    process = start(PARENT)
+    fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
+    assert process.started == fields[19]
