@@ -210,7 +210,8 @@ def _group(given: str, seen: set[str]) -> _Group:
     """The files that a job reads if its input is this file, folder or glob, without those that it
     has `seen` in earlier inputs."""
     found = LocalSource().find(given, 1)
-    files = {file.name: Path(file.path) for file in found if file.real_path not in seen}
+    new = (file for file in found if file.real_path not in seen)
+    files = {file.name or Path(given).name: Path(file.path) for file in new}
     if Path(given).is_file():
         return _Group("", files, Path(given).name)
     folder, pattern = split_glob(given, os.path.lexists)

@@ -71,7 +71,8 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
     """For a sampled split, the fraction of the whole input that it represents, up to 1."""
     name: str = ""
     """Where the split begins, without the input's folder: unique in its step, and the same wherever
-    the input is. The task's random numbers follow from it. Older plans have none."""
+    the input is. The task's random numbers follow from it. It is "" if the step names just one
+    file, and in older plans: then the task's number takes its place."""
 
     @property
     def size_bytes(self) -> int:

@@ -22,7 +22,7 @@ class LocalSource:
         literal, pattern = split_glob(path, os.path.lexists)
         root = Path(literal or ("/" if path.startswith("/") else "."))
         if not pattern and root.is_file():
-            return [_input_file(root, root.name)]
+            return [_input_file(root, "")]
         below = files_below(path, root, pattern)
         return (_input_file(file, "/".join(file.parts[len(root.parts) :])) for file in below)
 

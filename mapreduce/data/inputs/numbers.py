@@ -31,7 +31,7 @@ class RangeSource:
             )
         starts = range(0, count, each)
         extents = tuple(Extent(start, min(start + each, count)) for start in starts)
-        return [InputFile(path, "range:", "", extents)]
+        return [InputFile(path, "", "", extents)]
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         """Nothing to look up."""

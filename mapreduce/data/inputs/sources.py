@@ -29,8 +29,8 @@ class InputFile(NamedTuple):
 
     path: str
     name: str
-    """The path below the folder that the input names, or else the file's own name. Unlike `path`,
-    it is the same for a copy of the input in another place."""
+    """The path below the folder that the input names; "" if it names the file itself. Unlike
+    `path`, it is the same for a copy of the input in another place."""
     version: str
     extents: tuple[Extent, ...]
     in_ranges: bool = True

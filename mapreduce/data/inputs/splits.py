@@ -28,7 +28,7 @@ class _Found(NamedTuple):
 
     file: InputFile
     name: str
-    """Unique in the step, and the same wherever the input is."""
+    """Unique in the step, and the same wherever the input is; "" if the step names one file."""
     source: Source
     input: int
     splittable: bool
@@ -59,6 +59,8 @@ def plan(
         raise JobError("a job needs an input: name a file or a folder")
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
     files = list(_files(kind, inputs, Sources(store), uncut_bytes))
+    if len(files) == 1 and not files[0].file.name:  # so a copy may have any name, or be a pipe
+        files = [files[0]._replace(name="")]
     if split_bytes is None:
         total = sum(found.file.size_bytes for found in files if found.source != "range")
         sizes = sizes._replace(input_bytes=total)
@@ -131,8 +133,10 @@ def _files(
                 continue
             seen.add(identity)
             # Namesakes are counted, as the number of an input changes when another is added.
-            names[file.name] += 1
-            name, plain = f"{file.name} {names[file.name]}", file_name(file.path)
+            plain = file_name(file.path)
+            name = file.name or plain.rpartition("/")[2]
+            names[name] += 1
+            name = f"{name} {names[name]}"
             in_ranges = file.in_ranges and not codec_of(plain) and not archive_of(plain)
             splittable = source == "range" or (read_format.splittable and in_ranges)
             yield _Found(file, name, source, index, splittable, has_index and in_ranges)
@@ -178,5 +182,5 @@ def _splits(named: Iterable[tuple[str, Slice]], sizes: Sizes) -> Iterator[Split]
         ranks = [split_sizes.rank_of(name, part.start) for name, part in zip(names, slices)]
         groups = split_sizes.combine([part.size_bytes for part in slices], ranks, sizes)
     for group in groups:
-        name = f"{names[group.start]} {slices[group.start].start}"
+        name = names[group.start] and f"{names[group.start]} {slices[group.start].start}"
         yield Split(slices[group.start : group.stop], name=name)

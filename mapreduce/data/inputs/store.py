@@ -73,7 +73,7 @@ class StoreSource:
             self._ahead = part.path, stop, ahead
 
     def _input_file(self, folder: str, path: str, manifest: files.Manifest) -> InputFile:
-        name = path.rpartition("/")[2] if path == folder else path.removeprefix(folder + "/")
+        name = path[len(folder) + 1 :]
         extents = (
             Extent(one.offset, one.offset + one.size_bytes, self._store.locate(one.chunk_key(0)))
             for one in manifest.extents

@@ -181,7 +181,7 @@ def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
         info = fs.info(inside)
         redirects_to_folder = is_http and info.get("url", "").endswith("/")
         if info["type"] != "directory" and not redirects_to_folder:
-            return {_name_below(inside.rpartition("/")[0], inside): (inside, info)}
+            return {"": (inside, info)}
     if remote.is_local(fs):  # fsspec follows no links
         root = Path(folder or "/")
         paths = map(str, files_below(url, root, pattern))

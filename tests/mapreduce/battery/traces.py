@@ -232,7 +232,7 @@ def arguments(mapper):
 
 
 def random_number(mapper):
-    """The only thing that is another one in each task."""
+    """Only random numbers are others in each task."""
     return random.random()
 
 
@@ -319,7 +319,8 @@ def check(found):
     """Raise if a task has found what another has left. `found` is what the job gives."""
     found = dict(found)
     assert found.pop("random_number") == (TASKS, RANDOM)
-    assert len(found) == len(TRACES) - 1 > 30
+    assert len(found.pop("generator_of_random_numbers")[1]) == TASKS
+    assert len(found) == len(TRACES) - 2 > 30
     assert {key: (count, len(kinds)) for key, (count, kinds) in found.items()} == dict.fromkeys(
         found, (TASKS, 1)
     ), found

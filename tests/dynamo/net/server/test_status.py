@@ -45,7 +45,6 @@ def test_the_figures_are_of_what_was_done(own_cluster: ClusterConfig) -> None:
 
 def test_files_that_are_mapped_are_told_apart_from_memory(tmp_path: Path) -> None:
     before = memory_now()
-    assert before is not None
     size_bytes = 64 << 20
     (tmp_path / "file").write_bytes(bytes(size_bytes))
     with (
@@ -54,13 +53,8 @@ def test_files_that_are_mapped_are_told_apart_from_memory(tmp_path: Path) -> Non
     ):
         assert sum(mapped[::4096]) == 0
         now = memory_now()
-    assert now is not None
     assert now.mapped_bytes - before.mapped_bytes > size_bytes // 2
     assert now.anonymous_bytes - before.anonymous_bytes < size_bytes // 2
-
-
-def test_a_system_without_proc_tells_no_memory_of_now(tmp_path: Path) -> None:
-    assert memory_now(tmp_path / "statm") is None
 
 
 def test_status_and_stats_of_real_nodes(cluster: ClusterConfig, client: Client) -> None:

@@ -150,6 +150,20 @@ def test_a_file_that_grows_keeps_the_splits_before_its_end(tmp_path):
     assert before[:-1] == after[:-1]
 
 
+def test_the_name_of_a_job_s_only_file_does_not_matter(tmp_path):
+    store = PlacedStore(6)
+    planned(tmp_path, {"book.txt": 9 * MIB})
+    files.write(store, "/input", io.BytesIO(bytes(9 * MIB)))
+    local, stored = (
+        [(split.name, split.size_bytes) for split in inputs.plan(*where, store, split_bytes=None)]
+        for where in (
+            ("local", [InputSpec(f"{tmp_path}/book.txt")]),
+            ("store", [InputSpec("/input")]),
+        )
+    )
+    assert local == stored
+
+
 def test_files_of_one_name_in_several_inputs_give_splits_of_different_names(tmp_path):
     planned(tmp_path, {"x/a": 1, "y/a": 1, "y/b": 1})
     named = [InputSpec(str(tmp_path / name)) for name in ("y/b", "x/a", "y/a")]
