@@ -52,7 +52,7 @@ class Job:
     `files`, `modules`  local files for `context.file(name)`, and Python modules to import
 
     The other parameters are explained in `mapreduce.jobs.options.JobOptions`, in docs/jobs.md and
-    by `mapreduce run --help`. Each becomes an attribute.
+    by `mapreduce run --help`.
 
     >>> import tempfile, pathlib, operator
     >>> from mapreduce import Job, Mapper, Reducer
@@ -98,9 +98,6 @@ class Job:
         backups: bool = _DEFAULT.backups,
         **one_step: Any,
     ) -> None:
-        given = locals()
-        for option in options.names(JobOptions):
-            setattr(self, option, given[option])
         self.name = name
         self.steps = _steps(steps, one_step)
         self.inputs = inputs_in(inputs)
@@ -111,6 +108,20 @@ class Job:
         self.files = tuple(files)
         self.modules = tuple(modules)
         self.params = {key: str(value) for key, value in (params or {}).items()}
+        self.merged = merged
+        self.max_attempts = max_attempts
+        self.split_bytes = split_bytes
+        self.least_split_bytes = least_split_bytes
+        self.task_per_file = task_per_file
+        self.combine_files = combine_files
+        self.memory_bytes = memory_bytes
+        self.time_limit_s = time_limit_s
+        self.memory_limit_bytes = memory_limit_bytes
+        self.skip_bad_records = skip_bad_records
+        self.priority = priority
+        self.max_running = max_running
+        self.slow_start = slow_start
+        self.backups = backups
         checks.check(self._described(Code(), self.inputs, "", input_format, output_format))
 
     def run(
