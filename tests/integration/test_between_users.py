@@ -21,7 +21,7 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 from dynamo.manifest import Chunk
-from mapreduce import Cluster, Job, Mapper, Reducer, Step
+from mapreduce import Cluster, Input, Job, Mapper, Reducer, Step
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
@@ -186,6 +186,33 @@ def test_data_between_steps_is_what_the_job_wrote(ann, eve, tmp_path, change):
         assert list(handle.results()) == OBJECTS
     else:
         with pytest.raises(JobFailed, match="was changed after"):
+            handle.results()
+
+
+@pytest.mark.parametrize(
+    ("change", "says"),
+    [("none", ""), ("first step", "was changed after"), ("file", "only as plain data")],
+)
+def test_each_input_of_a_join_has_its_own_rules(ann, eve, tmp_path, change, says):
+    class Held(Mapper):
+        def cleanup(self):
+            (tmp_path / "waits").touch()
+            while not (tmp_path / "go").exists():
+                time.sleep(0.01)
+
+    path = f"/joined/{change}"
+    put(eve, path, encoded("pickle", OBJECTS if change == "file" else [(200, "plain")]))
+    first, second = Step(mapper=paths_mapper(), reducer=Reducer), Step(mapper=Held)
+    join = Step(inputs=[second, first, Input(path, "pickle")])
+    handle = ann.submit(Job("join", steps=[first, second, join], max_attempts=1), "range:200")
+    wait_until((tmp_path / "waits").exists, "the second step to have read the first")
+    if change == "first step":
+        change_in_place(eve.store, f"/_runs/{handle.record()['run']}/step-1/part-00000")
+    (tmp_path / "go").touch()
+    if change == "none":
+        assert list(handle.results()) == [*OBJECTS, *OBJECTS, (200, "plain")]
+    else:
+        with pytest.raises(JobFailed, match=says):
             handle.results()
 
 
