@@ -5,6 +5,7 @@ A record is the master's reply to `job_status`, as plain dicts: see
 """
 
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -77,6 +78,7 @@ def summary(record: Record) -> list[str]:
         )
     if record["set_aside"]:
         lines.append(f"  excluded after too many failures: {', '.join(record['set_aside'])}")
+    lines += _shuffle(record["told"])
     lines += _counters(record["counters"]) + _skipped(record.get("skipped", ()))
     lines += _uneven(record["told"])
     written = f"{record['output_records']:,} records, {show.size(record['output_bytes'])}"
@@ -93,6 +95,7 @@ def local_summary(result: Record, output: str) -> list[str]:
     lines = [f"job {result['job']}: {result['state']} in {show.duration(result['seconds'])}"]
     past = ended_stages(result["steps"], len(result["steps"]))
     lines += [_line(name, counts) for name, counts in past]
+    lines += _shuffle(result["steps"])
     lines += _counters(result["counters"]) + _skipped(result.get("skipped", ()))
     lines += _uneven(result["steps"])
     return [*lines, f"  output   {output}"]
@@ -155,6 +158,22 @@ def _skipped(records: Sequence[Record]) -> list[str]:
     if more := len(records) - len(shown):
         shown.append(f"    and {more:,} more: see `_SUCCESS` or --json")
     return ["  skipped", *shown]
+
+
+def _shuffle(steps: Sequence[Record]) -> list[str]:
+    """
+    >>> _shuffle([{"reduce": {"shuffle": {"compiled": 5}}}])
+    ['  shuffle  compiled']
+    >>> _shuffle([{"reduce": {"shuffle": {"compiled": 5, "python": 2}}}])
+    ['  shuffle  plain Python in 2 of 7 tasks: `mapreduce --version` on their machine says why']
+    """
+    tasks = sum((Counter(step.get("reduce", {}).get("shuffle")) for step in steps), Counter[str]())
+    if not tasks["python"]:
+        return ["  shuffle  compiled"] if tasks else []
+    return [
+        f"  shuffle  plain Python in {tasks['python']:,} of {tasks.total():,} tasks: "
+        "`mapreduce --version` on their machine says why"
+    ]
 
 
 def _uneven(steps: Sequence[Record]) -> list[str]:

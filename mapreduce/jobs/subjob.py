@@ -166,7 +166,7 @@ class Subjob:
             return {}
         if self.sampling:
             return {"sample": summary.sample(self.status(), self.results())}
-        return summary.step(self.status())
+        return summary.step(self.status(), self.results())
 
     def counters(self) -> Counter[str]:
         """The sums over the winning attempts so far. A sampling counts nothing."""

@@ -82,10 +82,13 @@ def summarise(
     } | optional
 
 
-def step(status: JobStatus | None) -> dict[str, Any]:
-    """The summary of a step; without a `status`, of one that has not started."""
+def step(status: JobStatus | None, results: Iterable[TaskResult] = ()) -> dict[str, Any]:
+    """The summary of a step; without a `status`, of one that has not started. "shuffle" counts its
+    finished map and reduce tasks by what their processes had: "compiled" or "python"."""
     maps, reduces = (status.map, status.reduce) if status else (StageStatus(), StageStatus())
-    return {"map": stage(maps), "reduce": stage(reduces)}
+    cores = Counter(result.shuffle_core for result in results if result.shuffle_core)
+    shuffle = {"shuffle": dict(cores)} if cores and reduces.total else {}
+    return {"map": stage(maps), "reduce": stage(reduces) | shuffle}
 
 
 def sample(status: JobStatus, results: Iterable[TaskResult]) -> dict[str, Any]:
