@@ -27,6 +27,7 @@ def summed(run: Run) -> dict[str, Any]:
     parts = [run.rewritten.get(part.name, part) for part in written]
     names = run.output_names() if run.end == End(JobState.SUCCEEDED) else []
     return {
+        "told": tuple(run.step_summaries()),
         "counters": run.counters(),
         "skipped": tuple(run.skipped()),
         "output_bytes": sum(part.size_bytes for part in parts),
@@ -42,7 +43,7 @@ def refreshed(
     sums: Callable[[Run], dict[str, Any]] = summed,
 ) -> JobRecord:
     """`record` with the present progress of its run, and its running `tasks`."""
-    record = msgspec.structs.replace(record, told=tuple(run.step_summaries()), **sums(run))
+    record = msgspec.structs.replace(record, **sums(run))
     status = run.status()
     if status is None:
         return record
