@@ -19,17 +19,20 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=60.0)
     parser.add_argument("--seed", type=int, default=1, help="draws the same load and faults again")
+    parser.add_argument(
+        "--large-files", action="store_true", help="with killed uploads, and no node dead for good"
+    )
     options = parser.parse_args(arguments)
     with ending.by_signal(), tempfile.TemporaryDirectory(prefix="dynamo-soak-") as folder:
-        return soaked(Path(folder), options.minutes * 60, options.seed)
+        return soaked(Path(folder), options.minutes * 60, options.seed, options.large_files)
 
 
-def soaked(folder: Path, seconds: float, seed: int) -> int:
+def soaked(folder: Path, seconds: float, seed: int, large_files: bool = False) -> int:
     """Run a soak in a folder, and tell of it."""
     began = time.monotonic()
     interrupted = False
-    with SoakCluster(folder) as cluster:
-        soak = Soak(cluster, seed, _say)
+    with SoakCluster(folder, all_up=large_files) as cluster:
+        soak = Soak(cluster, seed, _say, large_files)
         _say(f"soaking for {seconds / 60:g} minutes, seed {seed}")
         try:
             soak.run(seconds)

@@ -63,10 +63,11 @@ class Calls:
         wanted: Mapping[str, Any],
         look: Callable[[], Mapping[str, Any]],
         sure: Collection[str] = (),
+        longer_s: float = 0.0,
     ) -> None:
         """Raise `Wrong` unless `look()` gives what is wanted, at once where a name is among `sure`
         and else before long."""
-        give_up_at = time.monotonic() + SETTLE_S
+        give_up_at = time.monotonic() + SETTLE_S + longer_s
         while differing := _differing(wanted, self.insist(look)):
             for name, (should, found) in differing.items():
                 if name in sure or time.monotonic() > give_up_at:

@@ -1,6 +1,6 @@
 """The cluster that is soaked, and what each of its servers takes of the machine.
 
-Four store nodes, of which one is dead all the while, three masters and three workers. Each server
+Four store nodes, of which one is dead until the end, three masters and three workers. Each server
 has a folder of its own for temporary files; processes with that folder in their environment are its
 own, also when it has long been killed.
 """
@@ -21,6 +21,8 @@ from mapreduce.cluster.launch.processes import Process, wait_for
 DEAD = "n4"
 KEPT = {"n1", "m1", "w1"}
 """One server of each kind is never killed: what grows slowly shows in a long life."""
+SETTINGS = "reap_after_s = 30\nkeep_deleted_s = 10"
+"""No server is away for so long."""
 
 Quantities = dict[str, float]
 
@@ -50,11 +52,15 @@ class SoakProcesses(ClusterProcesses):
 class SoakCluster:
     """The servers; only one thread starts and ends them."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, all_up: bool = False) -> None:
+        """With `all_up` no node is dead, so that the collector can scan."""
         self._folder = folder
-        self.config = write_config(folder, nodes=4, masters=3, workers=3, slots=1)
+        self._all_up = all_up
+        self.config = write_config(
+            folder, nodes=4, masters=3, workers=3, slots=1, settings=SETTINGS
+        )
         self.logs = self.config.data / "log"
-        nodes = tuple(node for node in self.config.nodes if node.name != DEAD)
+        nodes = tuple(node for node in self.config.nodes if all_up or node.name != DEAD)
         living = replace(self.config, nodes=nodes)
         self.servers = servers(living)
         self._data = {one.name: one.data for one in (*nodes, *self.config.masters)}
@@ -66,7 +72,8 @@ class SoakCluster:
         everybody = SoakProcesses(self.config, self._folder)
         try:
             everybody.up(_quiet)
-            everybody.down(_quiet, only=[f"node-{DEAD}"])
+            if not self._all_up:
+                everybody.down(_quiet, only=[f"node-{DEAD}"])
         except BaseException:
             everybody.down(_quiet)
             raise
@@ -76,6 +83,15 @@ class SoakCluster:
         for process in self._processes.running().values():
             process.signal(signal.SIGCONT)
         self._processes.down(_quiet)
+
+    def revive(self) -> None:
+        """Start the dead node, with all that it has missed."""
+        self._processes = SoakProcesses(self.config, self._folder)
+        self._processes.up(_quiet)
+
+    def stored_bytes(self) -> int:
+        """The size of all nodes' folders."""
+        return sum(_size_bytes(node.data) for node in self.config.nodes)
 
     # What may happen to a server -----------------------------------------------------------------
 

@@ -11,6 +11,8 @@ from random import Random
 from threading import Event, Thread
 from typing import Protocol
 
+from dynamo import files
+from dynamo.catalog import keys
 from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.cluster_processes import Server
@@ -21,6 +23,7 @@ from tests.soak.cluster import KEPT, SoakCluster, of_process
 from tests.soak.faults import schedule
 from tests.soak.growth import WARM_UP_S, Growth, Limit, Sample, broken, growth
 from tests.soak.jobs import Jobs
+from tests.soak.large_files import FOLDER, LargeFiles
 from tests.soak.load import Files, Keys
 
 LIMITS = {
@@ -41,6 +44,10 @@ SAMPLE_S = 5.0
 TELL_S = 60.0
 END_S = 600.0
 """So long a thread may take to finish what it does, and to check and delete all that is its own."""
+COLLECTED_S = 90.0
+"""A lease ends, and two scans pass, within so long."""
+SLACK_BYTES = 64 << 20
+"""The databases of all nodes, with their logs and tombstones."""
 ENOUGH = 20
 """After so many problems there is no more to be learnt."""
 
@@ -58,7 +65,10 @@ class Program(Protocol):
 class Soak:
     """Load and faults on a cluster that runs, for as long as `run` is told."""
 
-    def __init__(self, cluster: SoakCluster, seed: int, say: Callable[[str], None]) -> None:
+    def __init__(
+        self, cluster: SoakCluster, seed: int, say: Callable[[str], None], large_files: bool = False
+    ) -> None:
+        self._large_files = large_files
         self._cluster, self._seed, self._say = cluster, seed, say
         self.calls = Calls()
         self.faults: Counter[str] = Counter()
@@ -93,6 +103,7 @@ class Soak:
                     thread.join(END_S)
                     if thread.is_alive():
                         self._note(f"{thread.name} has not come to an end after {END_S:.0f} s")
+            self._tried(self._cluster.revive)
             self._tried(partial(self._check_nothing_is_left, store))
 
     def growths(self, warm_up_s: float = WARM_UP_S) -> dict[tuple[str, str], Growth]:
@@ -110,6 +121,9 @@ class Soak:
         for name in ("a", "b", "c"):
             yield f"keys {name}", Keys(store, self.calls, self._random(name), name)
         yield "files", Files(store, self.calls, self._random("files"))
+        if self._large_files:
+            config = self._cluster.config
+            yield "large files", LargeFiles(config, store, self.calls, self._random("large"))
         yield "jobs", Jobs(store, master, self.calls, self._random("jobs"))
 
     def _random(self, name: str) -> Random:
@@ -156,12 +170,30 @@ class Soak:
 
     def _check_nothing_is_left(self, store: Client) -> None:
         """All programs have removed what they know of: no chunk, piece or record may be without an
-        owner. Only the masters' list of workers stays."""
+        owner, and the disks must be as small. The masters' list of workers and the large files
+        stay."""
+        live = self.calls.insist(lambda: files.stat_many(store, store.list(FOLDER))).values()
+        chunks = {
+            key: chunk.size_bytes
+            for manifest in live
+            for extent in manifest.extents
+            for key, chunk in extent.keyed_chunks
+        }
+        marks = {keys.SHARED + upload for upload in keys.uploads_in(live)}
+        needed = {store_keys.WORKERS, *chunks, *marks}
+        live_bytes = sum(chunks.values()) * self._cluster.config.replicas
 
         def left() -> dict[str, str]:
-            return {key: "there" for key in store.list("") if key != store_keys.WORKERS}
+            others = (key for key in store.list("") if not key.startswith(FOLDER))
+            found = {key: "there" for key in others if key not in needed}
+            extra_bytes = self._cluster.stored_bytes() - live_bytes
+            return found | (
+                {"disks": f"{extra_bytes:,} too large"} if extra_bytes > SLACK_BYTES else {}
+            )
 
-        self.calls.expect({}, left)
+        self.calls.expect({}, left, longer_s=COLLECTED_S)
+        stored_mb = self._cluster.stored_bytes() / 2**20
+        self._say(f"the disks hold {stored_mb:.0f} MiB, the live replicas {live_bytes >> 20} MiB")
 
     # Samples -------------------------------------------------------------------------------------
 
@@ -197,6 +229,8 @@ class Soak:
     def verdict(self) -> list[str]:
         """All that is wrong, the growths too."""
         growths = self.growths()
+        if self._large_files:  # the data swings by more than its limit; the end is checked instead
+            growths = {name: one for name, one in growths.items() if name[1] != "data MiB"}
         grown = [
             f"{server} {quantity} grows without end: "
             f"{growths[server, quantity].lasting_per_hour:+,.3g}/h, "

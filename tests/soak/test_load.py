@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from dynamo.store import MemoryStore, Written
+from tests.dynamo.file_systems import collected
 from tests.soak.calls import Calls, Wrong
 from tests.soak.load import Files, Keys
 
@@ -33,7 +34,7 @@ def soaked(store: MemoryStore, calls: Calls) -> None:
 def test_in_a_store_that_keeps_its_promises_nothing_is_wrong_and_nothing_left() -> None:
     store, calls = MemoryStore(), Calls()
     soaked(store, calls)
-    assert list(store.list("")) == []
+    assert list(collected(store).list("")) == []
     assert calls.counts["late reads"] == 0
     assert min(calls.counts[what] for what in ("puts", "gets", "deletes", "files")) > 20
 
