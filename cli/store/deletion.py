@@ -13,6 +13,7 @@ from dynamo.cli.store.file_counter import counting
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import FileMissing, IsAFolder, RequestError
+from dynamo.manifest import among
 from dynamo.store import Reading, Store
 from mapreduce.terminal import safe_name
 
@@ -25,10 +26,11 @@ def delete_files(
     """Delete the file `path`, or if `recursive` all files in that folder too."""
     with open_store(config) as store:
         names = files.paths_under(store, path) if recursive else [path]
-        readings = dict(calls.read_all(store, names))
+        found = dict(calls.read_all(store, names))
+        readings = {name: one for name, one in found.items() if among(one.values)}
         kept = trash.under(store, path) if purge else ()
         older = [(key, record) for key, record in kept if recursive or record.path == path]
-        if not readings and not older:
+        if not found and not older:
             raise _nothing_to_delete(store, path)
         size_bytes = sum(files.newest(name, one).size_bytes for name, one in readings.items())
         if recursive:
@@ -46,6 +48,8 @@ def delete_files(
     if purged and not purge:
         lost = show.number_of(purged, "file")
         click.echo(f"warning: the disks are full, so {lost} can't be undeleted", err=True)
+    for name in sorted(found.keys() - readings.keys()):
+        files.manifests_in(name, found[name])  # it raises: a plain value is left alone
 
 
 def _nothing_to_delete(store: Store, path: str) -> RequestError:

@@ -140,3 +140,9 @@ def test_check_reports_missing_and_unnamed_chunks(dynamo, store):
     counts = {"of_files": 0, "of_deleted_files": 1, "in_progress": 1, "unnamed": 1, "missing": 1}
     assert json.loads(result.stdout) == {"files": 2, "chunks": counts, "damaged": {"/d/a": lost}}
     assert "/d/a" in dynamo("check").stdout
+
+
+def test_a_plain_value_in_a_folder_does_not_keep_its_files_from_being_deleted(dynamo, store):
+    store.put("/d/plain", b"text")
+    failed(dynamo("delete", "-r", "/d"), 1, "holds a plain value")
+    assert list(store.list("/")) == ["/c", "/d/plain"]
