@@ -10,11 +10,12 @@ from dynamo.cli.options import (
     ready_option,
     say_ready,
 )
+from dynamo.cli.version import version_option
 from dynamo.config import ClusterConfig
 
 
 @click.group(cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
-@click.version_option(package_name="dynamo-mapreduce")
+@version_option
 def main() -> None:
     """MapReduce on a replicated key-value store.
 
