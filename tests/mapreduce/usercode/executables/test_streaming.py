@@ -342,7 +342,7 @@ def test_a_failure_says_how(here: Path, command: str, message: str, size: int) -
     script(here / "text", "just text\n")
     Path("book.txt").write_bytes(b"0123456789\n" * size)
     with pytest.raises(ProgramFailed, match=f"(?s)the mapper .*{message}"):
-        run(command, reducers=0)
+        run(command, reducers=0, task_per_file=True)
     assert not Path("out").exists()
 
 
@@ -382,7 +382,7 @@ def test_much_may_be_written_before_anything_is_read(
     Path("book.txt").write_bytes(b"a line\n" * 300_000)
     much = f"yes {'y' * 1000} | head -c {MUCH}"
     command = f"sh -c '{much}; {much} >&2; cat > /dev/null; {much}'"
-    output, lines = run(command, reducers=0), 4 * PIPE_BYTES // 1001
+    output, lines = run(command, reducers=0, task_per_file=True), 4 * PIPE_BYTES // 1001
     assert lines - 1 <= output.count(b"y" * 1000 + b"\n") <= lines
     assert len(capfd.readouterr().err) == 2 * PIPE_BYTES
 
@@ -396,6 +396,7 @@ def test_what_was_started_ends_with_an_error_elsewhere(here: Path) -> None:
         reducer=Executable("cat"),
         partitioner=lambda key, count: 7,
         memory_bytes=1 << 20,
+        task_per_file=True,
     )
     with pytest.raises(JobError, match="gave 7 for the key"):
         job.run("book.txt", runner="inline")
