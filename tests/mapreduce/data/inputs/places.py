@@ -38,7 +38,7 @@ class StorePlace:
         files.write(self.store, self.path(name), io.BytesIO(content))
 
     def remove(self, name: str) -> None:
-        files.remove(self.store, self.path(name))
+        files.remove(self.store, self.path(name), purge=True)  # else its chunks stay readable
 
 
 class KeyPlace(StorePlace):
