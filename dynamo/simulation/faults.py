@@ -158,7 +158,7 @@ class Faults:
 
     def _fill_disk(self, random: Random) -> None:
         machine = self._any_machine(random)
-        machine.fill_disk()
+        machine.fill_disk(has_reserve=random.random() < 0.5)
         self._lasts(random.uniform(0.2, 2.0), machine.free_disk)
 
     def _flip_bit(self, random: Random) -> None:

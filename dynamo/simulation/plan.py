@@ -23,7 +23,7 @@ FAULTS = {
     "clock_jumps": "a machine's wall clock is wrong by seconds or hours",
     "fast_clocks": "a machine's wall clock is a year ahead, long enough for values to be reaped",
     "bit_flips": "a bit of a stored copy changes",
-    "full_disks": "a disk refuses every commit",
+    "full_disks": "a disk refuses every commit, or all but deletes",
     "old_disks": "a machine restarts with an old copy of its disk",
     "changes": "machines join, leave, are replaced or destroyed, or the layout changes",
     "lost_domains": "all machines of a host or zone lose their disks, or are destroyed",

@@ -101,8 +101,8 @@ class Machine:
         if self.node is None:
             return
         committing = self._committing
-        if committing is not None and not self._full and self._random.random() < 0.5:
-            self.disk.commit(committing.writes, sync=committing.sync)
+        if committing is not None and self._can_commit and self._random.random() < 0.5:
+            self.disk.commit(committing.writes, sync=committing.sync, use_reserve=True)
             self.note("crashes after a commit")
         else:
             self.note("crashes in a commit" if committing else "crashes")
@@ -148,14 +148,20 @@ class Machine:
         self._world.history.clocks.set(self.name, self._clock.now, error_s)
         self.note(f"has a clock error of {error_s:+.0f} s" if error_s else "has a correct clock")
 
-    def fill_disk(self) -> None:
-        """From now on every commit fails."""
+    def fill_disk(self, *, has_reserve: bool = False) -> None:
+        """From now on every commit fails; with a reserve, unless its node only deletes."""
         self._full = True
+        if has_reserve:
+            self.disk.full = "the disk is full"
         self.note("has a full disk")
+
+    @property
+    def _can_commit(self) -> bool:
+        return not self._full or (self.node is not None and self.node.deletes_only)
 
     def free_disk(self) -> None:
         """Let commits succeed again."""
-        self._full = False
+        self._full, self.disk.full = False, ""
         self.note("has free disk space again")
         if self._read_only and self.node is not None:
             self._replace_node()
@@ -258,10 +264,10 @@ class Machine:
         if self._paused:
             self._committed_in_pause = step
             return
-        if self._full:
+        if not self._can_commit:
             self._replace_node()
             return
-        self.disk.commit(step.writes, sync=step.sync)
+        self.disk.commit(step.writes, sync=step.sync, use_reserve=True)
         self.commits += 1
         self._committing = None
         self.send(step.after_commit)
