@@ -1,0 +1,199 @@
+"""The command `dynamo backup`."""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import click
+
+from dynamo.backup import quorum, saving, upkeep
+from dynamo.backup.folder import LOCKS, Damaged, Folder
+from dynamo.backup.format import Backup
+from dynamo.backup.lock import locked
+from dynamo.cli.errors import CommandError
+from dynamo.cli.options import json_option, load_config, open_store, unread_config_option
+from dynamo.cli.views import show
+from dynamo.config import ClusterConfig
+from dynamo.errors import RequestError
+from dynamo.net.client import Client, admin
+from dynamo.store import Store
+from mapreduce.data import remote
+from mapreduce.runners.bars import copy_bar
+from mapreduce.terminal import safe_text
+
+CELLS: show.Cells = {
+    "backup": lambda one: one["backup"],
+    "began": lambda one: show.moment(one["began_at"]),
+    "cluster": lambda one: f"{one['cluster']} ({one['cluster_id']})",
+    "files": lambda one: f"{one['files']:,}",
+    "other keys": lambda one: f"{one['keys']:,}",
+    "size": lambda one: show.size(one["size_bytes"]),
+    "warnings": lambda one: "; ".join(one["warnings"]),
+}
+
+
+@click.command()
+@click.argument("url")
+@click.option(
+    "--keep",
+    metavar="N",
+    type=click.IntRange(1),
+    help="Afterwards, drop all but the N latest backups of this cluster.",
+)
+@click.option("--list", "lists", is_flag=True, help="Only list the backups at URL.")
+@click.option("--verify", is_flag=True, help="Only read all backups at URL, and report damage.")
+@click.option(
+    "--drop", metavar="NUMBER", type=click.IntRange(1), multiple=True, help="Only drop this backup."
+)
+@json_option
+@unread_config_option
+@click.pass_context
+def backup(
+    ctx: click.Context,
+    url: str,
+    keep: int | None,
+    lists: bool,
+    verify: bool,
+    drop: tuple[int, ...],
+    as_json: bool,
+    config: str,
+) -> None:
+    """Back up all keys, files and jobs to URL, a folder or a URL of fsspec, while the cluster runs.
+
+    A backup has every write that was acknowledged before it began. It adds only what earlier
+    backups at URL lack. After an interruption, the same command continues.
+
+    --list, --verify and --drop take no backup, and need no cluster.
+
+    \b
+    Examples:
+      dynamo backup /mnt/backups --keep 7
+      dynamo backup s3://bucket/backups
+      dynamo backup /mnt/backups --verify
+    """
+    if sum(map(bool, (keep, lists, verify, drop))) > 1:
+        raise click.UsageError("give only one of --keep, --list, --verify and --drop")
+    folder = open_folder(url)
+    if lists:
+        _list(folder, as_json)
+    elif verify:
+        _verify(folder, as_json)
+    elif drop:
+        numbers = [folder.chosen(number) for number in drop]
+        with locked(folder) as confirm_lock:
+            upkeep.drop(folder, numbers, confirm_lock)
+        show.answer(as_json, {"dropped": numbers}, _dropped(numbers))
+    else:
+        _back_up(folder, load_config(ctx, config), keep, as_json)
+
+
+def open_folder(url: str) -> Folder:
+    if not url or url.startswith("dynamo:///"):
+        raise RequestError(f"{url!r} is no place for backups: name a folder outside the cluster")
+    with remote.job_errors(url, "opened", "the folder of backups "):
+        fs, root = remote.opened(url, refresh=True)
+    if remote.is_local(fs):
+        return Folder(url, fs, root, "local")
+    return Folder(url, fs, root, "bucket" if remote.has_buckets(fs) else "other")
+
+
+def described(backup: Backup) -> dict[str, Any]:
+    files = sum(segment.files for segment in backup.segments)
+    return {
+        "backup": backup.number,
+        "began_at": backup.began_at,
+        "ended_at": backup.ended_at,
+        "cluster": backup.cluster,
+        "cluster_id": backup.cluster_id,
+        "files": files,
+        "keys": sum(segment.keys for segment in backup.segments) - files,
+        "size_bytes": sum(segment.size_bytes for segment in backup.segments),
+        "warnings": list(backup.warnings),
+    }
+
+
+def counted(files: int, keys: int) -> str:
+    return f"{show.number_of(files, 'file')} and {show.number_of(keys, 'other key')}"
+
+
+def warn(*texts: str) -> None:
+    for text in texts:
+        click.echo(f"warning: {safe_text(text)}", err=True)
+
+
+def warn_of_unfinished(folder: Folder) -> None:
+    if folder.names(LOCKS):
+        warn(f"a later backup at {folder.url} is unfinished, and is ignored")
+
+
+def _back_up(folder: Folder, config: ClusterConfig, keep: int | None, as_json: bool) -> None:
+    latest = next(upkeep.readable(folder), None)
+    if latest and latest.cluster != config.name:
+        raise RequestError(
+            f"{folder.url} has backups of the cluster {latest.cluster!r}, and this is "
+            f"{config.name!r}; give each cluster a folder of its own"
+        )
+    with open_store(config) as store:
+        source = _source(store, config)
+        folder.create()
+        with locked(folder) as confirm_lock:
+            with copy_bar("backup") as progress:
+                saved, written_bytes = saving.save(source, folder, confirm_lock, progress)
+            old = upkeep.older_than(folder, saved, keep) if keep else []
+            failure = _try_to_drop(folder, old, confirm_lock) if old else ""
+    warn(*saved.warnings)
+    found = {**described(saved), "written_bytes": written_bytes, "dropped": [] if failure else old}
+    line = (
+        f"backup {saved.number} at {folder.url}: {counted(found['files'], found['keys'])}, "
+        f"{show.size(found['size_bytes'])}; {show.size(written_bytes)} written"
+    )
+    show.answer(as_json, found, [line, *_dropped(found["dropped"])])
+    if failure:
+        raise CommandError(f"no backup was dropped, because {failure}")
+
+
+def _try_to_drop(folder: Folder, numbers: list[int], confirm_lock: Callable[[], None]) -> str:
+    """Returns why that was not possible, or ""."""
+    try:
+        upkeep.drop(folder, numbers, confirm_lock)
+    except Damaged as damaged:
+        return str(damaged)
+    return ""
+
+
+def _source(store: Store, config: ClusterConfig) -> saving.Source:
+    report = admin.survey(config.node_addresses, cluster_name=config.required_name)
+    members = [member.address for member in report.cluster.members.values()]
+    with Client(members, cluster=config.required_name) as asking:
+        settled = quorum.settle(asking.status)
+    return saving.Source(store, config.name, report.cluster.ring_state.cluster_id, settled)
+
+
+def _dropped(numbers: Sequence[int]) -> list[str]:
+    return [f"backup {number} dropped" for number in sorted(numbers)]
+
+
+def _list(folder: Folder, as_json: bool) -> None:
+    folder.chosen()
+    warn_of_unfinished(folder)
+    found = [described(backup) for backup in upkeep.readable(folder)][::-1]
+    damaged = set(folder.numbers()) - {one["backup"] for one in found}
+    warn(*(f"backup {number} is damaged" for number in sorted(damaged)))
+    show.answer(as_json, found, [show.table(CELLS, found)])
+
+
+def _verify(folder: Folder, as_json: bool) -> None:
+    folder.chosen()
+    warn_of_unfinished(folder)
+    with copy_bar("verify") as progress:
+        damage = upkeep.verify(folder, folder.numbers(), progress)
+    lines = []
+    for number, files in damage.items():
+        lines += [f"backup {number} is {'damaged:' if files else 'whole'}"]
+        lines += [f"  {name} {problem}" for name, problem in files.items()]
+    show.answer(as_json, [{"backup": n, "damaged": files} for n, files in damage.items()], lines)
+    if damaged := [number for number, files in damage.items() if files]:
+        raise CommandError(
+            f"{len(damaged)} of {show.number_of(len(damage), 'backup')} damaged. Delete the "
+            "damaged files and take a backup: it writes again what the cluster still has. Then "
+            "`--drop` the backups that are still damaged"
+        )

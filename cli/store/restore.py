@@ -1,0 +1,199 @@
+"""The command `dynamo restore`."""
+
+from collections import Counter
+from contextlib import closing
+from functools import partial
+
+import click
+import msgspec
+
+from dynamo import files, keyfiles
+from dynamo.backup.format import Backup, Entry, Value
+from dynamo.backup.restoring import Found, Restore
+from dynamo.backup.saving import SUCCESS
+from dynamo.cli.options import config_option, json_option, open_master, open_store
+from dynamo.cli.store import file_transfer
+from dynamo.cli.store.backup import counted, open_folder, warn, warn_of_unfinished
+from dynamo.cli.views import show
+from dynamo.config import ClusterConfig
+from dynamo.errors import NotPermitted, RequestError
+from dynamo.store import Store
+from mapreduce.cluster import restored_jobs
+from mapreduce.runners.bars import copy_bar
+
+NAMED = 5
+"""At most this many keys are named in an error."""
+
+
+@click.command()
+@click.argument("url")
+@click.option(
+    "--at",
+    "number",
+    metavar="NUMBER",
+    type=click.IntRange(1),
+    help="Which backup; default: the latest.",
+)
+@click.option(
+    "--prefix",
+    "prefixes",
+    metavar="TEXT",
+    multiple=True,
+    help="Only the keys and files that begin with TEXT; may be repeated.",
+)
+@click.option(
+    "--overwrite", is_flag=True, help="Replace keys, files, jobs and outputs that differ."
+)
+@click.option("--keep-existing", is_flag=True, help="Leave those as they are, restore the others.")
+@click.option("--dry-run", is_flag=True, help="Check and compare; write nothing.")
+@json_option
+@config_option
+def restore(
+    url: str,
+    number: int | None,
+    prefixes: tuple[str, ...],
+    overwrite: bool,
+    keep_existing: bool,
+    dry_run: bool,
+    as_json: bool,
+    config: ClusterConfig,
+) -> None:
+    """Write a backup from URL into the running cluster, which may have any size and engine.
+
+    It first reads and checks the backup. It writes nothing if that is damaged, or if the cluster
+    has other contents at one of its keys. Other keys of the cluster stay. After an
+    interruption, the same command continues.
+
+    \b
+    Examples:
+      dynamo restore /mnt/backups
+      dynamo restore s3://bucket/backups --at 12 --prefix /books/ --overwrite
+    """
+    if overwrite and keep_existing:
+        raise click.UsageError("give either --overwrite or --keep-existing")
+    folder = open_folder(url)
+    backup = folder.backup(folder.chosen(number))
+    if number is None:
+        warn_of_unfinished(folder)
+    warn(*backup.warnings)
+    with open_store(config) as store:
+        work = Restore(store, folder, backup, prefixes or ("",), partial(_adapted, backup))
+        survey = _Survey(prefixes)
+        with copy_bar("check", work.size_bytes) as progress:
+            work.check(survey.note, progress)
+        survey.check(backup, may_differ=overwrite or keep_existing or dry_run)
+        title = f"backup {backup.number} of {show.moment(backup.began_at)}"
+        if dry_run:
+            found = {"backup": backup.number, **survey.counts}
+            show.answer(as_json, found, [f"{title} is whole: {survey}"])
+            return
+        counts = _write(work, survey, store, config, overwrite)
+    line = f"{title} restored: {counted(counts['files'], counts['keys'])} written"
+    line += f", {counts['same']:,} there already" * bool(counts["same"])
+    line += f", {counts['kept']:,} left as the cluster has them" * bool(counts["kept"])
+    numbers = {name: counts[name] for name in ("files", "keys", "same", "kept")}
+    show.answer(as_json, {"backup": backup.number, **numbers}, [line])
+
+
+class _Survey:
+    """How the keys of a backup compare with those of the cluster."""
+
+    def __init__(self, prefixes: tuple[str, ...]) -> None:
+        self._found: Counter[Found] = Counter()
+        self._differing: list[str] = []
+        self._unmatched = set(prefixes)
+        self._writes_jobs = False
+        self._prefixes = prefixes or ("",)
+        self.jobs: dict[str, Found] = {}
+        self.other_outputs: list[str] = []
+        """The folders, with a slash at the end, that have the output of another run."""
+
+    def note(self, key: str, found: Found) -> None:
+        self._found[found] += 1
+        if self._unmatched:
+            self._unmatched = {one for one in self._unmatched if not key.startswith(one)}
+        if found is Found.OTHER and len(self._differing) < NAMED:
+            self._differing.append(key)
+        if found is Found.OTHER and key.startswith("/") and key.endswith(SUCCESS):
+            folder = key.removesuffix(SUCCESS) + "/"
+            if folder != "/" and folder.startswith(self._prefixes):
+                self.other_outputs.append(folder)
+        if name := restored_jobs.job_of(key):
+            self._writes_jobs |= found is not Found.SAME
+            if restored_jobs.is_record(key):
+                self.jobs[name] = found
+
+    @property
+    def counts(self) -> dict[str, int]:
+        names = {"new": Found.NOTHING, "same": Found.SAME, "differing": Found.OTHER}
+        return {name: self._found[found] for name, found in names.items()}
+
+    def __str__(self) -> str:
+        counts = self.counts
+        text = (
+            f"{counts['new']:,} of its keys and files are not in the cluster, {counts['same']:,} "
+            f"are the same there, {counts['differing']:,} differ"
+        )
+        more = ", ..." * (counts["differing"] > NAMED)
+        return text + f" ({', '.join(map(repr, self._differing))}{more})" * bool(self._differing)
+
+    def check(self, backup: Backup, *, may_differ: bool) -> None:
+        """Raise `RequestError` if the restore must not begin."""
+        if self._unmatched:
+            raise RequestError(
+                f"backup {backup.number} has no key that begins with {min(self._unmatched)!r}; "
+                "nothing was written"
+            )
+        if self._differing and not may_differ:
+            raise RequestError(
+                f"backup {backup.number} was not restored: {self}. Choose --overwrite or "
+                "--keep-existing"
+            )
+        key = keyfiles.chosen()
+        if self._writes_jobs and key and key.role is not keyfiles.Role.SERVER:
+            raise NotPermitted(
+                "only the servers' key can restore jobs, so nothing was written; use "
+                "keys/server.key, or choose other keys with --prefix"
+            )
+
+
+def _write(
+    work: Restore, survey: _Survey, store: Store, config: ClusterConfig, overwrite: bool
+) -> Counter[str]:
+    """A job or an output that differs is replaced or kept as a whole, so that runs don't mix."""
+    other_jobs = {name for name, found in survey.jobs.items() if found is Found.OTHER}
+    if overwrite and other_jobs and config.masters:
+        restored_jobs.check_removable(store, other_jobs)
+        with closing(open_master(config)) as master:
+            restored_jobs.remove(master, sorted(other_jobs))
+    other_outputs = tuple(survey.other_outputs)
+    if overwrite:
+        for folder in other_outputs:
+            _remove_output(store, folder)
+
+    def is_wanted(key: str, found: Found) -> bool:
+        is_of_other_run = restored_jobs.job_of(key) in other_jobs or key.startswith(other_outputs)
+        return overwrite or (found is Found.NOTHING and not is_of_other_run)
+
+    with copy_bar("restore", work.size_bytes) as progress:
+        counts = work.write(is_wanted, progress)
+    if survey.jobs and config.masters:
+        with closing(open_master(config)) as master:
+            restored_jobs.announce(master, survey.jobs)
+    return counts
+
+
+def _remove_output(store: Store, folder: str) -> None:
+    """`_SUCCESS` goes first: a folder that lacks parts must not claim to be complete."""
+    paths = list(store.list(folder))
+    for is_success in (True, False):
+        chosen = (path for path in paths if path.endswith(SUCCESS) == is_success)
+        file_transfer.for_each(lambda path: files.remove(store, path), chosen)
+
+
+def _adapted(backup: Backup, entry: Entry) -> Entry:
+    if restored_jobs.is_record(entry.key):
+        values = (value.data for value in entry.values)
+        if record := restored_jobs.restored_record(values, backup.began_at):
+            return msgspec.structs.replace(entry, values=(Value(record),))
+    return entry

@@ -1,0 +1,188 @@
+"""The folder with the backups of a cluster, in a file system of fsspec."""
+
+import os
+import re
+import secrets
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, Literal, TypeVar
+
+from dynamo.backup import format
+from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, Entry
+from dynamo.errors import CorruptData, DynamoError, RequestError
+
+LOCKS = "locks"
+PARTIAL = ".partial"
+"""The suffix of a file that is being written."""
+
+_OURS = re.compile(rf"([0-9a-f]{{32,64}}|[0-9]{{6,}}\.json)(\.[0-9a-f]{{8}}\{PARTIAL})?")
+"""Other files are ignored, and never deleted."""
+
+Result = TypeVar("Result")
+
+
+class Damaged(CorruptData):
+    """A file of a backup is missing or has changed."""
+
+    def __init__(self, url: str, name: str, problem: str) -> None:
+        super().__init__(
+            f"the backup is damaged: {name} {problem}; `dynamo backup {url} --verify` lists all "
+            "damage, and the backups that are whole"
+        )
+        self.name = name
+        self.problem = problem
+
+
+class Folder:
+    """The folder `root` of the file system `fs`; `url` is for messages. Thread-safe.
+
+    A file appears whole or not at all. In a `kind` "bucket" that is so for every write; elsewhere a
+    file is written under another name first.
+    """
+
+    def __init__(
+        self, url: str, fs: Any, root: str, kind: Literal["local", "bucket", "other"]
+    ) -> None:
+        self.url = url
+        self._fs = fs
+        self._root = root.rstrip("/")
+        self._kind = kind
+
+    def create(self) -> None:
+        with self._explained("created"):
+            if self._kind == "local":  # it has all data of the cluster
+                Path(self._root).mkdir(mode=0o700, parents=True, exist_ok=True)
+            for folder in (BACKUPS, SEGMENTS, EXTENTS, LOCKS) if self._kind != "bucket" else ():
+                self._fs.makedirs(self._path(folder), exist_ok=True)
+
+    # Backups and their objects -------------------------------------------------------------------
+
+    def numbers(self) -> list[int]:
+        """Those of the finished backups, the oldest first."""
+        names = [name for name in self.names(BACKUPS) if name.endswith(".json")]
+        return sorted(int(Path(name).stem) for name in names)
+
+    def chosen(self, number: int | None = None) -> int:
+        """`number`, or that of the latest backup. Raises `RequestError` if there is none."""
+        numbers = self.numbers()
+        if not numbers and self.names(LOCKS):
+            raise RequestError(
+                f"the only backup at {self.url} is unfinished; `dynamo backup {self.url}` "
+                "continues it, while its cluster runs"
+            )
+        if not numbers:
+            raise RequestError(f"there is no backup at {self.url}")
+        if number is not None and number not in numbers:
+            raise RequestError(
+                f"there is no finished backup {number} at {self.url}; `dynamo backup {self.url} "
+                "--list` lists them"
+            )
+        return number or numbers[-1]
+
+    def backup(self, number: int) -> Backup:
+        name = format.backup_name(number)
+        with self._as_damage(name):
+            return format.decode_backup(name, self.read(name))
+
+    def add_backup(self, backup: Backup) -> None:
+        """Finish a backup, whose objects have been written."""
+        self.sync(SEGMENTS, EXTENTS)
+        self.write(format.backup_name(backup.number), format.encode_backup(backup))
+        self.sync(BACKUPS, "", "..")
+
+    def segment(self, name: str) -> list[Entry]:
+        return self._object(name, format.decode_segment)
+
+    def extent(self, name: str) -> list[bytes]:
+        return self._object(name, format.decode_extent)
+
+    def add_object(self, name: str, contents: bytes) -> None:
+        self.write(name, contents, format.checksum(name, contents))
+
+    def _object(self, name: str, decode: Callable[[memoryview], Result]) -> Result:
+        with self._as_damage(name):
+            return decode(format.checked(name, self.read(name)))
+
+    @contextmanager
+    def _as_damage(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except FileNotFoundError:
+            raise Damaged(self.url, name, "is missing") from None
+        except CorruptData as error:
+            raise Damaged(self.url, name, str(error)) from None
+
+    # Files ---------------------------------------------------------------------------------------
+
+    def names(self, folder: str) -> list[str]:
+        """The files in one of the four folders, as FOLDER/NAME."""
+        self._fs.invalidate_cache()
+        try:
+            with self._explained("listed", FileNotFoundError):
+                paths = self._fs.ls(self._path(folder), detail=False)
+        except FileNotFoundError:
+            return []
+        names = (path.rpartition("/")[2] for path in paths)
+        return [f"{folder}/{name}" for name in names if _OURS.fullmatch(name)]
+
+    def read(self, name: str) -> bytes:
+        """Raises `FileNotFoundError` for a missing file."""
+        with self._explained("read", FileNotFoundError):
+            return bytes(self._fs.cat_file(self._path(name)))
+
+    def write(self, name: str, *parts: bytes) -> None:
+        path = self._path(name)
+        partial = f"{path}.{secrets.token_hex(4)}{PARTIAL}"
+        with self._explained("written"):
+            # A lock is written again, and some file systems refuse to rename onto a file.
+            if self._kind == "bucket" or (self._kind == "other" and name.startswith(LOCKS)):
+                self._fs.pipe_file(path, b"".join(parts))
+            elif self._kind == "other":
+                self._fs.pipe_file(partial, b"".join(parts))
+                self._fs.mv(partial, path)
+            else:
+                _write_locally(Path(partial), Path(path), parts)
+
+    def delete(self, names: Iterable[str]) -> None:
+        for name in names:
+            with suppress(FileNotFoundError), self._explained("deleted from", FileNotFoundError):
+                self._fs.rm_file(self._path(name))
+
+    def sync(self, *folders: str) -> None:
+        """Make the names in these folders outlast a power failure."""
+        for folder in folders if self._kind == "local" else ():
+            with suppress(PermissionError):  # the folder above may be closed to us
+                descriptor = os.open(self._path(folder), os.O_RDONLY)
+                try:
+                    os.fsync(descriptor)
+                finally:
+                    os.close(descriptor)
+
+    @contextmanager
+    def _explained(self, participle: str, *expected: type[Exception]) -> Iterator[None]:
+        """The library of each file system has errors of its own."""
+        try:
+            yield
+        except expected:
+            raise
+        except Exception as error:
+            reason = getattr(error, "strerror", "") or str(error) or type(error).__name__
+            raise DynamoError(
+                f"the folder of backups {self.url} can't be {participle}: {reason}; when that is "
+                "solved, the same command continues"
+            ) from error
+
+    def _path(self, name: str) -> str:
+        return f"{self._root}/{name}"
+
+
+def _write_locally(partial: Path, path: Path, parts: Iterable[bytes]) -> None:
+    try:
+        with partial.open("wb") as file:
+            file.writelines(parts)
+            file.flush()
+            os.fsync(file.fileno())
+        partial.replace(path)
+    finally:
+        partial.unlink(missing_ok=True)

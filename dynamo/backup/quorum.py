@@ -1,0 +1,60 @@
+"""How many replicas a backup reads, so that it has every acknowledged write.
+
+An ordinary get can miss a write that fallback nodes have accepted for its owners. So a backup waits
+until the hints for live owners are delivered, and then reads all live owners. Of two acknowledged
+copies, at most one can be on, or be meant for, a single node that is down: the other is found.
+"""
+
+import time
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+from dynamo.errors import Unreachable
+
+HINTS_WAIT_S = 60.0
+POLL_S = 0.2
+
+Status = Mapping[str, Any]
+
+
+class Quorum(NamedTuple):
+    r: int | None
+    """None for the cluster's own."""
+    warnings: tuple[str, ...]
+
+
+def settle(ask: Callable[[], Mapping[str, Status | str]], wait_s: float = HINTS_WAIT_S) -> Quorum:
+    """`ask` returns the status of each member, or a text if it does not answer."""
+    began_at = time.monotonic()
+    while True:
+        waited_s = time.monotonic() - began_at
+        live = {one["name"]: one for one in ask().values() if not isinstance(one, str)}
+        if not live:
+            raise Unreachable("no node of the cluster answers; see `dynamo status`")
+        behind = _awaiting_hints(live, waited_s)
+        if waited_s >= wait_s or all(live[name]["read_only"] for name in behind):
+            return _quorum(live, behind)
+        time.sleep(POLL_S)
+
+
+def _awaiting_hints(live: Mapping[str, Status], older_than_s: float) -> set[str]:
+    return {
+        owner
+        for status in live.values()
+        for owner, hints in status["hints"].items()
+        if owner in live and hints["age_s"] >= older_than_s
+    }
+
+
+def _quorum(live: Mapping[str, Status], behind: set[str]) -> Quorum:
+    members = {member for status in live.values() for member in status["members"]}
+    filling = {name for name, status in live.items() if status["anti_entropy"]["filling"]}
+    unread = (members - live.keys()) | filling
+    replicas = min(status["ring"]["replicas"] for status in live.values())
+    r = replicas - len(unread)
+    warnings: tuple[str, ...] = ()
+    if names := ", ".join(sorted(unread | behind)):
+        warnings = (
+            f"{names} could not be read in full; writes that no other owner has are missing",
+        )
+    return Quorum(r if r > replicas // 2 else None, warnings)

@@ -1,0 +1,304 @@
+"""Takes a backup while clients work.
+
+It is no snapshot: each key is read at some moment after the backup began. Three rules keep keys
+together that belong together:
+
+- Jobs are read before files, so the output of a job that has succeeded is there.
+- After the jobs and after the files, a second listing adds the keys that are new. A file that was
+  moved to a path already read would else be in neither place.
+- If the `_SUCCESS` of an output has changed meanwhile, the files are read again. If that goes on,
+  it is left out, because the folder may have parts of two runs.
+"""
+
+import re
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice, takewhile
+from typing import IO, NamedTuple
+
+import msgspec
+
+from dynamo import files, people
+from dynamo.backup import format
+from dynamo.backup.folder import Folder
+from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, Entry, Segment, Value
+from dynamo.backup.pipeline import Pipeline, Progress
+from dynamo.backup.quorum import Quorum
+from dynamo.catalog import keys as catalog_keys
+from dynamo.errors import CorruptData
+from dynamo.manifest import Chunk, Extent, Manifest
+from dynamo.store import Store
+from dynamo.values import versions
+
+FILES, JOBS = "/", "job:"
+SUCCESS = "/_SUCCESS"
+FILE_PASSES = 3
+REREADS = 20
+"""How often the files of a segment are read again because one was replaced meanwhile."""
+
+BATCH_KEYS = 4096
+BATCH_BYTES = 16 << 20
+SAMPLE_EACH = 128
+"""Listings have no sizes, so one of this many values is read ahead to choose a batch's size."""
+
+_PASSING = re.compile(
+    rf"piece:|{catalog_keys.RECORDS}|{people.KEY}\Z|job:\.workers\Z|job:[^:]+\.backup:"
+)
+"""Keys that mean something only in the running cluster."""
+
+
+class Source(NamedTuple):
+    """The cluster of a backup."""
+
+    store: Store
+    name: str
+    id: str
+    quorum: Quorum
+
+
+class Saved(NamedTuple):
+    backup: Backup
+    written_bytes: int
+
+
+class _Unreadable(Exception):
+    """A file lacks a chunk. The arguments are its entry and the reason."""
+
+
+def is_saved(key: str) -> bool:
+    """False for the cluster's own keys. Chunks are saved through the files that name them."""
+    return not (_PASSING.match(key) or catalog_keys.upload_of(key))
+
+
+def save(
+    source: Source, folder: Folder, confirm_lock: Callable[[], None], progress: Progress = int
+) -> Saved:
+    """Add a backup to `folder`, whose lock the caller holds."""
+    began_at = time.time()
+    with Pipeline(2) as reading, Pipeline(4) as segments, Pipeline(4) as extents:
+        saver = _Saver(source, folder, (reading, segments, extents), progress)
+        saved = saver.jobs()
+        of_files, left_out = saver.files()
+        saved += of_files + saver.other_keys()
+    unsettled = (
+        f"{key} is left out: a job wrote that folder during the backup" for key in left_out
+    )
+    backup = Backup(
+        number=max(folder.numbers(), default=0) + 1,
+        cluster=source.name,
+        cluster_id=source.id,
+        began_at=began_at,
+        ended_at=time.time(),
+        segments=tuple(saved),
+        left_out=left_out,
+        warnings=(*source.quorum.warnings, *unsettled),
+    )
+    confirm_lock()
+    folder.add_backup(backup)
+    return Saved(backup, sum(saver.written.values()))
+
+
+class _Saver:
+    def __init__(
+        self, source: Source, folder: Folder, pipelines: Sequence[Pipeline], progress: Progress
+    ) -> None:
+        self._store, self._r = source.store, source.quorum.r
+        self._folder = folder
+        self._reading, self._segments, self._extents = pipelines
+        self._progress = progress
+        self._present = {*folder.names(SEGMENTS), *folder.names(EXTENTS)}
+        self.written: dict[str, int] = {}
+        """The size of each object that this backup has added."""
+        self._successes: dict[str, tuple[Value, ...]] = {}
+        """What was saved of each `_SUCCESS` in this pass."""
+
+    # Which keys ----------------------------------------------------------------------------------
+
+    def jobs(self) -> list[Segment]:
+        # The record of a job that is new since the first listing may come without its code.
+        return self._save_twice(JOBS, lambda key: not key.endswith(":status"))
+
+    def files(self) -> tuple[list[Segment], tuple[str, ...]]:
+        """Their segments, and the keys in them that must be left out."""
+        for _ in range(FILE_PASSES):
+            self._successes = {}
+            segments, late = self._files_once()
+            now = {entry.key: entry.values for entry in self._entries(sorted(self._successes))}
+            changed = [key for key, saved in self._successes.items() if now.get(key) != saved]
+            if not (changed or late):
+                break
+        return segments, (*changed, *late)
+
+    def _files_once(self) -> tuple[list[Segment], list[str]]:
+        """Their segments, and each `_SUCCESS` that has come too late for them."""
+        late: list[str] = []
+
+        def may_be_late(key: str) -> bool:
+            if key.endswith(SUCCESS):
+                late.append(key)
+            return not key.endswith(SUCCESS)
+
+        return self._save_twice(FILES, may_be_late), late
+
+    def other_keys(self) -> list[Segment]:
+        keys = chain(
+            takewhile(lambda key: key < FILES, self._list("")),
+            takewhile(lambda key: key < JOBS, self._list("", after=_end_of(FILES))),
+            self._list("", after=_end_of(JOBS)),
+        )
+        others = (key for key in keys if not key.startswith((FILES, JOBS)))
+        return [segment for segment, _ in self._save(others)]
+
+    def _save_twice(self, prefix: str, may_be_late: Callable[[str], bool]) -> list[Segment]:
+        """Save the keys with `prefix`, and then those that have appeared meanwhile."""
+        segments = []
+        with tempfile.TemporaryFile() as saved:
+            for segment, keys in self._save(self._list(prefix)):
+                segments.append(segment)
+                saved.write(msgspec.json.encode(keys) + b"\n")
+            new = _without(self._list(prefix), _keys_in(saved))
+            return segments + [segment for segment, _ in self._save(filter(may_be_late, new))]
+
+    def _list(self, prefix: str, after: str = "") -> Iterator[str]:
+        return filter(is_saved, self._store.list(prefix, after=after, r=self._r))
+
+    # Values --------------------------------------------------------------------------------------
+
+    def _save(self, keys: Iterator[str]) -> Iterator[tuple[Segment, list[str]]]:
+        """Each segment, with its keys."""
+        entries = chain.from_iterable(self._reading.map(self._entries, self._batches(keys)))
+        return filter(None, self._segments.map(self._save_segment, format.in_segments(entries)))
+
+    def _batches(self, keys: Iterator[str]) -> Iterator[list[str]]:
+        while listed := list(islice(keys, BATCH_KEYS)):
+            sample = self._entries([*listed[::SAMPLE_EACH], listed[-1]])
+            largest = max((len(entry.values[0].data) for entry in sample), default=0)
+            count = BATCH_BYTES // (largest + 1)
+            yield from (listed[start : start + count] for start in range(0, len(listed), count))
+
+    def _entries(self, keys: Sequence[str]) -> list[Entry]:
+        copies = self._store.multi_get_versions(keys, r=self._r)
+        return list(filter(None, map(entry_of, copies, copies.values())))
+
+    def _save_segment(self, entries: list[Entry]) -> tuple[Segment, list[str]] | None:
+        """None if all its keys are gone by now."""
+        for _ in range(REREADS):
+            try:
+                return self._write_segment(entries) if entries else None
+            except _Unreadable as unreadable:
+                entry, reason = unreadable.args
+                entries = self._entries([entry.key for entry in entries])
+                if entry in entries:
+                    raise CorruptData(
+                        f"the file {entry.key!r} can't be read: {reason}. Write it again or delete "
+                        "it; then the same command continues the backup"
+                    ) from None
+        raise CorruptData(
+            f"{entry.key!r} is replaced faster than it can be read; raise keep_deleted_s in "
+            "cluster.ini, and the same command continues the backup"
+        )
+
+    def _write_segment(self, entries: list[Entry]) -> tuple[Segment, list[str]]:
+        manifests = {entry: manifest for entry in entries if (manifest := entry.manifest)}
+        extents = [
+            (entry, one) for entry in manifests for one in format.own_extents(manifests[entry])
+        ]
+        self._extents.run(lambda pair: self._save_extent(*pair), extents)
+        name = format.segment_name(entries)
+        if name not in self._present:
+            self._add(name, format.encode_segment(self._with_chunks(entries, manifests)))
+        self._successes.update({e.key: e.values for e in manifests if e.key.endswith(SUCCESS)})
+        size_bytes = sum(manifest.size_bytes for manifest in manifests.values())
+        plain = [entry for entry in entries if entry not in manifests] if manifests else entries
+        size_bytes += sum([len(value.data) for entry in plain for value in entry.values])
+        self._progress(size_bytes - sum(extent.size_bytes for _, extent in extents))
+        keys = [entry.key for entry in entries]
+        return Segment(name, keys[0], keys[-1], len(keys), len(manifests), size_bytes), keys
+
+    # Chunks --------------------------------------------------------------------------------------
+
+    def _with_chunks(
+        self, entries: list[Entry], manifests: Mapping[Entry, Manifest]
+    ) -> list[Entry]:
+        wanted = {
+            entry: _chunks_of(manifest.extents)
+            for entry, manifest in manifests.items()
+            if format.is_inline(manifest)
+        }
+        if not any(wanted.values()):
+            return entries
+        stored = self._read_chunks(wanted)
+        return [msgspec.structs.replace(one, chunks=stored.get(one, ())) for one in entries]
+
+    def _save_extent(self, entry: Entry, extent: Extent) -> None:
+        name = format.extent_name(extent)
+        if name not in self._present:
+            chunks = self._read_chunks({entry: _chunks_of([extent])})[entry]
+            self._add(name, format.encode_extent(chunks))
+        self._progress(extent.size_bytes)
+
+    def _read_chunks(
+        self, wanted: Mapping[Entry, Sequence[tuple[str, Chunk]]]
+    ) -> dict[Entry, tuple[bytes, ...]]:
+        """The chunks of each file as the store has them, checked against its manifest."""
+        readings = files.read_chunks(self._store, dict(chain.from_iterable(wanted.values())))
+        if missing := [key for key, reading in readings.items() if not reading.values]:
+            readings |= self._store.multi_get(missing, r=self._r)
+        for entry, chunks in wanted.items():
+            try:
+                for key, chunk in chunks:
+                    files.checked(key, chunk, readings[key])
+            except CorruptData as error:
+                raise _Unreadable(entry, str(error).partition(": ")[0]) from None
+        return {
+            entry: tuple(readings[key].values[0] for key, _ in chunks)
+            for entry, chunks in wanted.items()
+        }
+
+    def _add(self, name: str, contents: bytes) -> None:
+        self._folder.add_object(name, contents)
+        self._present.add(name)
+        self.written[name] = len(contents)
+
+
+def entry_of(key: str, copy: versions.Siblings) -> Entry | None:
+    """None if the key has no value. Of files that were written at once, readers see the newest."""
+    live = [version for version in copy.versions if version.value is not None]
+    if not live:
+        return None
+    if len(live) > 1:
+        live.sort(key=lambda version: (version.written_at, version.dot), reverse=True)
+        live = live[:1] if format.manifest_of(key, live[0].value or b"") else live
+    values = tuple([Value(version.value or b"", version.expires_at) for version in live])
+    return Entry(key, values, versions.is_ephemeral(copy))
+
+
+def _chunks_of(extents: Iterable[Extent]) -> list[tuple[str, Chunk]]:
+    """Those that have a key of their own."""
+    return [pair for extent in extents for pair in extent.keyed_chunks if not pair[1].stored]
+
+
+def _end_of(prefix: str) -> str:
+    """A key so late among those with `prefix` that a listing from there has few of them."""
+    return prefix + chr(0x10FFFF)
+
+
+def _keys_in(file: IO[bytes]) -> Iterator[str]:
+    file.seek(0)
+    for line in file:
+        yield from msgspec.json.decode(line)
+
+
+def _without(keys: Iterable[str], known: Iterator[str]) -> Iterator[str]:
+    """The difference of two sorted streams.
+
+    >>> list(_without("abde", iter("bcd")))
+    ['a', 'e']
+    """
+    other: str | None = ""
+    for key in keys:
+        while other is not None and other < key:
+            other = next(known, None)
+        if key != other:
+            yield key

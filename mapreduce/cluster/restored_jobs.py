@@ -1,0 +1,72 @@
+"""What a job needs to come from a backup into a cluster, whose masters may be running."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+import msgspec
+
+from dynamo.errors import Unreachable
+from dynamo.store import Store
+from mapreduce.cluster import records
+from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.records import JobRecord
+from mapreduce.errors import JobError
+from mapreduce.jobs import store_keys
+from mapreduce.scheduling.events import JobState
+
+
+def job_of(key: str) -> str:
+    """The job, or the run, that a key is about; "" for other keys.
+
+    >>> job_of("job:wc:history:wc-1a2b:record"), job_of("/out/wc")
+    ('wc', '')
+    """
+    return key.split(":")[1] if key.startswith(store_keys.JOBS) else ""
+
+
+def is_record(key: str) -> bool:
+    return key == store_keys.status(job_of(key))
+
+
+def restored_record(values: Iterable[bytes], backed_up_at: float) -> bytes | None:
+    """A job's record, given its siblings; None if they are no records. It has no term, because the
+    masters of the new cluster have their own. A running job has failed: a backup has no pieces."""
+    found = []
+    for value in values:
+        with suppress(msgspec.MsgspecError):
+            found.append(msgspec.json.decode(value, type=JobRecord))
+    if not found:
+        return None
+    record = msgspec.structs.replace(max(found, key=lambda one: one.term), term=0)
+    if record.state is JobState.RUNNING:
+        error = (
+            f"it was running when the backup was taken; `mapreduce run_job {record.name}` starts "
+            "it again"
+        )
+        record = msgspec.structs.replace(
+            record, state=JobState.FAILED, error=error, ended_at=backed_up_at, tasks=()
+        )
+    return msgspec.json.encode(record)
+
+
+def check_removable(store: Store, names: Iterable[str]) -> None:
+    for name in names:
+        if (record := records.read(store, name)) and record.state is JobState.RUNNING:
+            raise JobError(
+                f"the job {name!r} is running, and can't be overwritten; wait for its end, or "
+                f"`mapreduce kill_job {name}`"
+            )
+
+
+def remove(master: Connection, names: Iterable[str]) -> None:
+    """Remove the jobs that restored ones replace. A master must do it: it has them in memory."""
+    for name in names:
+        master.remove_job(name)
+
+
+def announce(master: Connection, names: Iterable[str]) -> None:
+    """Make the leading master read these jobs. One that is down reads them when it starts."""
+    with suppress(Unreachable):
+        for name in names:
+            with suppress(JobError):  # it has been removed since
+                master.job_status(name)

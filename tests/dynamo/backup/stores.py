@@ -1,0 +1,69 @@
+"""Stores to back up, and what a reader sees in them."""
+
+import io
+import random
+
+import fsspec
+
+from dynamo import files
+from dynamo.backup import saving
+from dynamo.backup.folder import Folder
+from dynamo.backup.lock import locked
+from dynamo.backup.quorum import Quorum
+from dynamo.backup.restoring import Restore
+from dynamo.errors import CorruptData
+
+MIB = 1 << 20
+OWN = ("file:{", "file-meta:", "piece:", "access:people", "job:.workers")
+
+
+def local(path):
+    return Folder(str(path), fsspec.filesystem("file"), str(path), "local")
+
+
+def write(store, path, data):
+    return files.write(store, path, io.BytesIO(data))
+
+
+def fill(store):
+    """All kinds of keys and files."""
+    chance = random.Random(7)
+    store.multi_put({f"key:{number:04d}": b"%d" % number for number in range(1500)})
+    odd = ("!first", "/", "//", "/plain", "/\U0010ffffz", "file:{mine}:1", "job", "job;", "ü\n")
+    store.multi_put({key: key.encode() for key in odd} | {"empty": b""})
+    for number, ttl_s in enumerate((None, 5000, None)):
+        store.put("cart", b"item %d" % number, context={}, ttl_s=ttl_s)
+    store.put("session", b"ann", ttl_s=4000)
+    store.put("cache", b"warm", ttl_s=6000, ephemeral=True)
+    store.put("deleted", b"once")
+    store.delete("deleted")
+    for size in (0, 100, 5000, 300_000):
+        write(store, f"/random/{size}", chance.randbytes(size))
+    write(store, "/books/long.txt", b"to be or not to be\n" * 900_000)
+
+
+def contents(store, prefix=""):
+    """Key -> the bytes of its file, or its values; by the calls of an ordinary reader."""
+    found = {}
+    keys = [key for key in store.list(prefix) if not key.startswith(OWN) or "mine" in key]
+    for key, reading in store.multi_get(keys).items():
+        try:
+            files.manifests_in(key, reading)
+        except CorruptData:
+            found[key] = reading.values
+        else:
+            found[key] = b"".join(files.read(store, key))
+    return found
+
+
+def back_up(store, folder, cluster_id="one", progress=int):
+    folder.create()
+    with locked(folder) as confirm:
+        source = saving.Source(store, "dynamo", cluster_id, Quorum(None, ()))
+        return saving.save(source, folder, confirm, progress)
+
+
+def restore(folder, store, number=None, prefixes=("",), progress=int):
+    work = Restore(store, folder, folder.backup(folder.chosen(number)), prefixes)
+    work.check(lambda key, found: None)
+    return work.write(lambda key, found: True, progress)
