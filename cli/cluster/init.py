@@ -42,7 +42,7 @@ def _meaning(key: Key) -> str:
 )  # fmt: skip
 @click.option("--workers", type=click.IntRange(1), metavar="N",
               help="Workers.  [default: one next to each store node]")  # fmt: skip
-@click.option("--hosts", metavar="A,B,C", help="Names or IPv4 addresses of the machines.")
+@click.option("--hosts", metavar="A,B,C", help="Names or IP addresses of the machines.")
 @click.option("--no-keys", is_flag=True,
               help="Serve everyone who reaches a server: on loopback addresses only.")  # fmt: skip
 @click.option("--trusted-network", is_flag=True,
