@@ -11,13 +11,13 @@ from pathlib import Path
 
 import fsspec
 import pytest
-from dynamo.catalog import moves
-from dynamo.catalog.collector import Collector
 
 from dynamo import files
 from dynamo.backup import format, lock, quorum, upkeep
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import Entry, Value
+from dynamo.catalog import moves
+from dynamo.catalog.collector import Collector
 from dynamo.errors import CorruptData, DynamoError, RequestError
 from dynamo.store import MemoryStore
 from dynamo.values import versions
