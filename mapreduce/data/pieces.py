@@ -34,6 +34,8 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     lines: LineForm | None = None
     is_table: bool = False
     attached: tuple[bytes, ...] = ()
+    column_types: str = ""
+    """Of the tables that the mapper returned, for a Parquet output (`tasks.table_types`)."""
 
 
 Put = Callable[[int, int, int, bytes], None]

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from mapreduce.api import Mapper, Pair
-from mapreduce.data import inputs
+from mapreduce.data import inputs, sampling
 from mapreduce.data.formats import Batch, table_reader
 from mapreduce.data.inputs import Reader, Split
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
@@ -47,7 +47,7 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
     the file of the current records. With `as_tables` each batch is a `TableBatch`."""
     input_format = task.input.format
     whole = task.task_spec.split
-    fetches = whole is not None and split is not whole and whole.slices[0].source == "store"
+    fetches = whole is not None and split is not whole and sampling.is_fetched_whole(whole, split)
     read_split = whole if whole is not None and fetches else split
     sources = Sources(task.environment.store, task.environment.folder)
     # With the option `trust` the format has another name, and the user has decided.
