@@ -16,7 +16,7 @@ A database without totals is *upgraded* while it is in use: a walk over its reco
 moves the large ones to files.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import chain
 
@@ -126,11 +126,14 @@ class Ledger:
     def change(self, writes: Iterable[Write]) -> "Change":
         """The change that applies `writes`."""
         change = Change(self)
-        for key, value in dict(writes).items():
-            if key.startswith(RECORD_KEYS):
-                change.replace(key, value)
+        records: dict[bytes, bytes | None] = {}  # of several writes of a key the last counts
+        for write in writes:
+            if write.key.startswith(RECORD_KEYS):
+                records[write.key] = write.value
             else:
-                change.writes.append(Write(key, value))
+                change.writes.append(write)
+        for key, value in records.items():
+            change.replace(key, value)
         return change
 
     def upgrade(self, *, move: bool) -> "Change":
@@ -193,13 +196,13 @@ class Change:
 
     def batch(self) -> list[Write]:
         """What to write to the database."""
-        if not self.is_accounted:
-            return self.writes
-        accounts = [Write(TOTALS, record.seal(msgspec.msgpack.encode(self.totals)))]
-        sizes: Mapping[int, int] = self.sizes
-        if not self._ledger.is_stored:
+        ledger, sizes, accounts = self._ledger, self.sizes, []
+        is_first = not ledger.is_stored and self.is_accounted
+        if is_first:
             accounts.append(Write(FORMAT_KEY, FORMAT))
-            sizes = self._ledger.sizes | self.sizes
+            sizes = ledger.sizes | sizes
+        if is_first or self.totals != ledger.totals:
+            accounts.append(Write(TOTALS, record.seal(msgspec.msgpack.encode(self.totals))))
         for partition, size_bytes in sizes.items():
             accounts.append(
                 Write(SIZE + partition.to_bytes(2, "big"), size_bytes.to_bytes(8, "big"))

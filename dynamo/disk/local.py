@@ -74,6 +74,9 @@ class LocalDisk(ABC):
         self._folder = folder
         self._fsync = fsync
         self._room = Room(folder, reserve_bytes)
+        self._recovered_bytes = reserve_bytes + REOPENING_BYTES
+        """A full disk accepts writes again with this much free space: not after each delete."""
+        self._remedy = f"{REMEDY}, until {mib(self._recovered_bytes)} are free"
         self._inventory: Inventory | None = None
         """None once it has ended."""
         self._broken = ""
@@ -163,7 +166,7 @@ class LocalDisk(ABC):
     def _apply(self, change: Change, *, sync: bool = False, use_reserve: bool = False) -> None:
         """The three steps of a commit: see `dynamo.disk.ledger`."""
         new_bytes = sum(map(len, change.files.values()))
-        self._room.check(0 if use_reserve else self._room.reserve_bytes + new_bytes)
+        self._room.check(0 if use_reserve else self._room.reserve_bytes + new_bytes, self._remedy)
         try:
             if self._broken:  # the failed batch may name the files that this one would write
                 raise EngineError(self._broken)
@@ -186,7 +189,7 @@ class LocalDisk(ABC):
             self._files.delete(records)
             if error.errno != errno.ENOSPC or use_reserve:
                 raise
-            raise ReadOnly(f"the disk of {self._folder} is full; {REMEDY}") from error
+            raise ReadOnly(f"the disk of {self._folder} is full; {self._remedy}") from error
 
     def accepts_deletes(self) -> bool:
         try:
@@ -198,7 +201,7 @@ class LocalDisk(ABC):
     def recover(self) -> None:
         if self._broken:
             self._reopen()
-        self._room.check(self._room.reserve_bytes + REOPENING_BYTES)
+        self._room.check(self._recovered_bytes)
 
     def _reopen(self) -> None:
         if self._broken.startswith("Corruption"):  # it would open, and soon fail again

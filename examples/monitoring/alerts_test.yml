@@ -5,6 +5,40 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - series: 'dynamo_disk_free_bytes{instance="n1"}'
+        values: "6442450944x20"
+      - series: 'dynamo_disk_space{instance="n1", state="low"}'
+        values: "0 1 1 1 1 1 1 1 0 0"
+      - series: 'dynamo_disk_space{instance="n1", state="full"}'
+        values: "0 0 0 0 0 0 0 0 1 0"
+      - series: 'dynamo_read_only{instance="n1"}'
+        values: "0 0 0 0 0 0 0 0 1 1"
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: DiskNearlyFull
+        exp_alerts:
+          - exp_labels: { instance: n1 }
+            exp_annotations:
+              summary: "The node at n1 has 6GiB of free space"
+              action: "Delete files or keys, make room there, or add a node with `dynamo join`."
+      - { eval_time: 7m, alertname: DiskFull, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: DiskFull
+        exp_alerts:
+          - exp_labels: { instance: n1, state: full }
+            exp_annotations:
+              summary: "The disk of the node at n1 is full: it accepts only deletes"
+              action: "Delete files or keys, or make room there. It accepts writes again by itself."
+      - { eval_time: 8m, alertname: NodeReadOnly, exp_alerts: [] }
+      - eval_time: 9m
+        alertname: NodeReadOnly
+        exp_alerts:
+          - exp_labels: { instance: n1 }
+            exp_annotations:
+              summary: "The node at n1 rejects writes"
+              action: "`dynamo status` has the reason. It accepts writes again as soon as its disk does."
+  - interval: 1m
+    input_series:
       - series: 'up{job="dynamo", instance="n1"}'
         values: "1 1 0 0 0 0"
       - series: 'dynamo_hint_age_seconds{instance="n2", owner="n1"}'

@@ -98,6 +98,8 @@ class NodeLoop:
         self._answers = Budget(ANSWERS_BYTES)
         self._poll_at = math.inf
         """When to check next whether the disk accepts writes again."""
+        self._read_only = ""
+        """The latest reason why it does not; the node has the first one."""
         self._plain_calls = count(1)
         self._settled: gevent.event.AsyncResult = gevent.event.AsyncResult()
         self._stopping = False
@@ -232,8 +234,9 @@ class NodeLoop:
         except ReadOnly as error:
             log.debug("node %s is still read-only: %s", self.node.name, error)
             self._poll_at = time.monotonic() + POLL_S
+            self._read_only = f"{self.node.name} is read-only: {error}"
             if not self.node.deletes_only and self._disk.accepts_deletes():
-                self._replace_node(f"{self.node.name} is read-only: {error}")
+                self._replace_node(self._read_only)
         else:
             log.warning("node %s accepts writes again", self.node.name)
             self._poll_at = math.inf
@@ -241,7 +244,7 @@ class NodeLoop:
 
     def _replace_node(self, read_only: str) -> None:
         """Load a new node from the disk, and give it all unanswered requests."""
-        self.node = self._make_node(read_only)
+        self.node, self._read_only = self._make_node(read_only), read_only
         self._state_log.node_replaced()
         self._inbox.clear()
         for session in self._sessions.values():
@@ -253,6 +256,7 @@ class NodeLoop:
         own = self.node.status(now, time.time())
         return {
             **own,
+            "read_only": self._read_only,
             **self._state_log.status(now),
             **self.metrics.status(now),
             **self._resources.status(own["ring"]["partitions"], self.node.deletes_only),

@@ -139,10 +139,17 @@ def test_a_full_node_refuses_writes_goes_on_reading_and_recovers(
         written = client.multi_put(dict.fromkeys(keys, b"2"))
         assert {w.nodes for w in written.values()} <= {("n1", "n3"), ("n3", "n1")}
         wait_until(lambda: why_read_only(client, config, "n2"), "n2 to know that it is full")
-        assert "is full: 8.0 MiB are free, 16.0 MiB are needed" in why_read_only(
-            client, config, "n2"
+        wait_until(
+            lambda: (
+                "is full: 8.0 MiB are free, 48.0 MiB are needed (reserve_mb = 16)"
+                in why_read_only(client, config, "n2")
+            ),
+            "n2 to say how much it needs to recover",
         )
-        with pytest.raises(QuorumFailed, match=r"n2 is read-only: the disk of .* is full"):
+        with pytest.raises(
+            QuorumFailed,
+            match=r"n2 is read-only: .* is full: 8.0 MiB are free, 16.0 MiB .* until 48.0",
+        ):
             client.put("key 1", b"all three", w=3)
         assert client.get("key 1", r=1).nodes == ("n2",)
 
