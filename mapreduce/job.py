@@ -84,7 +84,7 @@ class Job:
         modules: Iterable[str | Path] = (),
         params: Mapping[str, object] | None = None,
         max_attempts: int = _DEFAULT.max_attempts,
-        split_bytes: int = _DEFAULT.split_bytes,
+        split_bytes: int | None = _DEFAULT.split_bytes,
         least_split_bytes: int = _DEFAULT.least_split_bytes,
         task_per_file: bool = _DEFAULT.task_per_file,
         combine_files: bool = _DEFAULT.combine_files,

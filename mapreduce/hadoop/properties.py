@@ -97,7 +97,7 @@ def _with_splits(values: dict[str, Any]) -> dict[str, Any]:
     """Compute the split size as Hadoop's FileInputFormat does: at least `minsize`, even if a block
     or `maxsize` is smaller."""
     if values.get("split_bytes", 0) >= WHOLE_FILES_BYTES:
-        del values["split_bytes"]  # the default, one block, is smaller
+        values["split_bytes"] = EXTENT_BYTES  # in Hadoop, one block is the most then
     least = values.get("least_split_bytes", 0)
     if least >= WHOLE_FILES_BYTES:
         del values["least_split_bytes"]

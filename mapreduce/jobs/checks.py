@@ -1,6 +1,7 @@
 """Checks a job specification. All runners do this before they read or change anything."""
 
 from mapreduce.data import formats, outputs
+from mapreduce.data.inputs.split_sizes import MOST_BYTES
 from mapreduce.errors import JobError
 from mapreduce.jobs import options, store_keys
 from mapreduce.jobs.plan import Plan
@@ -35,7 +36,8 @@ def _check_numbers(spec: JobSpec) -> None:
         options.check(options.StepOptions, step)
     options.check(options.JobOptions, spec)
     options.check(options.LineOptions, spec.code.lines)
-    options.check_range("least_split_bytes", spec.least_split_bytes, 0, spec.split_bytes)
+    most_bytes = spec.split_bytes or MOST_BYTES
+    options.check_range("least_split_bytes", spec.least_split_bytes, 0, most_bytes)
     if 0 < spec.memory_limit_bytes < spec.memory_bytes:
         raise JobError(
             f"memory_limit_bytes is {spec.memory_limit_bytes:,}, but a task buffers "

@@ -69,9 +69,10 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         flag="--set", metavar="NAME=VALUE",
     )] = {}
 
-    split_bytes: Annotated[int, Option(
+    split_bytes: Annotated[int | None, Option(
         TASKS, "The most input of a map task.", (1, 1 << 40),
-    )] = 16 * MIB
+        default_text="what suits the input, at most 16 MiB",
+    )] = None
     least_split_bytes: Annotated[int, Option(
         TASKS, "The least input of a map task.", (0, 1 << 40),
     )] = 0

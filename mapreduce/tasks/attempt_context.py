@@ -9,6 +9,7 @@ from dynamo.store import Store
 from mapreduce.api import Context, Step
 from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.ordering import Ordering
+from mapreduce.data.pieces import Piece
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.record_selection import Selection
@@ -46,6 +47,8 @@ class AttemptContext(NamedTuple):
     counters: Counter[str]
     output: AttemptOutput
     selection: Selection
+    fetched: list[Piece]
+    """The pieces of a reduce task, once it has all."""
 
     @property
     def step(self) -> Step:

@@ -92,8 +92,9 @@ def opened(
         find_file=environment.side_files.find,
         write_named=output.emit,
     )
+    selection = Selection(task_spec)
     return AttemptContext(
-        subjob, task_spec, program, environment, context, Counter(), output, Selection(task_spec)
+        subjob, task_spec, program, environment, context, Counter(), output, selection, []
     )
 
 
