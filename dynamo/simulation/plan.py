@@ -110,7 +110,7 @@ class Plan:
     changes: int = 0
     lost_domains: int = 0
     hosts: int = 0
-    """The machines are on so many hosts in turn; 0 if nothing is known of hosts."""
+    """The number of hosts of the machines; 0 if nothing is known of hosts."""
     zones: int = 0
     """The hosts are in so many zones in turn."""
     replicas: tuple[int, ...] = ()
@@ -217,8 +217,9 @@ class Plan:
         )
 
     def site(self, name: str) -> Site:
-        """Where the machine `name` is."""
-        host = self.machine_names.index(name) % self.hosts
+        """Where the machine `name` is. Neighbours on the first ring share a host."""
+        place = self.machine_names.index(name)
+        host = (place * self.hosts // self.nodes if place < self.nodes else place) % self.hosts
         return Site(name, f"h{host + 1}", f"z{host % self.zones + 1}" if self.zones else "")
 
     def soon_reaped(self) -> "Plan":

@@ -22,6 +22,13 @@ class Growing:
         write_config(folder, nodes=nodes, masters=0, workers=0, settings=settings)
         self.path = folder / "cluster.ini"
 
+    @classmethod
+    def of(cls, path: Path) -> "Growing":
+        """The cluster of an existing cluster.ini."""
+        growing = cls.__new__(cls)
+        growing.path = path
+        return growing
+
     @property
     def config(self) -> ClusterConfig:
         return load(self.path)
