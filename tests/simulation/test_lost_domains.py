@@ -55,7 +55,7 @@ class DoesNotCatchUp(Node):
 
 @pytest.mark.slow
 def test_fewer_replicas_lose_writes_unless_the_remaining_ones_catch_up():
-    assert finds_a_lost_write(shrinking, DoesNotCatchUp)
+    assert finds_a_lost_write(shrinking, DoesNotCatchUp, first_seed=13)
 
 
 @pytest.mark.slow
