@@ -25,6 +25,11 @@ class PieceWriter:
         """All pieces, in order of run and partition."""
         return tuple(self._pieces[key] for key in sorted(self._pieces))
 
+    @property
+    def records(self) -> int:
+        """The number of values in all pieces."""
+        return sum(piece.records for piece in self._pieces.values())
+
     def write(
         self,
         partition: int,

@@ -32,8 +32,13 @@ class PairBuffer(Protocol):
     def is_uniform(self) -> bool:
         """True if all values are one immutable object, such as the 1 of a word count."""
 
+    @property
+    def is_distinct(self) -> bool:
+        """True if it should be written before it is full, because almost all keys are distinct. To
+        collect more would save nothing, and objects are sorted three times as fast in the cache."""
+
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
-        """Take pairs until they end, or the buffer exceeds the limit or refuses one. Raises
+        """Take pairs until they end, or the buffer is full, `is_distinct` or refuses one. Raises
         `BadPair` for an object that is not a pair, or whose key is not hashable."""
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:

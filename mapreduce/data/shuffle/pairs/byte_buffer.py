@@ -22,6 +22,8 @@ _PARTITIONED_KEYS = 4096
 class ByteBuffer(_core.Buffer):
     """Encodes each pair when it is emitted. So it copies no objects, and knows its size."""
 
+    is_distinct = False
+
     def __init__(self, ordering: Ordering, partitioning: Partitioning, fold: Fold | None) -> None:
         self._partitioning = partitioning
         self._is_hashed = (

@@ -54,6 +54,7 @@ class Collector:
         self.memory_bytes = min(self.memory_bytes, core.MAX_HELD_BYTES)
         self._fold = self.combine if isinstance(self.combine, Fold) else None
         self._on_bytes = core.IS_COMPILED
+        self._continues_run = False
         self._held = self._new_buffer()
 
     def collect(self, pairs: Iterable[Pair]) -> None:
@@ -64,6 +65,9 @@ class Collector:
             rest = held.gather(rest, self.memory_bytes)
             if self._on_bytes and held.has_refused:
                 self._hand_over(held.pairs())
+            elif rest is not None and held.is_distinct:
+                self._write_run()
+                self._continues_run = True  # or there would be very many small pieces
             elif rest is not None:
                 self._make_room()
 
@@ -83,7 +87,8 @@ class Collector:
             return ByteBuffer(self.ordering, partitioning, self._fold)
         if self._fold is not None:
             return FoldingBuffer(self.ordering, partitioning, self._fold)
-        return ListBuffer(self.ordering, partitioning)
+        has_combiner = not isinstance(self.combine, PartialAggregation | None)
+        return ListBuffer(self.ordering, partitioning, stops_if_distinct=not has_combiner)
 
     def _hand_over(self, pairs: Iterator[Pair]) -> None:
         """Go on with objects, as if the task had begun with them. `pairs` are those it holds."""
@@ -109,7 +114,9 @@ class Collector:
         if not is_only_counted:
             self._combine()
         if self._held.held_bytes > self.memory_bytes // 2:
-            self.counters.update(spills=1, spilled_records=self._write_run())
+            before = self.writer.records
+            self._write_run()
+            self.counters.update(spills=1, spilled_records=self.writer.records - before)
 
     def _combine(self) -> None:
         """Apply a combiner that is called for each key."""
@@ -122,9 +129,8 @@ class Collector:
             before, after = held.combine(functools.partial(combined, combine), least)
             self.counters.update(combine_input_records=before, combine_output_records=after)
 
-    def _write_run(self) -> int:
-        """Write the buffer as a run. Returns its number of records."""
-        before, held = self.writer.runs, self._held
+    def _write_run(self) -> None:
+        held = self._held
         self._count(held.records)
         try:
             if len(held) and isinstance(self.combine, CombineAll):
@@ -135,7 +141,6 @@ class Collector:
             error.late()
             raise
         self._held = self._new_buffer()
-        return sum(piece.records for piece in self.writer.pieces if piece.run >= before)
 
     def _write_combined(self, combine: CombineAll) -> None:
         """Write the combiner's results for all groups."""
@@ -148,7 +153,8 @@ class Collector:
         self._combine()
         if self._fold is not None:
             self.counters["combine_output_records"] += len(self._held)
-        self.writer.runs += 1
+        self.writer.runs += not self._continues_run
+        self._continues_run = False
         for partition, blocks in self._held.pieces():
             self.writer.write(partition, blocks)
 

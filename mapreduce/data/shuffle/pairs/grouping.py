@@ -50,7 +50,8 @@ class SortedGroups(Iterator[Group]):
         ordering = self._options.ordering
         if ordering.group_key is None and not ordering.sort_values:
             with contextlib.ExitStack() as stack:
-                yield from map(self._options.progress.unread, self._read(stack).pairs(counters))
+                held = self._read(stack, keeps_pairs=True)
+                yield from map(self._options.progress.unread, held.pairs(counters))
             return
         for key, values in self._groups:
             counters["reduce_input_groups"] += 1
@@ -59,13 +60,15 @@ class SortedGroups(Iterator[Group]):
     def _gathered(self) -> Iterator[Group]:
         group_key = self._options.ordering.group_key
         with contextlib.ExitStack() as stack:
-            held = self._read(stack)
+            held = self._read(stack, keeps_pairs=False)
             groups = self._of_keys(held, stack.enter_context(_checked(SortedValues(self._options))))
             yield from (
                 groups if group_key is None or held.joins_groups else _by_group(groups, group_key)
             )
 
-    def _read(self, stack: contextlib.ExitStack) -> "ByteGroups | ObjectGroups":
+    def _read(
+        self, stack: contextlib.ExitStack, *, keeps_pairs: bool
+    ) -> "ByteGroups | ObjectGroups":
         """Read all blocks. `stack` removes the runs."""
         contents = iter(self._contents)
         if core.IS_COMPILED:
@@ -76,7 +79,9 @@ class SortedGroups(Iterator[Group]):
             if refused is None:
                 return on_bytes
             contents = itertools.chain(refused, contents)
-        on_objects = stack.enter_context(_checked(ObjectGroups(self._options)))
+        on_objects = stack.enter_context(
+            _checked(ObjectGroups(self._options, keeps_pairs=keeps_pairs))
+        )
         for content in contents:
             on_objects.add(content)
         return on_objects

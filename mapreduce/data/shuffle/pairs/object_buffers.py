@@ -28,6 +28,8 @@ from mapreduce.errors import BadPair, NotAPair, is_pair
 from mapreduce.snapshots import IMMUTABLE, are_plain, snapshot
 
 _BATCH_PAIRS = 4096
+_CACHED_KEYS = 2048
+"""The objects of so many pairs for each partition fit into the processor's cache."""
 _NOTHING: Any = object()
 
 
@@ -35,6 +37,7 @@ class ObjectBuffer(ABC):
     """`_groups` has what the buffer stores for each canonical key."""
 
     is_uniform = False
+    stops_if_distinct = False
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
         self.records = 0
@@ -52,6 +55,11 @@ class ObjectBuffer(ABC):
         keys_bytes = len(self) * self._keys.size + self._originals.held_bytes(self._keys.size)
         return sys.getsizeof(self._groups) + keys_bytes + self._values_bytes()
 
+    @property
+    def is_distinct(self) -> bool:
+        keys, enough = len(self), _CACHED_KEYS * self._partitioning.partitions
+        return self.stops_if_distinct and keys > enough and self.records < keys + keys // 16
+
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
         batch = 1
         for pair in pairs:
@@ -63,7 +71,7 @@ class ObjectBuffer(ABC):
             ticks = itertools.repeat(True, batch)
             self._take(itertools.compress(itertools.islice(pairs, batch), ticks))
             self.records += 1 + batch - operator.length_hint(ticks)
-            if self.held_bytes > limit_bytes:
+            if self.held_bytes > limit_bytes or self.is_distinct:
                 return pairs
             batch = max(1, min(2 * batch, _BATCH_PAIRS, limit_bytes // (8 * (pair_bytes + 1))))
         return None
@@ -105,8 +113,11 @@ class ObjectBuffer(ABC):
 class ListBuffer(ObjectBuffer):
     """Stores all values of each key, in order of emission."""
 
-    def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
+    def __init__(
+        self, ordering: Ordering, partitioning: Partitioning, *, stops_if_distinct: bool
+    ) -> None:
         super().__init__(ordering, partitioning)
+        self.stops_if_distinct = stops_if_distinct
         self.is_uniform = True
         self._last = self._measured = _NOTHING
         self._size_bytes = 0

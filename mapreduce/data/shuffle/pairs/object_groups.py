@@ -33,15 +33,19 @@ ListedGroup = tuple[Any, list[Any] | Iterator[list[Any]]]
 """A key with its values: one list, or several if they may not fit into memory together."""
 Ranked = tuple[Rank, Any, list[Any]]
 """The rank of a key, the key, and some of its values."""
-_RANK, _VALUES = operator.itemgetter(0), operator.itemgetter(2)
+_FIRST, _VALUES = operator.itemgetter(0), operator.itemgetter(2)
 
 
 class ObjectGroups(Runs):
-    """The pairs of one partition: in a dict, and in sorted runs when that was full."""
+    """The pairs of one partition: in a dict, and in sorted runs when that was full.
+
+    With `keeps_pairs` they are not grouped until a key has several values. For a reducer that
+    changes nothing, sorting pairs takes a third of the time of grouping them first.
+    """
 
     joins_groups = False
 
-    def __init__(self, options: GroupingOptions) -> None:
+    def __init__(self, options: GroupingOptions, *, keeps_pairs: bool) -> None:
         super().__init__(options.scratch)
         self._options = options
         self._ordering = options.ordering
@@ -51,14 +55,21 @@ class ObjectGroups(Runs):
         self._groups: defaultdict[Any, list[Any]] = defaultdict(list)
         self._originals = Originals()
         self._held_bytes = 0
+        self._pairs: list[Pair] | None = [] if keeps_pairs else None
 
     def add(self, content: Any) -> None:
         """Add the content of a block."""
-        keys, _, values = columns = columns_of(content)
-        before = len(self._groups)
-        self._add_to_groups(columns)
+        keys, counts, values = columns = columns_of(content)
+        if self._pairs is not None and counts is None:
+            self._pairs += zip(keys, values)
+            new_keys = len(keys)
+        else:
+            self._group_pairs()
+            before = len(self._groups)
+            self._add_to_groups(columns)
+            new_keys = len(self._groups) - before
         key_bytes = sampled_size(keys) // max(len(keys), 1)
-        self._held_bytes += (len(self._groups) - before) * (key_bytes + LIST_BYTES)
+        self._held_bytes += new_keys * (key_bytes + LIST_BYTES)
         self._held_bytes += sampled_size(values) + len(values) * POINTER_BYTES
         tables_bytes = sys.getsizeof(self._groups) + self._originals.held_bytes(key_bytes)
         if tables_bytes + self._held_bytes > self._options.memory_bytes:
@@ -66,16 +77,21 @@ class ObjectGroups(Runs):
 
     def groups(self) -> Iterator[ListedGroup]:
         """The keys in order."""
+        self._group_pairs()
         if not self._runs:
             keys = self._ordering.sorted(self._originals.of(self._groups))
             return zip(keys, map(self._groups.pop, self._originals.canonical(keys)))
         if self._groups:
             self._spill()
         self._merge_in_passes(self._merged_run)
-        return (_group(same) for _, same in itertools.groupby(self._merge(self._runs), _RANK))
+        return (_group(same) for _, same in itertools.groupby(self._merge(self._runs), _FIRST))
 
     def pairs(self, counters: Counter[str]) -> Iterator[list[Pair]]:
         """All pairs in order, in parts. Counts the groups."""
+        if self._pairs and self._sort_distinct(self._pairs):
+            counters["reduce_input_groups"] += len(self._pairs)
+            yield self._pairs
+            return
         count, pairs = 0, list[Pair]()
         for count, (key, values) in enumerate(self.groups(), 1):  # noqa: B007
             for part in (values,) if isinstance(values, list) else values:
@@ -86,6 +102,19 @@ class ObjectGroups(Runs):
                     pairs = []
         yield pairs
         counters["reduce_input_groups"] += count
+
+    def _sort_distinct(self, pairs: list[Pair]) -> bool:
+        """Sort pairs stably if their keys are compared as they are. True if these are distinct."""
+        if not self._ordering.is_plain(list(map(_FIRST, pairs))):
+            return False
+        pairs.sort(key=_FIRST, reverse=self._ordering.descending)
+        return all(itertools.starmap(operator.ne, itertools.pairwise(map(_FIRST, pairs))))
+
+    def _group_pairs(self) -> None:
+        """Group all pairs, and those that are added later."""
+        pairs, self._pairs = self._pairs, None
+        if pairs:
+            self._add_to_groups((list(map(_FIRST, pairs)), None, [value for _, value in pairs]))
 
     def _add_to_groups(self, columns: Columns) -> None:
         emitted, counts, values = columns
@@ -103,6 +132,7 @@ class ObjectGroups(Runs):
                 groups[key] += itertools.islice(rest, count)
 
     def _spill(self) -> None:
+        self._group_pairs()
         groups, originals = self._groups, self._originals
 
         def values_of(keys: Sequence[Any]) -> Values:
@@ -123,7 +153,7 @@ class ObjectGroups(Runs):
         ranking = self._ordering.ranking(self._shape)
         try:
             # heapq.merge is stable: equal entries stay in the order of the runs.
-            yield from heapq.merge(*(self._ranked(run, ranking) for run in runs), key=_RANK)
+            yield from heapq.merge(*(self._ranked(run, ranking) for run in runs), key=_FIRST)
         except TypeError as error:
             raise BadPair(f"keys can't be compared: {error}; give the job a sort_key") from error
 

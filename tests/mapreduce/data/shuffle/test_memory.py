@@ -14,6 +14,7 @@ import pytest
 from mapreduce.data.shuffle import SortedGroups
 from mapreduce.data.shuffle.blocks import Values, decoded, encoded, flattened, lists
 from mapreduce.data.shuffle.contract import GroupingOptions
+from mapreduce.data.shuffle.pairs.core import IS_COMPILED
 from mapreduce.data.shuffle.sizes import deep_size
 from mapreduce.errors import ScratchFailed
 
@@ -54,9 +55,9 @@ print(json.dumps([peak, collector.counters["spills"], counters["spills"], count,
 GIVEN = {
     "one key of a million values": "(('k', n) for n in range(1_000_000)), None, Ordering()",
     "and they are sorted": "(('k', -n) for n in range(250_000)), None, Ordering(sort_values=True)",
-    "distinct keys": "((f'key{n * 7919 % 100_000}', n) for n in range(100_000)), None, Ordering()",
-    "that are folded": "((f'key{n}', n) for n in range(100_000)), Fold(operator.add), Ordering()",
-    "that are counted": "((f'key{n}', 1) for n in range(100_000)), None, Ordering()",
+    "distinct keys": "((f'key{n * 7919 % 300_000}', n) for n in range(300_000)), None, Ordering()",
+    "that are folded": "((f'key{n}', n) for n in range(300_000)), Fold(operator.add), Ordering()",
+    "that are counted": "((f'key{n}', 1) for n in range(300_000)), None, Ordering()",
     "large values": "((n % 50, bytes([n % 256]) * 200_000) for n in range(300)), None, Ordering()",
     "large keys": "((f'{n:0200000}', n) for n in range(300)), None, Ordering()",
 }
@@ -73,7 +74,8 @@ def test_both_sides_stay_within_their_budget(name: str, given: str, tmp_path: Pa
         env={**os.environ, "PYTHONHASHSEED": "1"},
     )
     peak, map_spills, reduce_spills, _, values = json.loads(done.stdout)
-    assert map_spills > 0
+    is_stored_early = name in ("distinct keys", "that are counted") and not IS_COMPILED
+    assert (map_spills > 0) != is_stored_early
     assert reduce_spills > 1
     assert values == int(given.split("range(")[1].split(")")[0].replace("_", ""))
     assert peak < BUDGET + SPARE, f"{peak / MIB:.0f} MiB"
