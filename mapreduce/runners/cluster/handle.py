@@ -193,7 +193,10 @@ def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:
 
 
 def _as_status(record: Record) -> JobStatus:
-    return msgspec.convert({**record, "job": record["name"]}, JobStatus)
+    job = {**record, "job": record["name"], "parallel": ()}
+    # The record of a parallel step has only what differs from the job's.
+    parallel = [job | step for step in record.get("parallel", ())]
+    return msgspec.convert(job | {"parallel": parallel}, JobStatus)
 
 
 def _summary(record: Record) -> dict[str, Any]:
