@@ -2,6 +2,7 @@
 
 import gzip
 import io
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
@@ -12,7 +13,7 @@ import pytest
 from dynamo import config
 from dynamo import files as store_files
 from dynamo.net.client import Client
-from mapreduce import Input, Job, Reducer
+from mapreduce import JOB_INPUTS, Cluster, Input, Job, Mapper, Reducer, Step
 from mapreduce.api import Pair
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.data import formats
@@ -202,7 +203,7 @@ def test_a_cluster_writes_the_same_bytes(case: Case, ini: Path, store: Client) -
     written = {name: b"".join(output.read(name)) for name in output.files() if name != "_SUCCESS"}
     check(case, result, written)
     for path in store_files.paths_under(store, out):
-        store_files.remove(store, path)
+        store_files.remove(store, path, purge=True)
 
     def left() -> list[str]:
         found = set(store.list("")) - before
@@ -217,6 +218,25 @@ def test_each_task_finds_what_the_first_has_found_on_a_cluster(ini: Path, store:
     """As `test_state` does on this machine."""
     store_files.write(store, "/traces", io.BytesIO(traces.TEXT))
     traces.check(traces.job.run("/traces", runner="cluster", cluster=ini))
+
+
+@pytest.mark.slow
+def test_the_status_of_a_job_has_the_steps_that_run_at_once(ini: Path, tmp_path: Path) -> None:
+    class Held(Mapper):
+        def setup(self):
+            while not (tmp_path / "go").exists():
+                time.sleep(0.01)
+
+    left, right = Step(mapper=Held), Step(mapper=Held, inputs=JOB_INPUTS)
+    job = Job("fork", steps=[left, right, Step(reducer="sum", inputs=[left, right])])
+    with Cluster(ini) as cluster:
+        handle = cluster.submit(job, "range:2")
+        try:
+            wait_until(lambda: handle.status().parallel, "the second step to start")
+            assert [status.step for status in handle.status().parallel] == [2]
+        finally:
+            (tmp_path / "go").touch()
+        assert list(handle.results()) == [(0, 0), (1, 2)]
 
 
 class Ends(Reducer):
