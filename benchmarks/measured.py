@@ -5,6 +5,7 @@ twenty times a second of the program and all its descendants. Linux only: elsewh
 has no such mark, and finds descendants by reading all processes, which would disturb the program.
 """
 
+import resource
 import subprocess
 import threading
 import time
@@ -22,13 +23,15 @@ class Measure(NamedTuple):
     seconds: float
     peak_bytes: int
     said: str
+    cpu_s: float = 0.0
+    """The processor time of all its processes."""
 
 
 def measure(command: Sequence[str]) -> Measure:
     """Run a program in the repository's folder to its end; stops the benchmark if it fails."""
     ended = threading.Event()
     peak = [0]
-    began = time.perf_counter()
+    began, cpu_before_s = time.perf_counter(), _children_cpu_s()
     with subprocess.Popen(
         command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=ROOT
     ) as process:
@@ -40,7 +43,12 @@ def measure(command: Sequence[str]) -> Measure:
         sampler.join()
     if process.returncode:
         raise SystemExit(f"{' '.join(command)} failed:\n{complained[-4000:]}")
-    return Measure(seconds, peak[0], said)
+    return Measure(seconds, peak[0], said, _children_cpu_s() - cpu_before_s)
+
+
+def _children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def _sample(program: int, peak: list[int], ended: threading.Event) -> None:
