@@ -29,6 +29,9 @@ from dynamo.store import Reading, Store
 from dynamo.values.versions import NOTHING_SEEN
 
 NOTHING = Reading((), NOTHING_SEEN)
+GROUP_KEYS = 4000
+GROUP_BYTES = 8 << 20
+"""Segments are restored in groups of this size: one alone has too few keys for each partition."""
 
 
 class Found(Enum):
@@ -57,8 +60,9 @@ class Restore:
         self._prefixes = tuple(prefixes)
         self._adapt = adapt
         self._left_out = frozenset(backup.left_out)
-        self._segments = [one for one in backup.segments if _may_have(one, self._prefixes)]
-        self.size_bytes = sum(segment.size_bytes for segment in self._segments)
+        segments = [one for one in backup.segments if _may_have(one, self._prefixes)]
+        self._groups = list(_in_groups(segments))
+        self.size_bytes = _size_bytes(segments)
         """What `check` and `write` each report as progress."""
 
     def check(self, seen: Callable[[str, Found], object], progress: Progress = int) -> None:
@@ -70,11 +74,11 @@ class Restore:
             self._folder.extent(format.extent_name(extent))
             progress(extent.size_bytes)
 
-        def check_segment(segment: Segment) -> dict[str, Found]:
-            entries = self._entries(segment)
+        def check_group(group: Sequence[Segment]) -> dict[str, Found]:
+            entries = self._entries(group)
             extents = extents_of(entries)
             of_extents.run(check_extent, extents)
-            progress(segment.size_bytes - sum(extent.size_bytes for extent in extents))
+            progress(_size_bytes(group) - sum(extent.size_bytes for extent in extents))
             if is_empty:
                 return dict.fromkeys((entry.key for entry in entries), Found.NOTHING)
             found, readings = self._compare(entries)
@@ -82,8 +86,8 @@ class Restore:
             check_writable(self._store, new.difference(*map(parents, new)))
             return found
 
-        with Pipeline(4) as of_segments, Pipeline(4) as of_extents:
-            for found in of_segments.map(check_segment, self._segments):
+        with Pipeline(4) as of_groups, Pipeline(4) as of_extents:
+            for found in of_groups.map(check_group, self._groups):
                 for key, one in found.items():
                     seen(key, one)
 
@@ -103,23 +107,23 @@ class Restore:
             counts = Counter(files=files, keys=len(wanted) - files, same=same, kept=kept)
             return counts, sum(extent.size_bytes for extent in extents_of(wanted))
 
-        def write_segment(segment: Segment) -> Counter[str]:
-            entries = self._entries(segment)
+        def write_group(group: Sequence[Segment]) -> Counter[str]:
+            entries = self._entries(group)
             last.extend(entry for entry in entries if _completes(entry.key))
             counts, reported_bytes = write([one for one in entries if not _completes(one.key)])
-            progress(segment.size_bytes - reported_bytes)
+            progress(_size_bytes(group) - reported_bytes)
             return counts
 
-        with Pipeline(4) as segments, Pipeline(32) as puts, Pipeline(4) as extents:
+        with Pipeline(4) as groups, Pipeline(32) as puts, Pipeline(4) as extents:
             writer = _Writer(self._store, self._folder, puts, extents, progress)
-            counts = sum(segments.map(write_segment, self._segments), Counter[str]())
+            counts = sum(groups.map(write_group, self._groups), Counter[str]())
             for batch in format.in_segments(sorted(last, key=lambda entry: entry.key)):
                 counts += write(batch)[0]
         return counts
 
-    def _entries(self, segment: Segment) -> list[Entry]:
+    def _entries(self, group: Iterable[Segment]) -> list[Entry]:
         now = time.time()
-        entries = (_as_of(entry, now) for entry in self._folder.segment(segment.name))
+        entries = (_as_of(entry, now) for one in group for entry in self._folder.segment(one.name))
         return [
             entry
             for entry in entries
@@ -243,6 +247,21 @@ class _Writer:
 
 def _may_have(segment: Segment, prefixes: Iterable[str]) -> bool:
     return any(segment.first[: len(prefix)] <= prefix <= segment.last for prefix in prefixes)
+
+
+def _in_groups(segments: Iterable[Segment]) -> Iterator[list[Segment]]:
+    group: list[Segment] = []
+    for segment in segments:
+        group.append(segment)
+        if sum(one.keys for one in group) >= GROUP_KEYS or _size_bytes(group) >= GROUP_BYTES:
+            yield group
+            group = []
+    if group:
+        yield group
+
+
+def _size_bytes(segments: Iterable[Segment]) -> int:
+    return sum(segment.size_bytes for segment in segments)
 
 
 def _completes(key: str) -> bool:

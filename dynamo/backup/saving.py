@@ -234,7 +234,10 @@ class _Saver:
     def _save_extent(self, entry: Entry, extent: Extent) -> None:
         name = format.extent_name(extent)
         if name not in self._present:
-            chunks = self._read_chunks({entry: _chunks_of([extent])})[entry]
+            wanted, chunks = _chunks_of([extent]), list[bytes]()
+            for start in range(0, len(wanted), files.WINDOW_CHUNKS):
+                window = wanted[start : start + files.WINDOW_CHUNKS]
+                chunks += self._read_chunks({entry: window})[entry]
             self._add(name, format.encode_extent(chunks))
         self._progress(extent.size_bytes)
 
