@@ -55,9 +55,15 @@ def readable(folder: Folder) -> Iterator[Backup]:
 
 
 def older_than(folder: Folder, latest: Backup, keep: int) -> list[int]:
-    """All but the `keep` latest backups of the cluster of `latest`. Those of another cluster stay:
-    the backups of a new, empty one must not push out those of the one that was lost."""
-    return [one.number for one in readable(folder) if one.cluster_id == latest.cluster_id][keep:]
+    """All but the `keep` latest backups of the cluster of `latest`.
+
+    A new cluster must not push out the backups of the one that was lost. At the same addresses it
+    has the same id, so empty backups don't count either.
+    """
+    own = [one for one in readable(folder) if one.cluster_id == latest.cluster_id]
+    kept = {one.number for one in own[:keep]}
+    kept.update([one.number for one in own if one.segments][:keep])
+    return [one.number for one in own if one.number not in kept]
 
 
 def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], None]) -> None:

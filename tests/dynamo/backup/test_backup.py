@@ -181,6 +181,13 @@ def test_dropping_frees_what_only_old_backups_of_this_cluster_need(folder):
     assert Path(folder.url, "extents", "README").exists()
 
 
+def test_backups_of_an_empty_cluster_push_out_no_other(full, folder):
+    back_up(full, folder)
+    for _ in range(2):
+        latest = back_up(MemoryStore(), folder).backup
+    assert upkeep.older_than(folder, latest, keep=1) == [2]
+
+
 # Interruptions and damage ------------------------------------------------------------------------
 
 

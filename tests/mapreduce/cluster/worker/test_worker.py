@@ -151,6 +151,23 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
         leadership.stop()
 
 
+def test_of_silent_workers_only_those_that_joined_are_forgotten(tmp_path, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.worker_service.LOST_SHOWN_S", 1.0)
+    me = MasterConfig("m1", "127.0.0.1:1", "", tmp_path / "m1")
+    leadership = Leadership("m1", [me], OneNode(tmp_path), Policy(worker_timeout_s=0.2))
+    leadership.start()
+    try:
+        yield_until(lambda: leadership.leader_info.term, "its term")
+        term = leadership.term
+        for name in ("configured", "joined"):
+            fields = {"node": "", "slots": 1, "session": "s", "number": 1}
+            term.reports.report(messages.Report(worker=name, has_joined=name == "joined", **fields))
+        yield_until(lambda: "joined" not in term.dispatcher.mailboxes, "that one is forgotten")
+        assert [worker.name for worker in term.requests.scoreboard().gone] == ["configured"]
+    finally:
+        leadership.stop()
+
+
 def test_without_any_master_it_goes_on_asking(tmp_path, capfd):
     addresses = [f"127.0.0.1:{port}" for port in free_ports(2)]
     log: list[str] = []
