@@ -16,13 +16,14 @@ MOST_BYTES = 16 << 20
 """The largest default size. It is that of an extent in the store, which is on the same nodes."""
 SMALL_BYTES = 128 << 10
 """By default an input of this size is one task: sharing it would cost about as much as it saves."""
-SPLITS = 24
-"""By default an input between these sizes gets about this many splits."""
-FREE_BYTES = 2 << 20
+SPLITS = 12
+"""By default an input between these sizes gets about this many splits, and one of many small
+files a few times as many. More would cost time: each task combines only its own pairs."""
+FREE_BYTES = 3 << 20
 """So much input does not make splits larger. In a small input, each new file would do so."""
-ALONE = 4
-"""By default two neighbours stay apart if each fills 1/4 of a split: together they would rarely be
-on one node."""
+ALONE = 3, 8
+"""By default two neighbours stay apart if each fills 1/3 to 1/8 of a split, depending on the rank
+of their border: together they would rarely be on one node."""
 
 
 class Sizes(NamedTuple):
@@ -85,7 +86,8 @@ def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> 
 
     def fit(left: int, right: int, rank: float) -> bool:
         limit = sizes.limit(rank)
-        may_join = sizes.input_bytes is None or min(left, right) * ALONE <= limit
+        alone_bytes = limit / (ALONE[0] + rank * (ALONE[1] - ALONE[0]))
+        may_join = sizes.input_bytes is None or min(left, right) <= alone_bytes
         return left + right <= limit and (may_join or left + right <= SMALL_BYTES)
 
     groups = _Groups(size_bytes, ranks)

@@ -181,7 +181,7 @@ def test_files_of_one_name_in_several_inputs_give_splits_of_different_names(tmp_
         pytest.param([4527 * 250], 8, 16, id="paragraphs"),
         pytest.param([250] * 4527, 8, 24, id="a file for each paragraph"),
         pytest.param(BOOKS, 16, 40, id="books"),
-        pytest.param([100 * MIB], 16, 40, id="a table"),
+        pytest.param([100 * MIB], 8, 16, id="a table"),
         pytest.param([1600 * MIB], 100, 100, id="extents"),
     ],
 )  # fmt: skip
@@ -200,7 +200,7 @@ def test_sizes_that_the_job_sets_hold_for_a_small_input(tmp_path):
 
 
 def test_by_default_large_files_are_not_combined_as_they_are_on_different_nodes(tmp_path):
-    splits = planned(tmp_path, {str(number): 5 * MIB for number in range(200)})
+    splits = planned(tmp_path, {str(number): 6 * MIB for number in range(200)})
     assert len(splits) == 200
 
 
