@@ -253,6 +253,8 @@ for command in (
     ("commit", "store.membership:commit", "Start the planned changes."),
     ("transfers", "store.membership:transfers", "Show the progress of a membership change."),
     ("convert", "store.convert:convert", "Copy a node's data to its other storage engine."),
+    ("backup", "store.backup:backup", "Back up keys, files and jobs to a folder or a URL."),
+    ("restore", "store.restore:restore", "Write a backup into the cluster."),
     ("detach", "store.detach:detach", "Make a copy of a cluster a cluster of its own."),
 ):
     main.add_command(Later(*command))
