@@ -369,6 +369,8 @@ COMMANDS = [
     "give-up",
     *("join", "leave", "replace", "remove", "plan", "commit", "transfers"),
     "convert",
+    "backup",
+    "restore",
     "detach",
 ]
 

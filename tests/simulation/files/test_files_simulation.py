@@ -9,6 +9,7 @@ CAUGHT_BY = {
     "the scan reads no backups": 30,
     "an upload does not confirm its lease": 49,
     "an unsettled record frees chunks": 24,
+    "a stopped process loses its lease": 112,
 }
 """Where the search for a seed begins, for the faults that few runs show."""
 
