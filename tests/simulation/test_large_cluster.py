@@ -2,6 +2,7 @@
 
 from collections import Counter
 from functools import partial
+from itertools import chain
 
 import pytest
 
@@ -27,7 +28,7 @@ def test_a_thousand_new_nodes_agree_and_share_the_partitions_evenly() -> None:
 
 
 @pytest.mark.slow
-def test_a_join_to_a_hundred_nodes_moves_only_the_new_member_s_partitions() -> None:
+def test_a_join_to_a_hundred_nodes_moves_only_what_equal_shares_require() -> None:
     cluster = LargeCluster(nodes=100, partitions=1024)
     cluster.until(cluster.has_settled)
     before = cluster.table
@@ -39,10 +40,11 @@ def test_a_join_to_a_hundred_nodes_moves_only_the_new_member_s_partitions() -> N
     after = cluster.table
     assert cluster.spare in after.members
     assert is_balanced(before) and is_balanced(after)
-    moved = [new for old, new in zip(before.owners, after.owners) if old != new]
-    assert moved == [cluster.spare] * (1024 // 101)
-    takers = {node for move in moves(before.reading, after.reading, 3) for node in move.takers}
-    assert takers == {cluster.spare}
+    old, new = (Counter(chain(*table.reading.preference_lists)) for table in (before, after))
+    assert set(new.values()) == {30, 31}
+    taken = Counter(node for move in moves(before.reading, after.reading) for node in move.takers)
+    assert taken == new - old
+    assert taken[cluster.spare] == 3 * 1024 // 101
 
 
 @pytest.mark.slow
