@@ -153,7 +153,10 @@ class BatchFailed(DynamoError):
     ) -> None:
         first = ", ".join(map(repr, list(failed)[: self.SHOWN]))
         more = f" and {len(failed) - self.SHOWN:,} more" if len(failed) > self.SHOWN else ""
-        reasons = list(dict.fromkeys(map(str, dict.fromkeys(failed.values()))))
+        by_cause: dict[str, str] = {}  # reasons that differ only in their keys are shown once
+        for error, key in {error: key for key, error in failed.items()}.items():
+            by_cause.setdefault(str(error).replace(repr(key), ""), str(error))
+        reasons = list(by_cause.values())
         super().__init__(
             f"{operation}: {len(failed):,} of {len(done) + len(failed):,} {what} failed "
             f"({first}{more}), {len(done):,} are done: " + "; ".join(reasons[: self.SHOWN])

@@ -68,6 +68,8 @@ class Scrub:
         self._wall = node.wall
         self.when_damaged: list[Callable[[str], None]] = []
         """Called with the key of each copy that fails its checksum."""
+        self.must_wait: Callable[[], bool] = lambda: False
+        """True while so many copies wait for repair that further ones would be forgotten."""
         self.mended = 0
         """Number of index entries corrected since this node started."""
         self._ended: dict[int, float] = {}
@@ -113,6 +115,8 @@ class Scrub:
             self._pass = self._next_pass()
         if self._pass is None:
             self.idle_until = now + self._until_due_s() if self._interval_s < math.inf else math.inf
+        elif self.must_wait():
+            self.idle_until = now + PAUSE_S
         else:
             self._pass = self._read_slice(self._pass)
             is_requested = self._pass.requested if self._pass else bool(self._requested)
