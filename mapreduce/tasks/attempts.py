@@ -23,7 +23,7 @@ from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
 from mapreduce.jobs.progress import ProgressReporter
 from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
-from mapreduce.tasks import input_types, mapping, shuffle_io, totalorder
+from mapreduce.tasks import input_types, mapping, shuffle_io, table_types, totalorder
 from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.record_selection import Selection
@@ -157,7 +157,8 @@ def _run_task(task: AttemptContext) -> TaskResult:
         case "map", True:
             return TaskResult(pieces=totalorder.sample_keys(task))
         case _, False:
-            task.output.write(reduced(task), input_types.encoder_factory(task))
+            pairs, make_encoder = table_types.typed(task, reduced(task))
+            task.output.write(pairs, make_encoder or input_types.encoder_factory(task))
             return TaskResult()
         case _:
             return TaskResult(heavy_keys=totalorder.store_split_points(task))
@@ -193,7 +194,9 @@ def stored(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
     combiner = task.step.combiner
     assert not isinstance(combiner, str)  # a `Step` replaces names by classes
     partitioning = shuffle.Partitioning(task.step.reducers, partitioner, task.step.group_key)
-    return shuffle_io.store_map_output(task, pairs, partitioning, combiner)
+    return table_types.stored(
+        task, pairs, lambda pairs: shuffle_io.store_map_output(task, pairs, partitioning, combiner)
+    )
 
 
 def reduced(task: AttemptContext) -> Iterator[Pair]:
