@@ -102,6 +102,7 @@ def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
         task.task_spec, task.environment.next_update, fetch, task.environment.scratch
     )
     fetched = task.context.ending.enter_context(pieces)
+    task.fetched.extend(fetched.pieces)
     task.counters.update(
         reduce_input_records=sum(piece.records for piece in fetched.pieces),
         reduce_input_bytes=sum(piece.size_bytes for piece in fetched.pieces),
