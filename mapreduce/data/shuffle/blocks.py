@@ -76,6 +76,10 @@ class CorruptBlock(Exception):
     """A block fails its checksum, or is not in its format."""
 
 
+PackedColumns = tuple[bytes, bytes, bytes, bytes]
+"""The fields of `Packed`."""
+
+
 class Packed(NamedTuple):
     """The columns of a block as the compiled core writes them. `keys` and `values` are sequences of
     pickle's codes (pairs/core/values.pxi). Numbers have 4 bytes, little-endian.

@@ -11,7 +11,7 @@ from mapreduce.api import Pair
 from mapreduce.data.borders import RangePartitioner
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.pieces import Group
-from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, Packed, encoded_content
+from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, Packed, PackedColumns, encoded_content
 from mapreduce.data.shuffle.combining import Fold
 from mapreduce.data.shuffle.partitioning import Partitioning
 
@@ -65,7 +65,7 @@ class ByteBuffer(_core.Buffer):
         return self.sort(partitions)
 
 
-def _stored(columns: tuple[bytes, bytes, bytes, bytes], records: int) -> Block:
+def _stored(columns: PackedColumns, records: int) -> Block:
     """A block for the store. One that is too large has a single pair, which the error names."""
     packed = Packed(*columns)
     key: Any = _core.decoded(packed.keys, 1)[0] if records == 1 else None

@@ -15,6 +15,7 @@ from mapreduce.data.shuffle.blocks import (
     Block,
     Columns,
     Packed,
+    PackedColumns,
     columns_of,
     decoded,
     pairs_of,
@@ -88,7 +89,7 @@ class ByteGroups(Runs):
     def _merge(self) -> _core.Merge:
         """A merge of the spilled runs and the buffer."""
         self._merge_in_passes(self._merged_run)
-        held = (columns for columns, _ in self._sorted_blocks())
+        held = (columns for columns, _ in self._sorted_blocks(_DECODED_BYTES))
         return _core.Merge([*map(self._read, self._runs), held], self.joins_groups)
 
     def _merged_run(self, runs: list[Path]) -> Iterator[Block]:
@@ -98,23 +99,24 @@ class ByteGroups(Runs):
     def _read(self, run: Path) -> Iterator[Packed]:
         return self._blocks(run, unpacked)
 
-    def _sorted_blocks(self) -> Iterator[tuple[tuple[bytes, bytes, bytes, bytes], int]]:
+    def _sorted_blocks(self, block_bytes: int) -> Iterator[tuple[PackedColumns, int]]:
         """Empty the buffer."""
         self._buffer.sort()
-        yield from self._buffer.blocks(0, len(self._buffer), self._block_bytes, True)
+        yield from self._buffer.blocks(0, len(self._buffer), block_bytes, True)
         self._buffer.clear()
 
     def _spill(self) -> None:
         self._options.counters.update(spills=1, spilled_records=self._buffer.records)
-        self._runs.append(self._stored(itertools.starmap(_spilled, self._sorted_blocks())))
+        blocks = itertools.starmap(_spilled, self._sorted_blocks(self._block_bytes))
+        self._runs.append(self._stored(blocks))
 
     def _contents(self) -> Iterator[Columns]:
         """All pairs as objects. Those with equal keys are in order of arrival."""
         for run in self._runs:
             yield from self._blocks(run, decoded)
-        for columns, _ in self._sorted_blocks():
+        for columns, _ in self._sorted_blocks(_DECODED_BYTES):
             yield Packed(*columns).columns()
 
 
-def _spilled(columns: tuple[bytes, bytes, bytes, bytes], records: int) -> Block:
+def _spilled(columns: PackedColumns, records: int) -> Block:
     return spilled_content(pickle.dumps(Packed(*columns), protocol=5), records)

@@ -5,10 +5,8 @@ from typing import Any
 
 from mapreduce.api import Pair
 from mapreduce.data.ordering import Ordering
+from mapreduce.data.shuffle.blocks import PackedColumns
 from mapreduce.data.shuffle.combining import KeyValues
-
-_Block = tuple[bytes, bytes, bytes, bytes]
-"""The fields of `blocks.Packed`."""
 
 source_checksum: int
 
@@ -40,7 +38,7 @@ class Buffer:
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Iterator[Pair] | None:
         """Take pairs until it reaches the limit or refuses. Returns the rest; None at their end."""
 
-    def load(self, block: _Block) -> None:
+    def load(self, block: PackedColumns) -> None:
         """Take the entries of a block, until it refuses a key. Values are not decoded."""
 
     def key(self, index: int) -> Any: ...
@@ -58,7 +56,7 @@ class Buffer:
 
     def blocks(
         self, start: int, stop: int, block_bytes: int, has_orders: bool = False
-    ) -> Iterator[tuple[_Block, int]]:
+    ) -> Iterator[tuple[PackedColumns, int]]:
         """A range of keys as blocks, each with its number of values. The buffer must not change
         while they are read."""
 
@@ -73,7 +71,9 @@ class Merge:
     groups: int
     """The number of groups that were begun."""
 
-    def __init__(self, runs: Iterable[Iterable[_Block]], joins_groups: bool = False) -> None: ...
+    def __init__(
+        self, runs: Iterable[Iterable[PackedColumns]], joins_groups: bool = False
+    ) -> None: ...
     def take_groups(self, limit_bytes: int) -> tuple[list[Any], list[list[Any]]]:
         """The first keys and the values of the next groups. The last may have more values."""
 
@@ -83,7 +83,7 @@ class Merge:
     def take_pairs(self, limit_bytes: int) -> list[Pair]:
         """The next pairs."""
 
-    def blocks(self, block_bytes: int) -> Iterator[tuple[_Block, int]]:
+    def blocks(self, block_bytes: int) -> Iterator[tuple[PackedColumns, int]]:
         """All entries as one run."""
 
 def decoded(data: bytes, count: int) -> list[Any]: ...

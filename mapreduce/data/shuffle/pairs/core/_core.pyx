@@ -1,6 +1,10 @@
 # cython: language_level=3, infer_types=True, auto_pickle=False
 # cython: boundscheck=False, wraparound=False, cdivision=True
-"""The compiled core of the shuffle of pairs. Each included file says what it is for."""
+"""The compiled core of the shuffle of pairs. Each included file says what it is for.
+
+_core.pyi describes the interface. `make core` compiles it after a change, `make fuzz-core` runs it
+under AddressSanitizer.
+"""
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE

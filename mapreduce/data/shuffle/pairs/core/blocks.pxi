@@ -71,7 +71,11 @@ cdef class BlockReader:
     cdef Span keys, sizes, values, orders
 
     def __cinit__(
-        self, bytes keys not None, bytes sizes not None, bytes values not None, bytes orders not None
+        self,
+        bytes keys not None,
+        bytes sizes not None,
+        bytes values not None,
+        bytes orders not None,
     ):
         self.owners = keys, sizes, values, orders
         self.keys, self.sizes = span_of(keys), span_of(sizes)

@@ -1,4 +1,4 @@
-# The buffer of a map or reduce task: a table of keys, each with a list of chunks of encoded values.
+# The buffer of a map or reduce task: a table of keys, each with chunks of encoded values.
 
 cdef enum:
     NUMBER_BYTES = 40  # a number and its place in a list
