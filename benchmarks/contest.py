@@ -10,6 +10,7 @@ import shutil
 import statistics
 import sys
 import tempfile
+import zlib
 from collections.abc import Callable, Sequence
 from itertools import pairwise
 from pathlib import Path
@@ -100,23 +101,40 @@ def in_order(folder: Path) -> Answer:
     return any_order(folder)
 
 
+def same_bytes(folder: Path) -> Answer:
+    """The lines and the checksum of all parts, one behind the other; for outputs of any size."""
+    return _checksum(sorted(folder.glob("part-*")))
+
+
+def _checksum(paths: Sequence[Path]) -> Answer:
+    count = checksum = 0
+    for path in paths:
+        with path.open("rb") as file:
+            while block := file.read(1 << 20):
+                count += block.count(b"\n")
+                checksum = zlib.crc32(block, checksum)
+    return count, checksum
+
+
 def hold(
     contestants: Sequence[Contestant],
     inputs: Sequence[Path],
     aims: Sequence[Aim] = (),
     check: Check = any_order,
-) -> None:
+) -> Results:
     """Let all contestants that are installed run, and print the table. Ratios are to the first."""
     for path in inputs:
-        path.read_bytes()
+        for file in sorted(path.iterdir()) if path.is_dir() else [path]:
+            _checksum([file])
     results = play([each for each in contestants if not each.missing], inputs, check)
-    print("| | seconds | ratio | without its start | largest process |")
-    print("|---|---:|---:|---:|---:|")
+    print("| | seconds | ratio | processor seconds | without its start | largest process |")
+    print("|---|---:|---:|---:|---:|---:|")
     for each in contestants:
         print(_row(each, results.get(each, []), results[contestants[0]]))
     print()
     for aim in aims:
         _print_aim(aim, {each.name: measures for each, measures in results.items()})
+    return results
 
 
 def play(contestants: Sequence[Contestant], inputs: Sequence[Path], check: Check) -> Results:
@@ -157,14 +175,17 @@ def _row(contestant: Contestant, measures: Sequence[Measure], by_hand: Sequence[
     if not measures:
         lacks = " and ".join(contestant.missing)
         how = "pip install '.[bench]'"
-        return f"| {contestant.name} | not installed: {lacks} ({how}) | | | |"
+        return f"| {contestant.name} | not installed: {lacks} ({how}) | | | | |"
     seconds = statistics.median(each.seconds for each in measures)
     times = ratio(measures, by_hand)
     ready = [since for each in measures if (since := _since_ready(each.said)) is not None]
     without = f"{statistics.median(ready):.1f}" if ready else ""
     peak = max(each.peak_bytes for each in measures) >> 20
     memory = f"{peak} MiB" if peak else ""
-    return f"| {contestant.name} | {seconds:.1f} | {times:.2f} | {without} | {memory} |"
+    cpu_s = statistics.median(each.cpu_s for each in measures)
+    return (
+        f"| {contestant.name} | {seconds:.1f} | {times:.2f} | {cpu_s:.1f} | {without} | {memory} |"
+    )
 
 
 def _since_ready(said: str) -> float | None:

@@ -32,7 +32,7 @@ OTHERS = (
 
 
 def main() -> None:
-    aims = (Aim(OURS.name, BY_HAND.name, 1.3),)
+    aims = (Aim(OURS.name, BY_HAND.name, 1.0),)
     hold((BY_HAND, OURS, *OTHERS), [zipf.documents(SIZE_BYTES)], aims)
 
 

@@ -19,7 +19,7 @@ OTHERS = (
 
 
 def main() -> None:
-    aims = (Aim(OURS.name, BY_HAND.name, 2.5),)
+    aims = (Aim(OURS.name, BY_HAND.name, 1.6),)
     hold((BY_HAND, OURS, *OTHERS), [tables.customers(ORDERS), tables.orders(ORDERS)], aims)
 
 

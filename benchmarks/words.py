@@ -11,8 +11,8 @@ from benchmarks.contest import Aim, Contestant, hold, mrjob, ours, pipeline, pyt
 
 SIZE_BYTES = 128 << 20
 MANY_WORDS = 200_000
-"""The different words of a second text. Only our first three styles and the program by hand count
-it."""
+"""The different words of a second text, half as large and in eight files. Only our first three
+styles and the program by hand count it."""
 COUNT = """tr -s ' ' '\\n' < "$2" | sort | uniq -c | awk '{print $2 "\\t" $1}' > "$1/part-0" """
 BY_HAND = Contestant("by hand, multiprocessing", python("handwritten_words"))
 NATURAL = Contestant("`local` runner, natural", ours("words"))
@@ -29,8 +29,8 @@ OTHERS = (
     Contestant("mrjob", mrjob("mrjob_words"), ("mrjob",)),
 )
 AIMS = (
-    Aim(NATURAL.name, BY_HAND.name, 1.4),
-    Aim(FOLDING.name, BY_HAND.name, 1.3),
+    Aim(NATURAL.name, BY_HAND.name, 0.95),
+    Aim(FOLDING.name, BY_HAND.name, 0.95),
     Aim(BATCHES.name, BY_HAND.name, 1.1),
     Aim(COLUMNS.name, BY_HAND.name, 0.5),
     Aim(COLUMNS.name, "DuckDB", 1.8),
@@ -40,7 +40,7 @@ AIMS = (
 def main() -> None:
     hold((BY_HAND, NATURAL, FOLDING, BATCHES, COLUMNS, *OTHERS), [zipf.text(SIZE_BYTES)], AIMS)
     print(f"\nWith {MANY_WORDS:,} different words:\n")
-    hold((BY_HAND, NATURAL, FOLDING, BATCHES), [zipf.text(SIZE_BYTES, vocabulary=MANY_WORDS)], AIMS)
+    hold((BY_HAND, NATURAL, FOLDING, BATCHES), [zipf.texts(SIZE_BYTES // 2, 8, MANY_WORDS)], AIMS)
 
 
 if __name__ == "__main__":

@@ -32,6 +32,18 @@ def text(
     return cache.made(f"zipf-{size_bytes}-{seed}{of_many}.txt", write, folder)
 
 
+def texts(size_bytes: int, files: int, vocabulary: int, folder: Path = cache.FOLDER) -> Path:
+    """The path of a folder with such a text, in several files."""
+
+    def write(path: Path) -> None:
+        path.mkdir(exist_ok=True)
+        lines = _lines(random.Random(1), WORDS_IN_LINE, vocabulary)
+        for number in range(files):
+            _write(path / f"{number}.txt", size_bytes // files, lines)
+
+    return cache.made(f"zipf-{size_bytes}-{vocabulary}-in-{files}", write, folder)
+
+
 def documents(size_bytes: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
     """The path of a file of at least `size_bytes`: a document in each line, which is the
     document's name (eight hexadecimal digits, in no order), a tab, and sixty words."""

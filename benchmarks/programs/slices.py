@@ -8,7 +8,10 @@ Slice = tuple[Path, int, int]
 
 
 def slices(path: Path, at_least: int = 1) -> Sequence[Slice]:
-    """A file in `at_least` slices, of 16 MiB at most: its path, and where they start and stop."""
+    """A file in `at_least` slices, of 16 MiB at most: its path, and where they start and stop.
+    Of a folder, the slices of each file."""
+    if path.is_dir():
+        return [part for file in sorted(path.iterdir()) for part in slices(file)]
     size = path.stat().st_size
     step = max(1, min(SLICE_BYTES, -(-size // at_least)))
     return [(path, at, min(at + step, size)) for at in range(0, size, step)]

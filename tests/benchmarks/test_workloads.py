@@ -60,3 +60,13 @@ def test_data_is_the_same_each_time(data, tmp_path):
     for name, makers in MAKERS.items():
         for made, make in zip(data[name], makers):
             assert make(tmp_path).read_bytes() == made.read_bytes()
+
+
+@pytest.mark.slow
+def test_events_come_by_user_and_time(tmp_path):
+    log = tables.events(5000, folder=tmp_path)
+    pages = {}
+    for user, _, page in sorted(line.split("\t") for line in log.read_text().splitlines()):
+        pages.setdefault(user, []).append(page)
+    result = our_jobs.events(str(log)).run(runner="inline")
+    assert dict(result.results()) == {user: " ".join(some) for user, some in pages.items()}
