@@ -205,6 +205,7 @@ class Node:
         self.corruption = CorruptionRepair(node, replica, self.coordinator.on_repaired)
         replica.on_corrupt.append(self.corruption.enqueue)
         scrub.when_damaged.append(self.corruption.enqueue)
+        scrub.must_wait = lambda: self.corruption.is_behind
         self.reaper = Reaper(node, tombstones, replica, hints, bootstrap)
         self.gossip = Gossiper(
             node,

@@ -79,6 +79,11 @@ class CorruptionRepair(Requester):
         """Number of copies that are not repaired yet."""
         return len(self._waits_for)
 
+    @property
+    def is_behind(self) -> bool:
+        """True if the queue is half full."""
+        return 2 * self.waiting >= QUEUE_LIMIT
+
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         repair = self._in_progress.get(envelope.message.id)
         if repair is None:
