@@ -122,8 +122,8 @@ class IgnoresConditions(Node):
 class ReadsOnlyLocally(conditional_put.PendingConditionalPut):
     """Checks the condition with the local copy alone."""
 
-    def __init__(self, ctx: Any, n: int, r: int, put: Any) -> None:
-        super().__init__(ctx, n, 1, put)
+    def __init__(self, ctx: Any, n: int, r: int) -> None:
+        super().__init__(ctx, n, 1)
 
 
 class ReadsOnce(conditional_put.PendingConditionalPut):

@@ -9,13 +9,16 @@ import pytest
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from dynamo import keyfiles
+from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui import browsing
 from dynamo.cli.ui.pages import Pages
 from dynamo.cli.ui.preview import preview
 from dynamo.cli.ui.questions import Answer
+from dynamo.cli.views import tolerance_view
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import KeyFile, Role
+from dynamo.protocol.messages import GetRingReply
 from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.records import JobRecord, StageRecord, TaskRecord
@@ -175,6 +178,18 @@ def test_the_cluster_is_shown_before_its_servers_answer(config: ClusterConfig) -
     reply = shown(Cluster(config, None), "/cluster")
     assert reply.status == 200
     assert "Asking the cluster" in reply.text
+
+
+def test_the_cluster_page_says_what_may_be_lost(config: ClusterConfig) -> None:
+    owners = ("n1", "n2", "n3", "n1")
+    reply = GetRingReply(0, owners, 1, config.node_addresses, 1, 1, 1, 10.0)
+    unchanged = {"change": "", "planned": [], "no_members": []}
+    ring = ring_commands.describe(reply) | unchanged | tolerance_view.describe(reply, config, False)
+    cluster = Cluster(config, None)
+    cluster.ring = lambda: Answer(ring)
+    text = shown(cluster, "/cluster").text
+    assert "No node may be lost without losing data or service." in text
+    assert "replicas is 1 in the cluster, but its nodes allow 3" in text
 
 
 def test_readers_have_no_buttons(config: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> None:
