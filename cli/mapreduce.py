@@ -2,6 +2,7 @@
 
 import click
 
+from dynamo.cli.cluster.worker import worker
 from dynamo.cli.errors import CommandGroup, Later
 from dynamo.cli.options import (
     CONTEXT_SETTINGS,
@@ -79,8 +80,9 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
         )
 
 
+main.add_command(worker)
+
 for command in (
-    ("worker", "cluster.worker:worker", "Run a worker."),
     ("submit", "jobs.submit:submit", "Upload inputs, run a job, and fetch its output."),
     ("new_job", "jobs.submit:new_job", "Create a job: its code, inputs and output."),
     ("run_job", "jobs.submit:run_job", "Start a job."),

@@ -21,7 +21,7 @@ from dynamo.errors import RequestError
 SETTINGS = tuple(key.name for key in WORKER_KEYS if key.name not in ("node", "host"))
 
 
-@click.command()
+@click.command(short_help="Run a worker.")
 @click.argument("name", required=False, type=name_of)
 @click.option(
     "--join",
