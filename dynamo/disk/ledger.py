@@ -2,23 +2,28 @@
 
 They are in the database, and change in the same batch as the records. Scans don't return them.
 
+    0xff | b"released" | number      a file that is no longer named, and may still exist
     0xff | b"totals"                 `Totals`, with a checksum
     0xff | b"size" | partition       bytes of the partition's copies, 8 bytes big-endian
     b"mscrubbed" | 0xff 0xff 0xff    `FORMAT`
 
-A commit has three steps. After a crash between any two, the totals say which files to delete:
+A commit has three steps. After a crash between any two, the accounts say which files to delete:
 
     1. write and sync the new files      left over: the numbers from `next_file` on
     2. write and sync the batch          this is the commit
-    3. delete the files it has released  left over: those in `released`
+    3. delete the files it has released  left over: those marked as released
+
+To delete a file can take milliseconds, so the third step deletes only a few. The others follow in
+slices between commits.
 
 A database without totals is *upgraded* while it is in use: a walk over its records counts them, and
 moves the large ones to files.
 """
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from itertools import chain
+from itertools import chain, islice
 
 import msgspec
 
@@ -29,6 +34,7 @@ from dynamo.errors import UNDECODABLE, CorruptData
 
 OWN_KEYS = b"\xff"
 TOTALS = OWN_KEYS + b"totals"
+RELEASED = OWN_KEYS + b"released"
 SIZE = OWN_KEYS + b"size"
 FORMAT_KEY = b"mscrubbed\xff\xff\xff"
 FORMAT = b"this data has format 2, which needs a newer release of dynamo-mapreduce: upgrade it"
@@ -40,6 +46,8 @@ ENTRIES_BYTES = 64
 SLICE_RECORDS = 1024
 SLICE_BYTES = 2 << 20
 """One slice of an upgrade ends after this many records or bytes."""
+SLICE_FILES = 16
+"""Files deleted at a time."""
 
 Get = Callable[[bytes], bytes | None]
 Scan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
@@ -50,8 +58,6 @@ class Totals(msgspec.Struct, array_like=True):
     """No reference has this number or a higher one."""
     file_bytes: int = 0
     """Size of all files that are named."""
-    released: tuple[int, ...] = ()
-    """Files that are no longer named, and may still exist."""
     dead_bytes: int = 0
     """What was replaced or deleted in the database since `Compaction` last ran."""
     counted_to: bytes = b""
@@ -73,15 +79,18 @@ class Ledger:
         """Partition -> size of its copies, with their keys."""
         self.released_bytes = 0
         """Size of the files that were released since the database was opened."""
+        self.released: deque[int] = deque()
+        """Files to delete."""
+        self.deleted: list[int] = []
+        """Files that are deleted, but still marked as released."""
+        with suppress(CorruptData):
+            self.released.extend(int.from_bytes(k[-8:], "big") for k, _ in scan(RELEASED, SIZE))
         self.is_stored = not recount and self._load()
         """False until the first commit of new accounts."""
-        if self.is_stored:
-            uncommitted = sorted(files.numbers(self.totals.next_file))
-            self.totals.released += tuple(uncommitted)
-            if uncommitted:
-                self.totals.next_file = uncommitted[-1] + 1
-        else:
-            self._begin_anew()
+        unnamed = [*files.numbers(self.totals.next_file)] if self.is_stored else self._begin_anew()
+        self.released.extendleft(unnamed)
+        self.totals.next_file = max(self.totals.next_file, max(self.released, default=-1) + 1)
+        self.delete_released(len(unnamed) + SLICE_FILES)
 
     def _load(self) -> bool:
         try:
@@ -98,8 +107,8 @@ class Ledger:
         for key, size in self._scan(SIZE, TOTALS):
             yield int.from_bytes(key[len(SIZE) :], "big"), int.from_bytes(size, "big")
 
-    def _begin_anew(self) -> None:
-        """Compare the files with the references. If some can't be read, all files stay."""
+    def _begin_anew(self) -> list[int]:
+        """Returns the files that no reference names; none if some references can't be read."""
         existing = set(self.files.numbers())
         self.totals.next_file = max(existing, default=-1) + 1
         with suppress(CorruptData):
@@ -112,7 +121,8 @@ class Ledger:
                     existing.discard(reference.number)
                     self.totals.file_bytes += reference.size_bytes
                     self.totals.next_file = max(self.totals.next_file, reference.number + 1)
-                self.totals.released = tuple(existing)
+                return list(existing)
+        return []
 
     def _records(self, first: bytes) -> Iterator[tuple[bytes, bytes]]:
         """The hints and copies from the key `first` on, as the database has them."""
@@ -162,13 +172,18 @@ class Ledger:
         self.released_bytes += change.released_bytes
         self.totals = change.totals
         self.sizes.update(change.sizes)
+        self.released.extend(change.released)
+        self.deleted = []
 
-    def delete_released(self) -> None:
-        """The third step of a commit. If it fails, the next commit tries again."""
-        if self.totals.released:
-            with suppress(OSError):
-                self.files.delete(self.totals.released)
-                self.totals.released = ()
+    def delete_released(self, limit: int = SLICE_FILES) -> bool:
+        """The third step of a commit. False if it has failed; the next call tries again."""
+        numbers = list(islice(self.released, limit))
+        try:
+            self.files.delete(numbers)
+        except OSError:
+            return False
+        self.deleted += [self.released.popleft() for _ in numbers]
+        return True
 
 
 class Change:
@@ -179,6 +194,7 @@ class Change:
         self.writes: list[Write] = []
         self.files: dict[int, bytes] = {}
         """The new files by number."""
+        self.released: list[int] = []
         self.released_bytes = 0
         self.totals = msgspec.structs.replace(ledger.totals)
         self.sizes: dict[int, int] = {}
@@ -187,7 +203,7 @@ class Change:
     @property
     def touches_files(self) -> bool:
         """True if the batch must be synced: a file must not be deleted before its reference."""
-        return bool(self.files or self.totals.released)
+        return bool(self.files or self.released)
 
     @property
     def is_accounted(self) -> bool:
@@ -207,6 +223,8 @@ class Change:
             accounts.append(
                 Write(SIZE + partition.to_bytes(2, "big"), size_bytes.to_bytes(8, "big"))
             )
+        for numbers, mark in (self.released, b""), (ledger.deleted, None):
+            accounts += [Write(RELEASED + number.to_bytes(8, "big"), mark) for number in numbers]
         return self.writes + accounts
 
     def replace(self, key: bytes, value: bytes | None) -> None:
@@ -242,7 +260,7 @@ class Change:
         self.count(key, -_size(key, old))
         self.totals.dead_bytes += 2 * len(key) + len(old) + ENTRIES_BYTES
         if reference:
-            self.totals.released += (reference.number,)
+            self.released.append(reference.number)
             self.released_bytes += reference.size_bytes
             self.totals.file_bytes = max(self.totals.file_bytes - reference.size_bytes, 0)
 

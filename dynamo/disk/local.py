@@ -180,7 +180,8 @@ class LocalDisk(ABC):
                 f"{self._broken}; {mib(self._room.free_bytes)} are free there"
             ) from error
         self._ledger.accept(change)
-        self._ledger.delete_released()
+        if change.released:
+            self._ledger.delete_released()
 
     def _write_files(self, records: Mapping[int, bytes], use_reserve: bool) -> None:
         try:
@@ -223,8 +224,11 @@ class LocalDisk(ABC):
             self._broken = ""
 
     def tidy(self) -> bool:
-        """Upgrade a slice of old data, look for lost files, or compact a slice."""
+        """One slice: delete released files, upgrade, look for lost files, or compact."""
         with self._tidying, contextlib.suppress(ReadOnly, EngineError, OSError):
+            if self._ledger.released and not self._is_closed:
+                with self._writing:
+                    return self._ledger.delete_released()
             if self._is_closed or self._broken:
                 return False
             if self._ledger.is_upgrading:
@@ -315,7 +319,6 @@ class LocalDisk(ABC):
         self._ledger = Ledger(self._get, self._scan, self._files, recount=recount)
         self._compaction = Compaction()
         self._inventory = Inventory(self._ledger)
-        self._ledger.delete_released()
 
     def _open_or_replace(self) -> None:
         try:

@@ -61,6 +61,20 @@ def test_a_record_that_arrives_again_is_written_again_only_if_its_file_is_damage
     assert in_files(folder) == [large("a")]
 
 
+def test_a_commit_deletes_few_files_and_the_others_follow_also_after_a_restart(engine, folder):
+    keys = [copy_key(1, str(number)) for number in range(4 * ledger.SLICE_FILES)]
+    with closing(engine(folder, fsync=False)) as disk:
+        disk.commit([Write(key, large("a")) for key in keys], sync=True)
+        disk.commit([Write(key, None) for key in keys], sync=True)
+        assert len(in_files(folder)) == 3 * ledger.SLICE_FILES
+    with closing(engine(folder, fsync=False)) as disk:
+        disk.commit([Write(A, large("b"))], sync=True)
+        tidy(disk)
+        assert (in_files(folder), disk.lacks_files) == ([large("b")], False)
+        disk.commit([], sync=True)
+        assert list(disk._scan(ledger.RELEASED, ledger.SIZE)) == []
+
+
 def test_a_small_value_that_looks_like_a_reference_is_not_taken_for_one(disk):
     lookalike = value_files.Reference(0, len(large("a")), large("a")[:4], b"").encode()
     disk.commit([Write(A, large("a")), Write(B, lookalike), Write(b"c", lookalike)], sync=True)

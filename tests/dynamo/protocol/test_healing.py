@@ -22,6 +22,7 @@ from dynamo.protocol.messages import (
     RequestLost,
     StoreCopiesReply,
 )
+from dynamo.protocol.repair import corruption_repair, scrub
 from dynamo.values.hashtree import SEGMENTS
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, Siblings, reconcile
 from tests.dynamo.protocol.bench import SETTINGS, Bench, receivers, ring_of
@@ -277,6 +278,23 @@ def test_the_scrub_finds_what_nobody_reads_and_it_is_healed() -> None:
         damage(benches["n1"], key)
     benches.run(100.0)
     assert all(benches["n1"].copy(key) == OURS for key in keys)
+    assert benches["n1"].node.corruption.repaired == len(keys)
+
+
+def test_the_scrub_waits_for_repairs_so_that_it_forgets_no_copy(monkeypatch) -> None:
+    monkeypatch.setattr(corruption_repair, "QUEUE_LIMIT", 8)
+    monkeypatch.setattr(scrub, "SLICE_COPIES", 2)
+    benches = Benches(settings=replace(SETTINGS, anti_entropy_s=0.0))
+    benches.run(1.0)
+    keys = [f"{{a}} {number}" for number in range(40)]
+    for key in keys:
+        benches.hold(key, OURS, "n1", "n2", "n3")
+        damage(benches["n1"], key)
+    with monkeypatch.context() as slow:
+        slow.setattr(corruption_repair, "CONCURRENT", 0)
+        benches["n1"].node.scrub.request(benches["n1"].ring.partition_of(keys[0]))
+        benches.run(5.0)
+    benches.run(20.0)
     assert benches["n1"].node.corruption.repaired == len(keys)
 
 

@@ -252,7 +252,9 @@ def test_a_full_node_warns_deletes_and_then_accepts_writes_again(
                 "the warning that little is free",
             )
             client.multi_delete(acknowledged)
-            assert shutil.disk_usage(volume.folder).used < 30 * MIB  # RocksDB reserves its log
+            wait_until(  # RocksDB reserves space for its log
+                lambda: shutil.disk_usage(volume.folder).used < 30 * MIB, "the space to come back"
+            )
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
 
