@@ -33,6 +33,8 @@ BENCHMARKS = {
     "streaming": "executables in one map and one reduce task, beside cat | map | sort | reduce",
     "index": "an inverted index, beside the same",
     "join": "a join of two tables, beside the same",
+    "events": "a secondary sort with group_key, beside Dask",
+    "large_sort": "a sort of 200 MB and of 2 GB, beside GNU sort",
 }
 
 
