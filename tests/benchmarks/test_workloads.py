@@ -68,5 +68,6 @@ def test_events_come_by_user_and_time(tmp_path):
     pages = {}
     for user, _, page in sorted(line.split("\t") for line in log.read_text().splitlines()):
         pages.setdefault(user, []).append(page)
-    result = our_jobs.events(str(log)).run(runner="inline")
-    assert dict(result.results()) == {user: " ".join(some) for user, some in pages.items()}
+    our_jobs.events(str(log)).run(output=tmp_path / "out", runner="inline")
+    lines = [line for part in tmp_path.glob("out/part-*") for line in part.read_text().splitlines()]
+    assert sorted(lines) == [f"{user}\t{' '.join(some)}" for user, some in pages.items()]
