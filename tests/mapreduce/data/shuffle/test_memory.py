@@ -54,7 +54,9 @@ print(json.dumps([peak, collector.counters["spills"], counters["spills"], count,
 
 GIVEN = {
     "one key of a million values": "(('k', f'{n:20}') for n in range(1_000_000)), None, Ordering()",
-    "and they are sorted": "(('k', f'{-n:80}') for n in range(250_000)), None, Ordering(sort_values=True)",
+    "and they are sorted": (
+        "(('k', f'{-n:80}') for n in range(250_000)), None, Ordering(sort_values=True)"
+    ),
     "distinct keys": "((f'key{n * 7919 % 300_000}', n) for n in range(300_000)), None, Ordering()",
     "that are folded": "((f'key{n}', n) for n in range(300_000)), Fold(operator.add), Ordering()",
     "that are counted": "((f'key{n}', 1) for n in range(300_000)), None, Ordering()",

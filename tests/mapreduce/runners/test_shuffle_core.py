@@ -1,0 +1,19 @@
+"""A job's summary says which shuffle its tasks had, and the output does not depend on it."""
+
+import pytest
+
+from mapreduce import Job
+from tests.mapreduce.battery.jobs.common import Sum, Words
+from tests.mapreduce.data.shuffle.paths import compiled_core
+
+
+@pytest.mark.parametrize("core", ["compiled", "python"])
+def test_the_summary_counts_tasks_by_their_shuffle(core, tmp_path, monkeypatch):
+    if core == "compiled":
+        compiled_core()
+    monkeypatch.setenv("MAPREDUCE_CORE", core)
+    (tmp_path / "book.txt").write_text("to be or not to be\n")
+    job = Job("words", mapper=Words, combiner=Sum, reducer=Sum)
+    result = job.run(tmp_path / "book.txt", output=tmp_path / "out", processes=1)
+    assert result.summary["steps"][0]["reduce"]["shuffle"] == {core: 2}
+    assert (tmp_path / "out/part-00000").read_text() == "be\t2\nnot\t1\nor\t1\nto\t2\n"
