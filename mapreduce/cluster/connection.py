@@ -345,6 +345,11 @@ def _translated(error: zerorpc.RemoteError) -> DynamoError:
     """The master's error as one of this package; an unexpected error keeps its name."""
     if error.name in ("NotLeader", "TermOver"):
         return _NotLeading(error.msg)
+    if (error.name, error.msg) == ("NameError", "describe"):
+        return job_errors.JobError(
+            "that is a store node, or a master of an older release; `mapreduce status` shows the "
+            "addresses of the masters"
+        )
     kind = getattr(job_errors, error.name, None) or getattr(store_errors, error.name, None)
     if isinstance(kind, type) and issubclass(kind, store_errors.RequestError):
         return job_errors.JobError(error.msg)

@@ -141,12 +141,14 @@ def test_an_idle_worker_ends_and_leaves_nothing(site, tmp_path_factory, monkeypa
 
 
 @pytest.mark.slow
-def test_a_wrong_setting_or_a_persons_key_is_refused(site, monkeypatch):
+def test_a_wrong_setting_or_address_or_a_persons_key_is_refused(site, monkeypatch):
     site.mapreduce("keys", "add", "ann", "-o", site.folder / "ann.key")
     join = "worker", "w", "--join", site.address
     monkeypatch.setenv("DYNAMO_KEY", str(site.key))
     refused = CliRunner().invoke(main, [*join, "--set", "memory_mb=512"])
     failed(refused, 2, "Error: memory_mb = 512 in [worker w]: it needs a sandbox")
+    refused = CliRunner().invoke(main, ["worker", "--join", site.config.nodes[0].address])
+    failed(refused, 2, "that is a store node")
     monkeypatch.setenv("DYNAMO_KEY", str(site.folder / "ann.key"))
     refused = CliRunner().invoke(main, join)
     assert refused.exit_code and "servers' key" in refused.stderr, refused.output
