@@ -60,6 +60,7 @@ def _megabyte() -> bytes:
 
 def _round(running: Running, source: Path, folder: str) -> Iterator[tuple[str, float]]:
     size_bytes, path = source.stat().st_size, f"{folder}/records"
+    idle_s = _put_tail_s(running, partial(time.sleep, IDLE_S))
     copies = _cost(running, partial(_copy_three_times, source))
     upload = _cost(running, partial(_upload, running, source, path))
     yield "bytes written for each byte uploaded", upload.written_bytes / size_bytes
@@ -69,17 +70,16 @@ def _round(running: Running, source: Path, folder: str) -> Iterator[tuple[str, f
     download = _cost(running, lambda: sum(map(len, files.read(running.client, path))))
     yield "download, MB/s", size_bytes / download.seconds / 1e6
 
+    busy_s = _put_tail_s(running, partial(_upload, running, source, f"{folder}/again"))
+    yield "99th percentile of small puts during an upload, ms", busy_s * 1000
+    yield "the same ÷ idle", busy_s / idle_s
+
     local = _cost(running, partial(our_jobs.run, "sort", source.with_name("sorted"), source))
     shutil.rmtree(source.with_name("sorted"))
     with Cluster(running.config.path) as ours:
         sort = _cost(running, partial(ours.run, our_jobs.sort(path), output=f"{folder}/sorted"))
     yield "bytes written for each byte sorted", sort.written_bytes / size_bytes
     yield "sort ÷ the local one", sort.seconds / local.seconds
-
-    idle_s = _put_tail_s(running, partial(time.sleep, IDLE_S))
-    busy_s = _put_tail_s(running, partial(_upload, running, source, f"{folder}/again"))
-    yield "99th percentile of small puts during an upload, ms", busy_s * 1000
-    yield "the same ÷ idle", busy_s / idle_s
 
 
 def _copy_three_times(source: Path) -> None:
