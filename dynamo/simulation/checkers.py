@@ -74,7 +74,16 @@ def _matches(version: Version, op: Operation) -> bool:
 def _are_one(one: Version, other: Version) -> bool:
     if one.expires_at and None in (one.value, other.value):
         other = other._replace(value=one.value)
+    if _differ_in_expiry_only(one, other):
+        return True
     return one == other
+
+
+def _differ_in_expiry_only(one: Version, other: Version) -> bool:
+    """True for the tombstones of an ephemeral delete that two nodes have coordinated: each lasts as
+    long as the data that it has replaced there."""
+    is_tombstone = one.value is None and one.dot.actor.endswith(EPHEMERAL)
+    return is_tombstone and one == other._replace(expires_at=one.expires_at)
 
 
 def lost_writes(
@@ -295,7 +304,8 @@ def _are_one_delete(one: Version, other: Version) -> bool:
     """True for the tombstones of a delete of which one is ephemeral and the other is not: when the
     client repeated it, at another node, that node had dropped the expired value already."""
     is_ephemeral, other_is = (v.dot.actor.endswith(EPHEMERAL) for v in (one, other))
-    return one.value is None and other.value is None and is_ephemeral != other_is
+    are_of_both_kinds = one.value is None and other.value is None and is_ephemeral != other_is
+    return are_of_both_kinds or _differ_in_expiry_only(one, other)
 
 
 def _is_extra_tombstone(version: Version, writes: Writes) -> bool:
