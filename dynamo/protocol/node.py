@@ -6,8 +6,8 @@
     send(step.after_commit)                   # all else: durable before acknowledged
 
 A node reads its disk, but no clock; it opens no sockets and writes nothing itself. So the same code
-runs over zerorpc and a storage engine (`dynamo.net.server.node_server`) and in a simulation with a
-seed (`dynamo.simulation`), many times faster than real time.
+runs over zerorpc and a storage engine (`dynamo.net.server`) and in a simulation with a seed
+(`dynamo.simulation`), many times faster than real time.
 """
 
 import math
@@ -142,8 +142,9 @@ class Node:
     `deletes_only`: it stores tombstones and does all work that frees space, and the driver commits
     with `use_reserve`.
 
-    After a failed commit the driver must
-    replace the node by a new one that reads the disk, because the old one's memory is ahead of it.
+    After a failed commit the driver must replace the node by a new one that reads the disk, because
+    the old one's memory is ahead of it.
+
     `lost_records` means that the disk has lost acknowledged data: the node then bootstraps all its
     partitions from the other replicas before it serves reads.
 

@@ -14,10 +14,9 @@ from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import hive
-from mapreduce.data.inputs import split_sizes
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import SPLITS_LIMIT, InputFile
-from mapreduce.data.inputs.split_sizes import MOST_BYTES, SMALL_BYTES, Sizes
+from mapreduce.data.inputs.split_sizes import MOST_BYTES, SMALL_BYTES, Sizes, combine, cut, rank_of
 from mapreduce.data.locations import Files, file_name, source_of
 from mapreduce.data.slices import InputSpec, Slice, Source, Split
 from mapreduce.errors import JobError
@@ -153,7 +152,7 @@ def _ranges(found: _Found, sizes: Sizes | None, keeps_empty: bool) -> Iterable[t
         return [(0, size_bytes)]
     if size_bytes // sizes.split_bytes > SPLITS_LIMIT:
         raise _too_many(size_bytes // sizes.split_bytes, sizes)
-    return split_sizes.cut(found.name, size_bytes, sizes)
+    return cut(found.name, size_bytes, sizes)
 
 
 def _slice(found: _Found, start: int, stop: int) -> Slice:
@@ -179,8 +178,8 @@ def _splits(named: Iterable[tuple[str, Slice]], sizes: Sizes) -> Iterator[Split]
     if slices[0].source == "range":
         groups = [range(at, at + 1) for at in range(len(slices))]
     else:
-        ranks = [split_sizes.rank_of(name, part.start) for name, part in zip(names, slices)]
-        groups = split_sizes.combine([part.size_bytes for part in slices], ranks, sizes)
+        ranks = [rank_of(name, part.start) for name, part in zip(names, slices)]
+        groups = combine([part.size_bytes for part in slices], ranks, sizes)
     for group in groups:
         name = names[group.start] and f"{names[group.start]} {slices[group.start].start}"
         yield Split(slices[group.start : group.stop], name=name)
