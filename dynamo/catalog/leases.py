@@ -14,6 +14,7 @@ import weakref
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from time import sleep
 
 import msgspec
 
@@ -64,7 +65,7 @@ class _Process:
 
     def _run(self) -> None:
         while self._is_needed():
-            time.sleep(BEAT_S)
+            sleep(BEAT_S)
             beat(self.held.copy())
 
     def _is_needed(self) -> bool:

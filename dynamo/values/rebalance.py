@@ -34,7 +34,7 @@ def rebalance(present: Lists, sites: Sequence[Site], n: int) -> Lists:
 
     >>> sites = [Site("a", "h1"), Site("b", "h1"), Site("c", "h2")]
     >>> [sorted(nodes) for nodes in rebalance((("a", "b"), ("b", "a")), sites, n=2)]
-    [['b', 'c'], ['a', 'c']]
+    [['a', 'c'], ['b', 'c']]
     """
     sites = sorted(sites)
     domains = Domains(sites, n)

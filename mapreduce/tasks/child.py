@@ -47,8 +47,9 @@ from mapreduce.usercode.isolation.taskcode import LoadedOnce
 from mapreduce.usercode.isolation.working_folder import current_folder
 from mapreduce.usercode.shipping.ownership import has_own_thread
 
-_PACKAGE = str(Path(__file__).parents[1]) + os.sep
-"""Tracebacks are shown from the first frame outside of this folder."""
+_PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/data/shuffle/"
+"""Tracebacks are shown from the first frame outside of this folder. Frames of the compiled core
+have the relative paths of its build."""
 _THREAD_LEFT = (
     "warning: a thread still runs the job's code after its task has ended, and what it emits is "
     "lost: join it in cleanup()"

@@ -78,7 +78,7 @@ class SimulatedMasters:
         context = SimpleNamespace(socket=lambda kind: Socket(self._network), destroy=ignore)
         poller = SimpleNamespace(subscribe=ignore, unsubscribe=ignore, poll=ignore)
         for module in ("election", "raft", "raft_transport"):
-            patch.setattr(f"mapreduce.cluster.{module}.time", clock)
+            patch.setattr(f"mapreduce.cluster.consensus.{module}.time", clock)
         patch.setattr("mapreduce.cluster.consensus.raft_transport.Context", lambda: context)
         without_thread = functools.partial(SyncObjConf, autoTick=False)
         patch.setattr("mapreduce.cluster.consensus.raft.SyncObjConf", without_thread)

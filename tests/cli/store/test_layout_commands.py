@@ -78,6 +78,7 @@ def test_replicas_grow_with_the_nodes_and_shrink_on_request_while_a_client_write
         cluster.settle()
         ring = cluster.found("ring")
         assert (ring["replicas"], ring["read_quorum"], ring["write_quorum"]) == (3, 2, 2)
+        wait_until(lambda: len(client.locate("kept/0")) == 3, "the client to know the new members")
         cluster.signal("n1", signal.SIGKILL)
         shutil.rmtree(cluster.config.node("n1").data)
         assert values(client, KEPT) == KEPT
