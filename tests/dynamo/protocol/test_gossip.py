@@ -430,7 +430,8 @@ def test_a_plan_that_has_changed_since_it_was_shown_is_not_committed() -> None:
 
 def test_a_node_fills_what_it_gains_by_a_change_and_nothing_else() -> None:
     gossiping = settled()
-    leave = commit(stage(SEVEN, Change(ChangeKind.LEAVE, "n6"), "n2"), "n2")
+    staged = stage(SEVEN, Change(ChangeKind.LEAVE, "n6"), "n2")
+    leave = commit(stage(staged, Change(ChangeKind.LEAVE, "n5"), "n2"), "n2")
     gossiping.hears(Rumour(5, Delta(*leave)))
     before, after = leave.ring_state.writing
     gained = {*after.held_by("n1", 3)} - {*before.held_by("n1", 3)}
