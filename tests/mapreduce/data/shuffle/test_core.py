@@ -315,10 +315,17 @@ def test_no_reference_and_no_memory_is_leaked():
         gc.collect()
         return sys.getallocatedblocks(), [sys.getrefcount(one) for one in (key, value, *value)]
 
-    blocks, references = measured(3)
-    blocks_after, references_after = measured(10)
-    assert references_after == references
-    assert blocks_after - blocks < 200  # there were 5,000 pairs
+    measured(3)
+    blocks, references = zip(*(measured(10) for _ in range(4)))
+    assert references[-1] == references[0]
+    # A leak shows in each round of 5,000 pairs; the threads of other tests allocate only in some.
+    assert min(after - before for before, after in itertools.pairwise(blocks)) < 200
+
+
+def allocated_here():
+    """The traced bytes of calls in this file, without those of threads that other tests have."""
+    traces = tracemalloc.take_snapshot().traces
+    return sum(trace.size for trace in traces if trace.traceback[0].filename == __file__)
 
 
 @pytest.mark.parametrize("keys", [10, 50_000])
@@ -328,9 +335,9 @@ def test_the_budget_counts_real_bytes(keys):
     try:
         buffer = _core.Buffer(PLAIN)
         buffer.gather(pairs, 4 << 20)
-        allocated, _ = tracemalloc.get_traced_memory()
+        allocated = allocated_here()
         del buffer
-        left, _ = tracemalloc.get_traced_memory()
+        left = allocated_here()
     finally:
         tracemalloc.stop()
     assert 0.9 < allocated / (4 << 20) < 1.3  # an array grows by a quarter
