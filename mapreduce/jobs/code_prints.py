@@ -1,0 +1,45 @@
+"""The fingerprints of a job's code, as plain data. `mapreduce.usercode.fingerprints` takes them."""
+
+import hashlib
+
+import msgspec
+
+
+class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
+    """All code and values that the tasks of one kind can reach.
+
+    >>> old = CodePrint({"`tokenize` in text.py": "1f", "`STOP` in text.py": "a0"})
+    >>> new = CodePrint({"`tokenize` in text.py": "c3", "the library numpy": "77"})
+    >>> new.changes(old)
+    ['`tokenize` in text.py changed', 'the library numpy is new', '`STOP` in text.py is gone']
+    """
+
+    ingredients: dict[str, str] = {}
+    """A name for people -> a digest, or a version."""
+    never: str = ""
+    """Why these tasks can't be reused; "" if they can."""
+    sees_task: bool = False
+    """True if the code may read the number of its task, which then is part of the task's input."""
+
+    @property
+    def digest(self) -> str:
+        """Equal for equal ingredients."""
+        encoded = msgspec.json.encode(self.ingredients, order="sorted")
+        return hashlib.sha256(encoded).hexdigest()
+
+    def changes(self, earlier: "CodePrint") -> list[str]:
+        """How this differs from an earlier fingerprint, the likely causes first."""
+        new, old = self.ingredients, earlier.ingredients
+        return [
+            *(f"{name} changed" for name in new if name in old and new[name] != old[name]),
+            *(f"{name} is new" for name in new if name not in old),
+            *(f"{name} is gone" for name in old if name not in new),
+        ]
+
+
+class StepPrints(msgspec.Struct, frozen=True):
+    """The fingerprints of one step's code."""
+
+    maps: dict[int, CodePrint]
+    """For each `InputSpec.mapper` among the step's inputs; 0 is the step's own mapper."""
+    reduce: CodePrint = CodePrint()
