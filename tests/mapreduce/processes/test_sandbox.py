@@ -163,7 +163,7 @@ def test_of_the_project_there_are_its_packages_only(boxed: Bench) -> None:
 def test_nothing_but_its_scratch_folder_can_be_written_to(boxed: Bench) -> None:
     folders = ("", "/etc", "/usr", "/dev", "/run", PROJECT, sys.prefix, sys.base_prefix)
     new = [f"{folder}/new" for folder in folders]
-    known = ["/proc/sys/kernel/hostname", "/proc/self/oom_score_adj", f"{PROJECT}/api.py"]
+    known = ["/proc/sys/kernel/hostname", "/proc/self/oom_score_adj", f"{PROJECT}/job.py"]
     found = errors_of(boxed, "open(path, 'a').write('x')", [*new, *known])
     assert set(found.values()) <= {"EROFS", "ENOENT", "EACCES"}
     assert not any(map(os.path.exists, new))

@@ -1,0 +1,99 @@
+"""`Context`, which tells mappers and reducers of their task."""
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from mapreduce.errors import JobError, ParameterMissing
+from mapreduce.snapshots import IMMUTABLE, snapshot
+
+Pair = tuple[Any, Any]
+"""A key and a value."""
+
+
+class _Params(dict[str, str]):
+    """A dict whose error for a missing name explains how to set a parameter."""
+
+    def __missing__(self, name: str) -> str:
+        raise ParameterMissing(name, tuple(self))
+
+    def __reduce__(self) -> tuple[type[dict[str, str]], tuple[dict[str, str]]]:
+        """Copies and pickles are plain dicts, so that reading a job's output needs no class."""
+        return dict, (dict(self),)
+
+
+@dataclass
+class Context:
+    """Where user code is running: `self.context` in a mapper or reducer.
+
+    >>> context = Context("wordcount", "map-00003.1", params={"least": "3"})
+    >>> context.count("empty lines")
+    >>> context.counters["empty lines"], int(context.params["least"])
+    (1, 3)
+    """
+
+    job: str = ""
+    task: str = ""
+    """The attempt, such as "map-00003.1"."""
+    run: str = ""
+    """The unique name of this run of the job."""
+    step: int = 1
+    """The number of the current step, from 1."""
+    reducers: int = 0
+    """The number of partitions of this step, which is its number of reduce tasks."""
+    params: Mapping[str, str] = field(default_factory=dict)
+    """The parameters set by `--set name=value` or `Job(params=...)`, as strings."""
+    input: str = ""
+    """The input being mapped: a path or a key."""
+    counters: Counter[str] = field(default_factory=Counter)
+    status: str = ""
+    """A short text for `mapreduce status` on what the task is doing. User code may set it."""
+    progress: float | None = None
+    """The part of the work that is done, from 0 to 1. User code may set it. If it does not, the
+    progress of a task is how much of its input has been mapped or reduced."""
+    measured: Callable[[], float] | None = field(default=None, repr=False)
+    """Returns the progress measured by the engine."""
+    file_names: Sequence[str] = ()
+    """The names of the job's side files."""
+    scratch: Path | None = None
+    """A local folder for temporary files, deleted when the task ends."""
+    ending: ExitStack = field(default_factory=ExitStack, repr=False)
+    """Resources to close when the task ends, also when it fails."""
+    find_file: Callable[[str], Path] | None = field(default=None, repr=False)
+    write_named: Callable[[str, Any, Any], None] | None = field(default=None, repr=False)
+    emitted: list[Pair] = field(default_factory=list, repr=False)
+    """Emitted pairs that the caller of the user's method has not collected yet."""
+    where: Callable[[bool], str] | None = field(default=None, repr=False)
+    """Describes, for errors, the method being called and, if given True, its current record."""
+
+    def __post_init__(self) -> None:
+        if type(self.params) is dict:
+            self.params = _Params(self.params)
+
+    def emit(self, key: Any, value: Any, *, to: str = "") -> None:
+        """Emit a pair, from a method that has no `yield`. With `to`, any method can write a pair to
+        that named output of the job. The key and value may be modified afterwards."""
+        if not to:
+            if type(key) not in IMMUTABLE or type(value) not in IMMUTABLE:
+                key, value = snapshot(key), snapshot(value)
+            self.emitted.append((key, value))
+        elif self.write_named is None:
+            raise JobError(f"the named output {to!r} can't be written here")
+        else:
+            self.write_named(to, key, value)
+
+    def count(self, name: str, by: int = 1) -> None:
+        """Add to one of the job's counters. Only the attempt that wins its task is counted."""
+        self.counters[name] += by
+
+    def file(self, name: str) -> Path:
+        """The local path of a side file, one of `Job(files=...)`, by its name.
+
+        Raises `JobError` if the job has no such file.
+        """
+        if self.find_file is None:
+            raise JobError(f"the job has no side file {name!r}: add it with files=[...]")
+        return self.find_file(name)
