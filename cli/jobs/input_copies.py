@@ -1,19 +1,20 @@
 """The inputs of `mapreduce submit`, and the copies of local ones in the store.
 
-The copy of books/emma.txt is /uploads/DIGEST/emma.txt, that of the folder books is
-/uploads/DIGEST/books. DIGEST is computed from the names and contents of the files. So a copy never
-changes: unchanged files are uploaded once, changed files get a new path, and jobs that run, or run
-again, keep the input that they were given.
+The path of a copy follows from its name and contents (`mapreduce.data.inputs.uploads`). So a copy
+never changes: unchanged files are uploaded once, changed files get a new path, and jobs that run,
+or run again, keep the input that they were given.
 
 Each argument stays one input, and its files keep their names. So the job has the same splits and
 random numbers as with `mapreduce run`.
 """
 
+import contextlib
 import functools
 import glob
 import hashlib
-import itertools
+import io
 import os
+import posixpath
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,47 +22,51 @@ from pathlib import Path
 from typing import NamedTuple
 
 import click
+import msgspec
 
 from dynamo import files
 from dynamo.cli.store import file_transfer
 from dynamo.cli.store.file_transfer import Upload
 from dynamo.cli.views import show
-from dynamo.errors import RequestError
+from dynamo.errors import FileMissing, RequestError
 from dynamo.store import Store
 from mapreduce.cluster.records import may_read
+from mapreduce.data.inputs import uploads
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.local_walk import real_path
-from mapreduce.data.inputs.naming import is_hidden, split_glob
+from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.store import paths_of
 from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_url
 from mapreduce.errors import InputMissing
 
-FOLDER = "/uploads"
 DIGEST_DIGITS = 16
+
+Version = tuple[int, int, int]
+"""The size of a local file, and the times of its last changes."""
 
 
 class Copy(Upload, frozen=True):
     """A local file and its path in the store. `version` changes when the local file does."""
 
-    version: tuple[int, int]
+    version: Version
 
 
 class Inputs(NamedTuple):
-    """The inputs of a job as paths for the cluster, and the copies that they name."""
+    """The inputs of a job as paths for the cluster, and the copies and lists that they name."""
 
     paths: tuple[str, ...]
     copies: tuple[Copy, ...]
+    lists: dict[str, bytes]
+    """The contents, by path."""
 
 
 class _Group(NamedTuple):
-    """The local files of one input. They are copied into one folder."""
+    """The local files of one input."""
 
-    name: str
-    """The name of the local folder; "" for a single file."""
+    folder: str | None
+    """The name of the local folder; None for a single file."""
     files: dict[str, Path]
     """The files by their names in the folder, in the order in which a job reads them."""
-    selection: str = ""
-    """What the input names in the folder: a file or a glob; "" for the folder itself."""
 
 
 def find(store: Store, given: Iterable[str]) -> Inputs:
@@ -71,26 +76,32 @@ def find(store: Store, given: Iterable[str]) -> Inputs:
     versions = {file: _version(file) for file in local}
     digests = _digests(versions)
     paths: list[str] = []
-    copies: dict[str, Copy] = {}
+    copies: list[Copy] = []
+    lists: dict[str, bytes] = {}
     equals: Counter[str] = Counter()
     for one in found:
         if isinstance(one, str):
             paths.append(one)
             continue
-        first = _copy_of(one, digests)
-        folder = _copy_of(one, digests, equals[first])
-        equals[first] += 1
+        named = {}
         for name, file in one.files.items():
-            path = f"{folder}/{name}"
-            copies[path] = Copy(file, path, versions[file][0], versions[file])
-        paths.append(f"{folder}/{one.selection}" if one.selection else folder)
-    return Inputs(tuple(paths), tuple(copies.values()))
+            named[name] = _path_of_copy(one.folder or "", name, digests[file], equals)
+            copies.append(Copy(file, named[name], versions[file][0], versions[file]))
+        if one.folder is None:
+            paths += named.values()
+        else:
+            listing = msgspec.json.encode(named)
+            paths.append(f"{uploads.LISTS}/{_digest(listing)}/{one.folder}".rstrip("/"))
+            lists[paths[-1]] = listing
+    return Inputs(tuple(paths), tuple(copies), lists)
 
 
-def upload(store: Store, copies: Sequence[Copy]) -> None:
+def upload(store: Store, *inputs: Inputs) -> None:
     """Upload the files that are not in the store yet. Their paths name their contents, so a file
     that is there is the same."""
-    uploaded = absent(store, copies)
+    copies = {copy.path: copy for one in inputs for copy in one.copies}
+    lists = {path: listing for one in inputs for path, listing in one.lists.items()}
+    uploaded = [copies[path] for path in _absent(store, {p: copies[p].size_bytes for p in copies})]
     if uploaded:
         file_transfer.upload(store, uploaded)
     changed = [one for one in uploaded if _version(one.source) != one.version]
@@ -98,32 +109,43 @@ def upload(store: Store, copies: Sequence[Copy]) -> None:
         files.remove(store, one.path, purge=True)
     if changed:
         raise RequestError(f"{changed[0].source} changed while it was uploaded; submit it again")
+    for path in _absent(store, {path: len(listing) for path, listing in lists.items()}):
+        files.write(store, path, io.BytesIO(lists[path]))
     if copies:
         click.echo(_summary(uploaded, len(copies) - len(uploaded)), err=True)
 
 
-def absent(store: Store, copies: Sequence[Copy]) -> list[Copy]:
-    """Those whose path has no file of their size in the store."""
-    readings = store.multi_get([copy.path for copy in copies])
+def are_stored(store: Store, *inputs: Inputs) -> bool:
+    """True if the store has all copies of local files."""
+    return not _absent(store, {c.path: c.size_bytes for one in inputs for c in one.copies})
+
+
+def _absent(store: Store, wanted: Mapping[str, int]) -> list[str]:
+    """The paths that have no file of the wanted size."""
     sizes = {
         path: files.manifests_in(path, reading)[0].size_bytes
-        for path, reading in readings.items()
+        for path, reading in store.multi_get(wanted).items()
         if reading.values
     }
-    return [copy for copy in copies if sizes.get(copy.path) != copy.size_bytes]
+    return [path for path in wanted if sizes.get(path) != wanted[path]]
 
 
 def delete_unused(store: Store, inputs: Iterable[str]) -> int:
     """Delete all copies that are not among the `inputs` of jobs. Returns the number of files."""
-    inputs = [path for path in inputs if may_read(path, FOLDER)]
+    inputs = [path for path in inputs if may_read(path, uploads.FOLDER)]
+    lists = set(filter(uploads.is_list, inputs))
+    used = set(lists)
+    for path in lists:
+        with contextlib.suppress(FileMissing, InputMissing):
+            used.update(uploads.read_list(store, path).values())
+    others = set(inputs) - lists
     unused = [
         path
-        for folder, paths in itertools.groupby(files.paths_under(store, FOLDER), _digest_folder)
-        if not any(may_read(path, folder) for path in inputs)
-        for path in paths
+        for path in files.paths_under(store, uploads.FOLDER)
+        if path not in used and not any(may_read(one, _digest_folder(path)) for one in others)
     ]
     file_transfer.for_each(lambda path: files.remove(store, path, purge=True), unused)
-    return len(unused)
+    return sum(not uploads.is_list(path) for path in unused)
 
 
 def _digest_folder(path: str) -> str:
@@ -136,7 +158,7 @@ def _digest_folder(path: str) -> str:
 
 def _summary(uploaded: Sequence[Copy], there: int) -> str:
     """
-    >>> _summary([Copy(Path("a"), "/uploads/1/a", 812, (812, 0))], 2)
+    >>> _summary([Copy(Path("a"), "/uploads/1/a", 812, (812, 0, 0))], 2)
     'uploaded 1 file of the input, 812 B; 2 files were in the store already'
     """
     parts = []
@@ -213,35 +235,38 @@ def _group(given: str, seen: set[str]) -> _Group:
     new = (file for file in found if file.real_path not in seen)
     files = {file.name or Path(given).name: Path(file.path) for file in new}
     if Path(given).is_file():
-        return _Group("", files, Path(given).name)
-    folder, pattern = split_glob(given, os.path.lexists)
-    name = Path(os.path.abspath(folder)).name  # noqa: PTH100  # a link keeps its own name
-    return _Group(name, files, pattern if any(map(is_hidden, files)) else "")
+        return _Group(None, files)
+    folder, _ = split_glob(given, os.path.lexists)
+    return _Group(Path(os.path.abspath(folder)).name, files)  # noqa: PTH100  # a link keeps its name
 
 
-def _version(file: Path) -> tuple[int, int]:
+def _version(file: Path) -> Version:
     status = file.stat()
-    return status.st_size, status.st_mtime_ns
+    return status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
 # The names of copies -----------------------------------------------------------------------------
 
 
-def _copy_of(group: _Group, digests: Mapping[Path, str], equals: int = 0) -> str:
-    """The folder in the store for the copies of a group. It holds no other group. `equals` counts
-    the earlier groups with the same names and contents: a job would read a shared copy once."""
-    lines = [group.name, *(f"{digests[file]} {name}" for name, file in group.files.items())]
-    listing = "\0".join(lines) + "\0" * equals
-    digest = hashlib.sha256(os.fsencode(listing)).hexdigest()[:DIGEST_DIGITS]
-    return f"{FOLDER}/{digest}/{group.name}".rstrip("/")
+def _path_of_copy(folder: str, name: str, digest: str, equals: Counter[str]) -> str:
+    """`equals` counts the files of the same name and contents so far. Each gets a path of its own,
+    as a job would read a shared copy once."""
+    identity = f"{folder}\0{digest} {name}"
+    unique = identity + "\0" * equals[identity]
+    equals[identity] += 1
+    return posixpath.join(uploads.FOLDER, _digest(os.fsencode(unique)), folder, name)
 
 
-def _digests(sizes: Mapping[Path, tuple[int, int]]) -> dict[Path, str]:
+def _digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:DIGEST_DIGITS]
+
+
+def _digests(sizes: Mapping[Path, Version]) -> dict[Path, str]:
     digests: dict[Path, str] = {}
 
     def read(path: Path, report: files.Progress) -> None:
         digests[path] = file_transfer.digest(path, report)
 
-    total_bytes = sum(size for size, _ in sizes.values())
+    total_bytes = sum(size for size, *_ in sizes.values())
     file_transfer.transfer("comparing input", total_bytes, read, sizes)
     return digests

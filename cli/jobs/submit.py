@@ -229,8 +229,8 @@ def submit(
     INPUT is a local file, folder or glob, a path in the store, which begins with /, keys:PREFIX, or
     a URL. An absolute path that exists both on this machine and in the store is refused.
 
-    Local inputs are uploaded to /uploads/DIGEST/NAME, where DIGEST is computed from their contents.
-    So what is there already is not uploaded again, and a changed file gets a new path. The copies
+    Each local file is uploaded to /uploads/DIGEST/NAME, where DIGEST is computed from its contents.
+    So only new and changed files are uploaded, and a changed file gets a new path. The copies
     stay until `mapreduce rm --uploads`, which deletes those that no job uses.
 
     Ctrl-C stops waiting, and the job continues; press it again to kill the job, after a question.
@@ -254,12 +254,12 @@ def submit(
         options["own_inputs"] = tuple((mapper, path) for mapper, one in own for path in one.paths)
         job = job_creation.described(name, source, inputs.paths + stored, output, options)
         _check(store, master, job, replace)
-        copies = [*inputs.copies, *(copy for _, one in own for copy in one.copies)]
-        input_copies.upload(store, copies)
+        every = [inputs, *(one for _, one in own)]
+        input_copies.upload(store, *every)
 
         def start(name: str) -> None:
             job_creation.send(config, master, job, replace=replace, start=True)
-            if input_copies.absent(store, copies):  # perhaps before the job was planned
+            if not input_copies.are_stored(store, *every):  # perhaps before the job was planned
                 _refuse(master, name)
 
         run_and_wait(config, master, name, start)

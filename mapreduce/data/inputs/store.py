@@ -1,11 +1,13 @@
 """Input from files in the store, whose extents have the nodes that store them."""
 
+import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 
 from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Reading, Store
 from mapreduce.data.formats.ranges import READ_ON_BYTES
+from mapreduce.data.inputs import uploads
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
 from mapreduce.data.locations import is_open_file
@@ -31,11 +33,13 @@ class StoreSource:
             )
         if path != "/":
             files.check_path(path.rstrip("/"))
+        if uploads.is_list(path):
+            return (self._input_file(*file) for file in uploads.listed(self._store, path))
         folder, exact, names = _found(self._store, path)
         manifests = {name: files.manifests_in(name, reading)[0] for name, reading in exact.items()}
         if names:
             manifests |= files.stat_many(self._store, names)
-        return (self._input_file(folder, *file) for file in manifests.items())
+        return (self._input_file(one[len(folder) + 1 :], one, manifests[one]) for one in manifests)
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         try:
@@ -72,8 +76,7 @@ class StoreSource:
         if reads_on:
             self._ahead = part.path, stop, ahead
 
-    def _input_file(self, folder: str, path: str, manifest: files.Manifest) -> InputFile:
-        name = path[len(folder) + 1 :]
+    def _input_file(self, name: str, path: str, manifest: files.Manifest) -> InputFile:
         extents = (
             Extent(one.offset, one.offset + one.size_bytes, self._store.locate(one.chunk_key(0)))
             for one in manifest.extents
@@ -82,8 +85,11 @@ class StoreSource:
 
 
 def _version(manifest: files.Manifest) -> str:
-    """A string that changes when the file is replaced: each upload has its own routes."""
-    return manifest.extents[0].route if manifest.extents else ""
+    """A string that changes when the file is replaced: each upload has its own routes. A
+    merged output consists of several uploads, and may begin like the one that it has replaced."""
+    first = manifest.extents[0].route if manifest.extents else ""
+    written = dict.fromkeys(extent.route.rpartition(":")[0] for extent in manifest.extents)
+    return first if len(written) < 2 else hashlib.sha256(" ".join(written).encode()).hexdigest()
 
 
 def paths_of(store: Store, path: str) -> list[str]:

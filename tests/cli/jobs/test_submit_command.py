@@ -20,7 +20,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from dynamo.store import MemoryStore
 from mapreduce.data import inputs
-from mapreduce.data.inputs.store import paths_of
+from mapreduce.errors import InputMissing
 from tests.cli.conftest import Call, done, failed
 from tests.cli.jobs.test_jobs import SLOW
 from tests.waiting import DEADLINE_S, wait_until
@@ -85,7 +85,7 @@ def test_a_job_with_a_bug_its_correction_and_new_input(folder: Path, mapreduce: 
     Path("one.txt").write_text("no\n")  # of the same size
     (folder / "books" / "b.txt").unlink()
     result = done(mapreduce(*submit, "--replace"))
-    assert "uploaded 2 files" in result.stderr  # the folder has another path now
+    assert "uploaded 1 file of the input, 3 B; 1 file was in the store" in result.stderr
     assert counts(folder / "counted") == {"to": 1, "none": 1, "no": 1}
     assert sorted(file.name for file in (folder / "counted").iterdir()) == [
         "_SUCCESS",
@@ -98,7 +98,7 @@ def test_a_job_with_a_bug_its_correction_and_new_input(folder: Path, mapreduce: 
 
     assert uploaded() == {"books/a.txt", "books/b.txt", "one.txt"}
     result = done(mapreduce("rm", "--uploads"))
-    assert result.stdout == "deleted 3 uploaded files that no job uses\n"  # those of the old job
+    assert result.stdout == "deleted 2 uploaded files that no job uses\n"  # those of the old job
     assert uploaded() == {"books/a.txt", "one.txt"}
     done(mapreduce("run_job", "first", "--wait", "--update"))
     assert (
@@ -226,7 +226,7 @@ def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.Mo
             Path(folder, name).write_text(f"{folder}{name}\n")
     store = MemoryStore()
     found = input_copies.find(store, ["x/a", "x/b", "keys:k", "x/b", "y/a", "x/_c", "y"])
-    input_copies.upload(store, found.copies)
+    input_copies.upload(store, found)
     assert [path if path == "keys:k" else words(store, path) for path in found.paths] == [
         "xa", "xb", "keys:k", "ya", "x_c", "yb",
     ]  # fmt: skip
@@ -257,7 +257,7 @@ def test_copies_have_the_splits_of_the_local_files(tmp_path, monkeypatch, given)
             Path(folder, name).write_text("the same in all files\n")
     store = MemoryStore()
     found = input_copies.find(store, given)
-    input_copies.upload(store, found.copies)
+    input_copies.upload(store, found)
 
     def planned(kind, paths):
         splits = inputs.plan(kind, list(map(inputs.InputSpec, paths)), store, split_bytes=None)
@@ -268,8 +268,51 @@ def test_copies_have_the_splits_of_the_local_files(tmp_path, monkeypatch, given)
 
 def words(store: MemoryStore, path: str) -> str:
     """What a job reads from a path in the store."""
-    blocks = (block for file in paths_of(store, path) for block in files.read(store, file))
+    blocks = (block for file in versions(store, path) for block in files.read(store, file))
     return " ".join(b"".join(blocks).decode().split())
+
+
+def versions(store: MemoryStore, path: str) -> dict[str, str]:
+    """The version of each file that tasks read, by the path that they see."""
+    splits = inputs.plan("store", [inputs.InputSpec(path)], store, split_bytes=None)
+    return {part.path: part.version for split in splits for part in split.slices}
+
+
+def test_only_changed_files_are_uploaded_and_earlier_inputs_stay(tmp_path: Path) -> None:
+    store = MemoryStore()
+
+    def submitted() -> str:
+        found = input_copies.find(store, [str(tmp_path)])
+        input_copies.upload(store, found)
+        return found.paths[0]
+
+    for name in "abc":
+        (tmp_path / name).write_text(f"{name}1\n")
+    first = submitted()
+    before = versions(store, first)
+    old = (tmp_path / "b").stat()
+    (tmp_path / "b").write_text("b2\n")
+    os.utime(tmp_path / "b", ns=(old.st_atime_ns, old.st_mtime_ns))
+    (tmp_path / "c").rename(tmp_path / "d")
+    second = submitted()
+    assert (words(store, first), words(store, second)) == ("a1 b1 c1", "a1 b2 c1")
+    assert versions(store, first) == before
+    same = before.items() & versions(store, second).items()
+    assert [Path(path).name for path, _ in same] == ["a"]
+
+    assert input_copies.delete_unused(store, [second]) == 2
+    assert words(store, second) == "a1 b2 c1"
+    with pytest.raises(InputMissing, match="`mapreduce submit` uploads it again"):
+        words(store, first)
+
+
+def test_a_merged_file_has_another_version_if_any_of_its_parts_has() -> None:
+    store = MemoryStore()
+    a, b, c = map(files.of_small_file, (b"a\n", b"b\n", b"c\n"))
+    files.publish(store, "/merged", files.concatenate([a, b]))
+    before = versions(store, "/merged")
+    files.publish(store, "/merged", files.concatenate([a, c]))
+    assert versions(store, "/merged") != before
 
 
 def test_a_file_that_changes_during_the_upload_is_not_stored(tmp_path: Path) -> None:
@@ -278,5 +321,5 @@ def test_a_file_that_changes_during_the_upload_is_not_stored(tmp_path: Path) -> 
     found = input_copies.find(store, [str(file)])
     file.write_text("newer\n")
     with pytest.raises(RequestError, match=r"a\.txt changed while it was uploaded"):
-        input_copies.upload(store, found.copies)
+        input_copies.upload(store, found)
     assert list(store.list("/")) == []
