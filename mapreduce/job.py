@@ -83,6 +83,7 @@ class Job:
         files: Iterable[str | Path] = (),
         modules: Iterable[str | Path] = (),
         params: Mapping[str, object] | None = None,
+        profile: bool = _DEFAULT.profile,
         max_attempts: int = _DEFAULT.max_attempts,
         split_bytes: int | None = _DEFAULT.split_bytes,
         least_split_bytes: int = _DEFAULT.least_split_bytes,
@@ -109,6 +110,7 @@ class Job:
         self.modules = tuple(modules)
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
+        self.profile = profile
         self.max_attempts = max_attempts
         self.split_bytes = split_bytes
         self.least_split_bytes = least_split_bytes

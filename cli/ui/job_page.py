@@ -38,6 +38,9 @@ def describe(record: Record) -> dict[str, Any]:
         "created": show.minute(record["created_at"]),
         "output": record["output"],
         "stages": stages(record),
+        "notes": [
+            (note["topic"], job_view.note_text(note, record["steps"])) for note in record["notes"]
+        ],
     }
 
 

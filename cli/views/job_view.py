@@ -80,7 +80,7 @@ def summary(record: Record) -> list[str]:
         lines.append(f"  excluded after too many failures: {', '.join(record['set_aside'])}")
     lines += _shuffle(record["told"])
     lines += _counters(record["counters"]) + _skipped(record.get("skipped", ()))
-    lines += _uneven(record["told"])
+    lines += _uneven(record["told"]) + _notes(record.get("notes", ()), record["steps"])
     written = f"{record['output_records']:,} records, {show.size(record['output_bytes'])}"
     if record["state"] == "succeeded":
         lines.append(f"  output   {safe_name(record['output'])}: {written}")
@@ -97,7 +97,7 @@ def local_summary(result: Record, output: str) -> list[str]:
     lines += [_line(name, counts) for name, counts in past]
     lines += _shuffle(result["steps"])
     lines += _counters(result["counters"]) + _skipped(result.get("skipped", ()))
-    lines += _uneven(result["steps"])
+    lines += _uneven(result["steps"]) + _notes(result.get("notes", ()), len(result["steps"]))
     return [*lines, f"  output   {output}"]
 
 
@@ -194,6 +194,19 @@ def _uneven(steps: Sequence[Record]) -> list[str]:
         return []
     lines.append("use a finer key, such as (key, number), to split them, or a combiner")
     return [f"  {'' if index else 'uneven':<8} {line}" for index, line in enumerate(lines)]
+
+
+def _notes(notes: Iterable[Record], steps: int) -> list[str]:
+    """
+    >>> _notes([{"topic": "slow", "text": "one key has half of the pairs", "step": 2}], steps=3)
+    ['  slow     step 2: one key has half of the pairs']
+    """
+    return [f"  {note['topic']:<8} {safe_name(note_text(note, steps))}" for note in notes]
+
+
+def note_text(note: Record, steps: int) -> str:
+    """The text of a note, after its step if the job has several."""
+    return f"step {note['step']}: {note['text']}" if note["step"] and steps > 1 else note["text"]
 
 
 def state_text(record: Record) -> str:

@@ -22,6 +22,7 @@ from mapreduce.data.locations import RUNS
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import checks, store_keys
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
@@ -103,6 +104,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     counters: dict[str, int] = {}
     skipped: tuple[dict[str, Any], ...] = ()
     """Skipped records (`skip_bad_records`): step, input, position and error."""
+    notes: tuple[Note, ...] = ()
+    """Advice and warnings of the latest run."""
     output_bytes: int = 0
     output_records: int = 0
     output_parts: tuple[str, ...] = ()

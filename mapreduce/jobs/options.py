@@ -68,6 +68,9 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         CODE, "Parameters: context.params[NAME], or arguments of the function `job`.",
         flag="--set", metavar="NAME=VALUE",
     )] = {}
+    profile: Annotated[bool, Option(
+        CODE, "Sample all tasks, and show the lines of the job's code that take the most time.",
+    )] = False
 
     split_bytes: Annotated[int | None, Option(
         TASKS, "The most input of a map task.", (1, 1 << 40),

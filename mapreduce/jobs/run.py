@@ -8,14 +8,15 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
 from mapreduce.errors import OutputChanged
-from mapreduce.jobs import summary
+from mapreduce.jobs import notes, summary
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
 from mapreduce.jobs.subjob import Subjob, TaskTables
@@ -76,6 +77,8 @@ class Run:
 
         self.replaces_output = False
         """True if the output folder has the output of an earlier job of the same name."""
+        self.driver_notes: list[Note] = []
+        """What its driver has to tell the user."""
         self.paused = False
         self.kill_wanted = False
         self.takeovers = 0
@@ -244,6 +247,11 @@ class Run:
         skipped = [record for step in self._steps for record in step.skipped()]
         return skipped[: summary.SKIPPED_LISTED]
 
+    def notes(self) -> tuple[Note, ...]:
+        """All notes so far: those about the whole job, then in the order of the steps."""
+        of_steps = (note for subjob in self.subjobs.values() for note in subjob.notes())
+        return notes.distinct(sorted((*self.driver_notes, *of_steps), key=lambda note: note.step))
+
     def step_summaries(self) -> list[dict[str, Any]]:
         """Summaries (`mapreduce.jobs.summary.step`) of all steps up to the last that has started.
         One of them that has not started has no tasks."""
@@ -258,8 +266,14 @@ class Run:
 
     def summary(self, seconds: float) -> dict[str, Any]:
         """The summary of the job, `seconds` after its start."""
-        steps = self.step_summaries()
-        return summary.summarise(self.spec.name, seconds, steps, self.counters(), self.skipped())
+        return summary.summarise(
+            self.spec.name,
+            seconds,
+            self.step_summaries(),
+            self.counters(),
+            skipped=self.skipped(),
+            notes=list(map(asdict, self.notes())),
+        )
 
     # The output ----------------------------------------------------------------------------------
 

@@ -11,6 +11,7 @@ from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece, with_updates
 from mapreduce.data.slices import Slice
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
 from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -207,6 +208,7 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     records: int = 0
     """How many records, or groups in a reduce task, it has read, skipped ones included."""
     skipped: tuple[Skipped, ...] = ()
+    notes: tuple[Note, ...] = ()
     heavy_keys: tuple[HeavyKey, ...] = ()
     """Set by the task that computes the split points of a total order; heaviest first."""
     shuffle_core: str = ""

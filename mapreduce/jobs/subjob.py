@@ -9,12 +9,14 @@ from collections.abc import Sequence
 from typing import Any, Protocol
 
 import msgspec
+from msgspec.structs import replace
 
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.pieces import Piece
-from mapreduce.jobs import store_keys, summary
+from mapreduce.jobs import notes, store_keys, summary
 from mapreduce.jobs.map_updates import MapOutputUpdates
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, TaskResult, TaskSpec
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.status import JobStatus, TaskStatus
@@ -49,6 +51,7 @@ class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
     """Its share of the step's summary."""
     counters: dict[str, int] = {}
     skipped: tuple[dict[str, Any], ...] = ()
+    notes: tuple[Note, ...] = ()
     named_parts: tuple[Part, ...] = ()
     """The parts of named outputs, which are published with the job's output."""
     sizes: dict[str, int] = {}
@@ -186,6 +189,16 @@ class Subjob:
             return ()
         return summary.skipped_records(self.results(), self.step)
 
+    def notes(self) -> tuple[Note, ...]:
+        """What the winning attempts have to say so far, and what follows from their results."""
+        if self.result:
+            return self.result.notes
+        if not self.is_scheduled:
+            return ()
+        results = self.results()
+        said = [note for result in results for note in result.notes]
+        return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))
+
     def as_result(self) -> SubjobResult:
         """The result of the subjob, which has succeeded."""
         parts = [] if self.sampling else self.parts()
@@ -193,6 +206,7 @@ class Subjob:
             summary=self.summary(),
             counters=dict(self.counters()),
             skipped=tuple(self.skipped()),
+            notes=self.notes(),
             named_parts=tuple(part for part in parts if not is_main(part.name)),
             sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
         )

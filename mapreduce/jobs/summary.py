@@ -69,10 +69,12 @@ def summarise(
     steps: Sequence[Mapping[str, Any]],
     counters: Mapping[str, int],
     skipped: Sequence[Mapping[str, Any]] = (),
+    notes: Sequence[Mapping[str, Any]] = (),
 ) -> dict[str, Any]:
     """The summary of a job that succeeded after `seconds`. `steps` are results of `step`, `skipped`
-    of `skipped_records`; the key "skipped" is missing if there are none."""
-    optional = {"skipped": list(skipped)} if skipped else {}
+    of `skipped_records`. The keys from "skipped" on are missing if their lists are empty."""
+    lists = {"skipped": skipped, "notes": notes}
+    optional = {key: list(items) for key, items in lists.items() if items}
     return {
         "job": job,
         "state": "succeeded",

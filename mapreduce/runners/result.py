@@ -11,6 +11,7 @@ from typing import Any, overload
 
 from mapreduce.api import Pair
 from mapreduce.errors import JobError
+from mapreduce.jobs.notes import Note
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.terminal import safe_name
@@ -62,6 +63,11 @@ class RunResult:
         counters: dict[str, int] = self.summary["counters"]
         return counters
 
+    @property
+    def notes(self) -> list[Note]:
+        """Advice and warnings, such as what has held the job up. Print them to read them."""
+        return [Note(**note) for note in self.summary.get("notes", ())]
+
     def to_pandas(self) -> Any:
         """The pairs as a pandas.DataFrame with the columns "key" and "value"."""
         try:
@@ -108,9 +114,9 @@ class RunResult:
         return [pairs[position - first] for position in positions]
 
     def __repr__(self) -> str:
-        """The job, and the first pairs if they can be read."""
+        """The job, its notes, and the first pairs if they can be read."""
         title = f"<RunResult {self.summary['job']} {self.summary['state']} in {self.output}>"
-        title = safe_name(title)
+        title = "\n".join(map(safe_name, [title, *map(str, self.notes)]))
         try:
             rows = [_shortened(repr(pair)) for pair in itertools.islice(self, ROWS_SHOWN)]
             more = len(self) - len(rows)

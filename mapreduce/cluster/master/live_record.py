@@ -30,6 +30,7 @@ def summed(run: Run) -> dict[str, Any]:
         "told": tuple(run.step_summaries()),
         "counters": run.counters(),
         "skipped": tuple(run.skipped()),
+        "notes": run.notes(),
         "output_bytes": sum(part.size_bytes for part in parts),
         "output_records": sum(part.records for part in parts),
         "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),

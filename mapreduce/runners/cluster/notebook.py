@@ -53,6 +53,7 @@ def job(record: Record) -> str:
     if record["counters"]:
         counters = table(("counter", "value"), record["counters"].items())
         parts.append(f"<details><summary>counters</summary>{counters}</details>")
+    parts += [f"<p>{escape(one['topic'])}: {escape(one['text'])}</p>" for one in record["notes"]]
     if record["error"]:
         parts.append(f"<pre>{escape(record['error'])}</pre>")
     return "<div>" + "".join(parts) + "</div>"
