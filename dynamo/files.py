@@ -17,6 +17,7 @@ manifest, so a reader sees the old file or the new one, never a mixture. Copies 
 `dynamo.catalog` knows when a chunk can go.
 """
 
+import io
 import itertools
 import time
 import weakref
@@ -234,8 +235,26 @@ def as_bytes(buffer: Any) -> bytes:
 def write(
     store: Store, path: str, source: BinaryIO, *, progress: Progress | None = None
 ) -> Manifest:
-    """Store all that `source` gives under `path`, in constant memory; replaces an older file."""
+    """Store all that `source` gives under `path`, in constant memory; replaces an older file.
+
+    If the process was paused until its lease ended, a source that can seek is uploaded again, and
+    `progress` goes back. For other sources that raises `Unreachable`.
+    """
     check_path(path)
+    can_seek = isinstance(source, io.IOBase) and source.seekable()
+    start = source.tell() if can_seek else 0
+    try:
+        return _write_once(store, path, source, progress)
+    except naming.LeaseEnded:
+        if not can_seek:
+            raise
+        if progress:
+            progress(start - source.tell())
+        source.seek(start)
+        return _write_once(store, path, source, progress)
+
+
+def _write_once(store: Store, path: str, source: BinaryIO, progress: Progress | None) -> Manifest:
     with Writer(store, progress=progress) as writer:
         while block := source.read(CHUNK_BYTES):
             writer.write(block)

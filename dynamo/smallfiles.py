@@ -57,6 +57,7 @@ def write_many(store: Store, contents: Mapping[str, bytes]) -> dict[str, Manifes
     for path in contents:
         check_path(path)
     done, failed = _write_small(store, {p: d for p, d in contents.items() if len(d) < CHUNK_BYTES})
+    failed = {p: error for p, error in failed.items() if not isinstance(error, naming.LeaseEnded)}
     for path in contents.keys() - done.keys() - failed.keys():
         try:
             done[path] = write(store, path, io.BytesIO(contents[path]))

@@ -40,7 +40,7 @@ def delete_files(
                 way_back = " for good" if purge else ""
                 question = f"Delete {safe_name(path)}{way_back} ({what})?"
                 click.confirm(question, abort=True, err=True)
-            _log(config, store, path, len(readings), size_bytes, purge)
+            _log(store, path, len(readings), size_bytes, purge)
         trash.drop(store, dict(older))
         purged = _delete(store, readings, purge)
     if recursive:
@@ -58,13 +58,10 @@ def _nothing_to_delete(store: Store, path: str) -> RequestError:
     return FileMissing(path)
 
 
-def _log(
-    config: ClusterConfig, store: Store, path: str, count: int, size_bytes: int, purge: bool
-) -> None:
+def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> None:
     from dynamo.net.client import Client
-    from dynamo.net.deletion_log import log_deletion
 
-    if isinstance(store, Client) and not log_deletion(config, path, count, size_bytes, purge):
+    if isinstance(store, Client) and not store.log_deletion(path, count, size_bytes, purge):
         click.echo("warning: no node has logged this delete", err=True)
 
 

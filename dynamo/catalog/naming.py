@@ -15,7 +15,10 @@ from dynamo.errors import DynamoError, QuorumFailed, ReadOnly, Unreachable
 from dynamo.manifest import Manifest, manifests_in
 from dynamo.store import Reading, Store
 
-LEASE_ENDED = "its upload was silent for longer than reap_after_s"
+
+class LeaseEnded(Unreachable):
+    """An upload was silent for so long that the collector took it for a dead one. Its chunks may be
+    gone, so the file must be uploaded again."""
 
 
 class Changes:
@@ -56,13 +59,16 @@ def publish(
     """Put uploads of this process at their paths, and end their leases."""
     held = {path: leases_of(manifest) for path, manifest in manifests.items()}
     every = set().union(*held.values())
+    why = "its upload was silent for longer than reap_after_s"
     try:
         ended = leases.ended(store, every)
-        failed: calls.Errors = {p: _lost(p, LEASE_ENDED) for p in manifests if held[p] & ended}
+        failed: calls.Errors = {
+            path: LeaseEnded(str(_lost(path, why))) for path in manifests if held[path] & ended
+        }
         failed |= put(store, {p: m for p, m in manifests.items() if p not in failed}, before)
         ended = leases.ended(store, every - ended)
         late = {p: m for p, m in manifests.items() if held[p] & ended and p not in failed}
-        failed |= unconfirmed(store, late, LEASE_ENDED)
+        failed |= {p: LeaseEnded(str(error)) for p, error in unconfirmed(store, late, why).items()}
         # A put that has failed may still arrive, so its lease stays until the collector ends it.
         leases.release(store, every.difference(*(held[path] for path in failed)))
     finally:

@@ -1,7 +1,9 @@
 """Opens, copies, moves and removes files. Each call checks all its paths before it changes one."""
 
 import io
+import logging
 import os
+import posixpath
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -25,8 +27,11 @@ from dynamo.file_system.clients import (
 from dynamo.file_system.downloads import download
 from dynamo.file_system.selection import Pair, Selector
 from dynamo.file_system.tree import FileTree
-from dynamo.store import Store
+from dynamo.net.client import Client
+from dynamo.store import Reading, Store
 from dynamo.streams import CompressedWriter, FileReader, FileWriter
+
+log = logging.getLogger("dynamo.file_system")
 
 
 class DynamoFileSystem(FileTree):
@@ -167,9 +172,24 @@ class DynamoFileSystem(FileTree):
         else:  # it checks the path once, and an open file twice
             self._write(path, io.BytesIO(files.as_bytes(value)))
 
-    def _write(self, path: str, source: BinaryIO) -> None:
+    def put_file(
+        self,
+        lpath: str,
+        rpath: str,
+        callback: Callback = DEFAULT_CALLBACK,
+        mode: str = "overwrite",
+        **options: Any,
+    ) -> None:
+        if mode == "create" or options or self._intrans or not Path(lpath).is_file():
+            super().put_file(lpath, rpath, callback, mode, **options)
+            return
+        with Path(lpath).open("rb") as source:  # `files.write` can read it again after a pause
+            callback.set_size(os.fstat(source.fileno()).st_size)
+            self._write(self._strip_protocol(rpath), source, callback.relative_update)
+
+    def _write(self, path: str, source: BinaryIO, progress: files.Progress | None = None) -> None:
         self._check_not_made(path)
-        files.write(self.store, path, source)
+        files.write(self.store, path, source, progress=progress)
         self.invalidate_cache()
 
     def _manifest(self, path: str) -> files.Manifest:
@@ -316,9 +336,22 @@ class DynamoFileSystem(FileTree):
         names = [name for name, kind in found.items() if kind == "file" or not recursive]
         try:
             readings = dict(calls.read_all(self.store, names))
+            if readings and "directory" in found.values():
+                self._log_deletion(found, readings, purge)
             calls.raise_failed("delete", names, naming.remove(self.store, readings, purge=purge)[1])
         finally:
             self._forget(found)
+
+    def _log_deletion(
+        self, paths: Iterable[str], readings: dict[str, Reading], purge: bool
+    ) -> None:
+        folder = posixpath.commonpath(list(paths))
+        size_bytes = sum(files.newest(path, one).size_bytes for path, one in readings.items())
+        store = self.store
+        if isinstance(store, Client) and not store.log_deletion(
+            folder, len(readings), size_bytes, purge
+        ):
+            log.warning("no node has logged the delete of %r", folder)
 
 
 class _Copies:

@@ -136,17 +136,14 @@ def _all_children() -> dict[int, list[int]]:
 
 
 def marked(mark: str) -> set[int]:
-    """The ids of all processes that have this mark in their initial environment; none on macOS.
+    """The ids of all processes that have this mark in their initial environment."""
+    import psutil
 
-    This runs at the end of every local job. psutil can only parse whole environments, which takes
-    four times as long as searching them.
-    """
-    wanted = f"{MARK}={mark}\0".encode()
     result = set()
-    for entry in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # it has exited, or belongs to another user
-            if wanted in (entry / "environ").read_bytes():
-                result.add(int(entry.name))
+    for process in psutil.pids():
+        with contextlib.suppress(psutil.Error, OSError):  # it has exited, or is another user's
+            if psutil.Process(process).environ().get(MARK) == mark:
+                result.add(process)
     return result
 
 

@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 
+import fsspec
 import pytest
 
 from dynamo import files, keyfiles
@@ -57,6 +58,48 @@ def test_a_killed_upload_goes_and_a_slow_and_a_stopped_one_stay(cluster):
             stopped.send_signal(signal.SIGCONT)
     assert (slow.returncode, stopped.returncode) == (0, 0)
     assert [b"".join(files.read(store, path)) for path in store.list("/")] == [DATA, DATA]
+
+
+ELSEWHERE = """
+import os, signal, socket, sys
+from dynamo import files
+from dynamo.net.client import Client
+
+socket.gethostname = lambda: "another machine"
+pauses = [signal.SIGSTOP]
+with Client(sys.argv[1], key=sys.argv[2]) as store, open(sys.argv[3], "rb") as source:
+    pause_once = lambda _: pauses and os.kill(os.getpid(), pauses.pop())
+    files.write(store, "/a", source, progress=pause_once)
+"""
+
+
+def test_an_upload_that_is_stopped_on_another_machine_ends_whole(cluster, tmp_path):
+    config, _, store = cluster
+    (tmp_path / "a").write_bytes(DATA)
+    arguments = *config.node_addresses.values(), config.keys / keyfiles.SERVER_KEY, tmp_path / "a"
+    with subprocess.Popen([sys.executable, "-c", ELSEWHERE, *arguments[-3:]]) as upload:
+        try:
+            wait_until(lambda: uploads(store), "the first chunks")
+            wait_until(lambda: not uploads(store), "the collector to give the upload up")
+        finally:
+            upload.send_signal(signal.SIGCONT)
+    assert upload.returncode == 0
+    assert b"".join(files.read(store, "/a")) == DATA
+
+
+def test_a_recursive_delete_through_fsspec_is_logged(cluster):
+    config, processes, _ = cluster
+    fs = fsspec.filesystem("dynamo", config=config.path, key=config.keys / keyfiles.SERVER_KEY)
+    with fs.store:
+        fs.pipe({"/d/a": b"12", "/d/e/b": b"345", "/single": b"6"})
+        fs.rm("/single", recursive=True)
+        fs.rm("/d", recursive=True)
+    for node in servers(config):
+        (line,) = (
+            line for line in processes.log(node).read_text().splitlines() if "recurs" in line
+        )
+        assert "recursive delete of '/d' by " in line
+        assert "2 files, 5 bytes" in line
 
 
 def test_a_recursive_delete_is_logged_and_frees_space_while_the_first_node_is_down(cluster):

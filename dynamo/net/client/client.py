@@ -19,6 +19,7 @@ from uuid import uuid4
 import dynamo.keyfiles as keyfiles
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError
+from dynamo.net.client import deletion_log
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.router import Router
@@ -124,6 +125,11 @@ class Client(Store):
         return self._hub.call(
             lambda: statuses_of(self._addresses, timeout_s, self._context, "last_hour")
         )
+
+    def log_deletion(self, path: str, files: int, size_bytes: int, purge: bool) -> bool:
+        """True if a node has logged that this user is about to delete the folder `path`."""
+        arguments = self._addresses, self._context, path, files, size_bytes, purge
+        return self._hub.call(lambda: deletion_log.tell_nodes(*arguments))
 
     def put_async(
         self,

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from dynamo import files
+from dynamo import files, smallfiles
 from dynamo.catalog import collector, keys, leases, moves, naming, trash
 from dynamo.catalog.collector import Collector
 from dynamo.errors import QuorumFailed, ReadOnly, Unreachable
@@ -84,6 +84,38 @@ def test_an_upload_that_was_silent_too_long_fails_and_replaces_nothing(store, la
         with pytest.raises(Unreachable, match="'/a' was not written"):
             files.publish(store, "/a", manifest)
     assert contents(store) == {"/a": ONE}
+
+
+def test_a_file_whose_upload_was_paused_too_long_is_uploaded_again(store, later):
+    moved = []
+
+    def pause_once(size_bytes):
+        if not moved:
+            later(2 * LEASE_S, beating=False)
+            assert not list(store.list(keys.CHUNKS))
+        moved.append(size_bytes)
+
+    source = io.BytesIO(b"skipped" + ONE)
+    source.seek(len(b"skipped"))
+    files.write(store, "/a", source, progress=pause_once)
+    later(2 * LEASE_S)
+    assert contents(store) == {"/a": ONE}
+    assert moved == [len(ONE), -len(ONE), len(ONE)]
+
+
+def test_small_files_whose_upload_was_paused_too_long_are_uploaded_again(store, later, monkeypatch):
+    publish = naming.publish
+
+    def pause_once(*arguments):
+        monkeypatch.setattr(naming, "publish", publish)
+        later(2 * LEASE_S, beating=False)
+        assert not list(store.list(keys.CHUNKS))
+        return publish(*arguments)
+
+    monkeypatch.setattr(naming, "publish", pause_once)
+    smallfiles.write_many(store, {"/a": ONE, "/b": TWO})
+    later(2 * LEASE_S)
+    assert contents(store) == {"/a": ONE, "/b": TWO}
 
 
 def test_a_writer_that_is_dropped_leaves_nothing(store, later):
