@@ -25,7 +25,8 @@ from mapreduce.api import (
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks, graph, options
+from mapreduce.jobs import checks, graph, options, variables
+from mapreduce.jobs import requirements as requirements_file
 from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
 from mapreduce.runners import bars
@@ -50,6 +51,8 @@ class Job:
     `inputs`            what it reads, if `run` is not told: paths, results or `Input`s
     `input_format`      how inputs are read: see docs/formats.md
     `files`, `modules`  local files for `context.file(name)`, and Python modules to import
+    `env`               environment variables of its tasks: a dict, or names of variables here
+    `requirements`      libraries that workers install: a requirements file, or a list of its lines
 
     The other parameters are explained in `mapreduce.jobs.options.JobOptions`, in docs/jobs.md and
     by `mapreduce run --help`.
@@ -82,6 +85,8 @@ class Job:
         merged: bool = _DEFAULT.merged,
         files: Iterable[str | Path] = (),
         modules: Iterable[str | Path] = (),
+        env: variables.Declared = (),
+        requirements: requirements_file.Declared = (),
         params: Mapping[str, object] | None = None,
         profile: bool = _DEFAULT.profile,
         max_attempts: int = _DEFAULT.max_attempts,
@@ -108,6 +113,8 @@ class Job:
         self.outputs = dict(outputs or {})
         self.files = tuple(files)
         self.modules = tuple(modules)
+        self.env = variables.parsed(env)
+        self.requirements = requirements
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
         self.profile = profile
@@ -215,7 +222,11 @@ class Job:
             *streaming.files_of(self.steps, graph.mappers_of(self.steps, inputs)[1:]),
         ]
         return msgspec.structs.replace(
-            spec, files=sidefiles.given(sent), modules=sidefiles.given(self.modules)
+            spec,
+            files=sidefiles.given(sent),
+            modules=sidefiles.given(self.modules),
+            env=variables.resolved(self.env),
+            requirements=requirements_file.read(self.requirements),
         )
 
     def _described(

@@ -106,11 +106,17 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "dynamo": ("dynamo.net",),
     "mapreduce.terminal": (),
     "mapreduce.errors": ("mapreduce.terminal",),
+    "mapreduce.sizes": ("mapreduce.errors",),
     "mapreduce.snapshots": (),
     "mapreduce.partials": (),
     "mapreduce.canonical": (),
     "mapreduce.aggregates": ("mapreduce.canonical", "mapreduce.partials"),
-    "mapreduce.api": ("mapreduce.errors", "mapreduce.snapshots", "mapreduce.aggregates"),
+    "mapreduce.api": (
+        "mapreduce.errors",
+        "mapreduce.sizes",
+        "mapreduce.snapshots",
+        "mapreduce.aggregates",
+    ),
     "mapreduce.data": (
         "mapreduce.errors",
         "mapreduce.snapshots",

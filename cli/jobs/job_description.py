@@ -18,6 +18,7 @@ from dynamo.cli.jobs.job_options import flag_of, in_bytes
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import NO_MODULE, SourceError
+from mapreduce.jobs import requirements, variables
 from mapreduce.jobs.options import JobOptions, StepOptions, names
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 from mapreduce.tasks import child
@@ -135,6 +136,9 @@ def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
         if isinstance(value, dict):  # it adds to what a job file has
             changes[option] = getattr(spec, option) | value
     changes["name"] = name
+    changes["env"] = spec.env | variables.resolved(given.get("env", ()))
+    if "requirements" in given:
+        changes["requirements"] = requirements.read(given["requirements"])
     changes["files"] = sidefiles.joined(spec.files, sidefiles.given(given.get("files", ())))
     changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(given.get("modules", ())))
     return msgspec.structs.replace(spec, **changes)

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from mapreduce import sizes
 from mapreduce.jobs import options
 from mapreduce.jobs.options import MIB, Declared, JobOptions, LineOptions, StepOptions
 
@@ -97,6 +98,8 @@ def _unit(declared: Declared) -> int:
 
 
 def _type(declared: Declared) -> Any:
+    if declared.about.metavar == "SIZE":
+        return sizes.memory_bytes
     if declared.about.range is None:
         return declared.kind
     least, most = declared.about.range
@@ -130,8 +133,13 @@ _OF_FILES = (
     JobOption("--module", "modules", topic=options.CODE, multiple=True, metavar="PATH",
               help="A module, package folder or zip that SOURCE imports; modules in the folder of "
                    "SOURCE are included automatically."),
+    JobOption("--env", topic=options.NEEDS, multiple=True, metavar="NAME[=VALUE]",
+              help="An environment variable of the tasks; without VALUE, as it is set here. "
+                   "Other users can't see the value."),
+    JobOption("--requirements", topic=options.NEEDS, metavar="FILE",
+              help="A requirements file of pip: each worker installs these libraries, once."),
 )  # fmt: skip
-"""These are not stored as they are given: they become the job's lists of files."""
+"""These are not stored as they are given: files and variables are looked up first."""
 
 _OPTIONS = (
     *map(_option, options.declared(StepOptions)),

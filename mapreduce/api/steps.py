@@ -12,6 +12,7 @@ from typing import Any, Protocol, TypeAlias, runtime_checkable
 import mapreduce.aggregates as aggregates
 from mapreduce.api.classes import Count, Listed, Max, Mean, Min, PartitionReducer, Sum
 from mapreduce.errors import JobError, place_of
+from mapreduce.sizes import memory_bytes
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,6 +41,9 @@ class Step:
     `sort_values`   True, or a function of the value to sort by: the values of each key are sorted
     `total_order`   every key of a partition sorts before every key of the next one
 
+    Each of its tasks gets `cpus`, `memory` (bytes, or a text such as "4GiB") and `gpus` reserved on
+    its worker: see docs/resources.md.
+
     >>> from mapreduce import Mapper, Reducer
     >>> Step(mapper=Mapper, reducer=Reducer, reducers=4, descending=True).reducers
     4
@@ -62,8 +66,12 @@ class Step:
     total_order: bool = False
     # A repr or a hash with the inputs would visit each path through the graph.
     inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
+    cpus: int = field(default=0, kw_only=True)
+    memory: int | str = field(default=0, kw_only=True)
+    gpus: int = field(default=0, kw_only=True)
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "memory", memory_bytes(self.memory))
         if self.inputs is not None:
             object.__setattr__(self, "inputs", inputs_in(self.inputs))
             if not self.inputs:

@@ -3,7 +3,7 @@
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
 from mapreduce.errors import JobError
-from mapreduce.jobs import options, store_keys
+from mapreduce.jobs import options, store_keys, variables
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 
@@ -20,6 +20,7 @@ def check(spec: JobSpec) -> None:
     """
     store_keys.check_job_name(spec.name)
     _check_numbers(spec)
+    variables.check(spec.env)
     for each in spec.inputs:
         formats.reading(each.format)
     reads = (read for step in spec.steps for read in step.reads or ())
@@ -34,6 +35,9 @@ def _check_numbers(spec: JobSpec) -> None:
     options.check_range("the number of steps", len(spec.steps), 1, STEPS_LIMIT)
     for step in spec.steps:
         options.check(options.StepOptions, step)
+        for name in ("cpus", "gpus"):
+            if not isinstance(count := getattr(step, name), int):
+                raise JobError(f"{name} must be a whole number, not {count!r}")
     options.check(options.JobOptions, spec)
     options.check(options.LineOptions, spec.code.lines)
     most_bytes = spec.split_bytes or MOST_BYTES

@@ -23,9 +23,10 @@ SHUFFLE = "Partitions and order"
 PROGRAMS = "Lines of programs, without SOURCE"
 FILES = "Input and output"
 TASKS = "Size of tasks"
+NEEDS = "What tasks need"
 FAILURES = "Limits and failures"
 SHARING = "Beside other jobs"
-TOPICS = CODE, FILES, SHUFFLE, TASKS, FAILURES, SHARING, PROGRAMS
+TOPICS = CODE, FILES, SHUFFLE, TASKS, NEEDS, FAILURES, SHARING, PROGRAMS
 """The headings in the help of commands, in order."""
 
 
@@ -162,6 +163,18 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     total_order: Annotated[bool, Option(
         SHUFFLE, "Sort keys across all output files, not only within each.",
     )] = False
+
+    cpus: Annotated[int, Option(
+        NEEDS, "CPUs that are reserved for each task, and the threads of its libraries.",
+        (0, 10_000), default_text="0, those of one slot",
+    )] = 0
+    memory: Annotated[int, Option(
+        NEEDS, "Memory that is reserved for each task, such as 4GiB.", (0, 1 << 50),
+        metavar="SIZE", default_text="none",
+    )] = 0
+    gpus: Annotated[int, Option(
+        NEEDS, "GPUs that each task has for itself.", (0, 1000),
+    )] = 0
 
 
 class LineOptions(msgspec.Struct, frozen=True, kw_only=True):

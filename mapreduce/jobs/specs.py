@@ -89,6 +89,10 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     steps: tuple[StepSpec, ...] = (StepSpec(),)
     files: tuple[SideFile, ...] = ()
     modules: tuple[SideFile, ...] = ()
+    env: dict[str, str] = msgspec.field(default_factory=dict)
+    """Environment variables of its tasks. Never show or store them: `mapreduce.jobs.variables`."""
+    requirements: str = ""
+    """The libraries that workers install for it: see `mapreduce.jobs.requirements`."""
     python: str = ""
     """The version of Python that pickled the code, such as "3.11"."""
     owner: str = ""

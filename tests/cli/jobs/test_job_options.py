@@ -36,6 +36,8 @@ def other_value(option):
         return not option.default, [flag]
     if option.kind is dict:
         return {"more": "csv"}, [flag, "more=csv"]
+    if option.about.metavar == "SIZE":
+        return 3 * MIB, [flag, "3MiB"]
     if name.endswith("_mib"):
         mib = 300 if "memory" in name else 3
         return mib * MIB, [flag, str(mib)]

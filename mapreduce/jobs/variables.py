@@ -1,0 +1,93 @@
+"""The environment variables that a job declares for its tasks.
+
+Their values may be secrets. The master keeps them apart, and its specifications have tokens in
+their place (`mapreduce.cluster.master.vault`). What tasks print is masked before it is shown.
+"""
+
+import functools
+import hashlib
+import json
+import os
+import re
+from collections.abc import Iterable, Mapping
+
+from mapreduce.errors import JobError
+
+Declared = Mapping[str, object] | Iterable[str]
+"""Values by name, or texts NAME=VALUE or NAME. A name alone, or with the value None, stands for
+its value in the program that starts the job."""
+
+TOTAL_LIMIT = 100_000
+"""Of all names and values, in bytes. Linux starts no process with a variable above 128 KiB."""
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_RESERVED = {
+    "CUDA_VISIBLE_DEVICES": "the worker sets it: ask for gpus instead",
+    "PYTHONHASHSEED": "all tasks have the same one, so that all attempts give the same result",
+    "PYTHONHOME": "tasks run in the Python of their worker",
+    "PYTHONPATH": "send modules with the job, or name its requirements",
+    "TMPDIR": "the worker chooses where tasks write",
+}
+
+
+def parsed(declared: Declared) -> dict[str, str | None]:
+    """The declared values by name. Raises `JobError` for a name that is not allowed.
+
+    >>> parsed(["TOKEN", "MODE=a=b", "EMPTY="]), parsed({"ROUNDS": 3})
+    ({'TOKEN': None, 'MODE': 'a=b', 'EMPTY': ''}, {'ROUNDS': '3'})
+    """
+    if isinstance(declared, Mapping):
+        values = {name: None if value is None else str(value) for name, value in declared.items()}
+    else:
+        texts = [declared] if isinstance(declared, str) else declared
+        parts = (str(text).partition("=") for text in texts)
+        values = {name: value if equals else None for name, equals, value in parts}
+    check({name: value or "" for name, value in values.items()})
+    return values
+
+
+def resolved(declared: Declared) -> dict[str, str]:
+    """All values, with those from this process. Raises `JobError` if one is not set here."""
+    values = {
+        name: os.environ.get(name) if value is None else value
+        for name, value in parsed(declared).items()
+    }
+    if missing := [name for name, value in values.items() if value is None]:
+        raise JobError(
+            f"the job takes the environment variable {missing[0]} from here, but it is not set: "
+            f"export it, or give its value, as in --env {missing[0]}=VALUE"
+        )
+    return {name: value or "" for name, value in values.items()}
+
+
+def check(values: Mapping[str, str]) -> None:
+    """Raise `JobError` unless a process can have these variables. No error has a value in it."""
+    for number, (name, value) in enumerate(values.items(), 1):
+        if not (isinstance(name, str) and _NAME.fullmatch(name)):  # it may be a misplaced value
+            raise JobError(
+                f"environment variable number {number} of the job has no valid name: use letters, "
+                "digits and '_', and don't begin with a digit"
+            )
+        if name in _RESERVED:
+            raise JobError(f"a job can't set the environment variable {name}: {_RESERVED[name]}")
+        if re.search("[\0\ud800-\udfff]", value):
+            raise JobError(f"the environment variable {name} must be UTF-8 without a zero byte")
+    if (size := sum(len(f"{name}={values[name]}".encode()) for name in values)) > TOTAL_LIMIT:
+        raise JobError(
+            f"the job's environment variables have {size:,} bytes, at most {TOTAL_LIMIT:,} are "
+            "allowed: send large data as a side file"
+        )
+
+
+def fingerprint(values: Mapping[str, str]) -> str:
+    """A digest that changes with every name and value; "" if there are none. It is slow on purpose
+    (scrypt, RFC 7914), so that trying out passwords against it is slow too.
+
+    >>> fingerprint({"A": "1"}) == fingerprint({"A": "1"}) != fingerprint({"A": "2"})
+    True
+    """
+    return _slow_digest(json.dumps(values, sort_keys=True)) if values else ""
+
+
+@functools.lru_cache(16)
+def _slow_digest(text: str) -> str:
+    return hashlib.scrypt(text.encode(), salt=b"mapreduce env", n=1 << 14, r=8, p=1, dklen=32).hex()
