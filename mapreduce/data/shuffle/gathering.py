@@ -23,7 +23,7 @@ def grouped(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[G
     blocks = chosen.progress.reading(read_ahead(pieces, fetch))
     if form := mergeable_form(pieces):
         lines = merged_lines(blocks, form, chosen.scratch)
-        return LineGroups(chosen.progress.merging_lines(lines), form)
+        return LineGroups(chosen.progress.merging_lines(lines, form), form)
     return SortedGroups((opened(block, unpacked) for block in blocks), chosen)
 
 

@@ -1,9 +1,12 @@
-"""How much of its input a reduce task has processed."""
+"""How much of its input a reduce task has processed, and which key had the most values."""
 
 import operator
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from mapreduce.api import Pair
+from mapreduce.data.pieces import LineForm
+from mapreduce.data.shuffle.lines.text import Lines
 from mapreduce.data.shuffle.piece_reader import Fetched
 
 READING = 0.1
@@ -21,6 +24,12 @@ class ReduceProgress:
         self.reduced = 0
         self.values: Iterator[Any] = iter(())
         """The values of the current key. `reduced` includes them all, though some may be unread."""
+        self.largest_key: Any = None
+        self.largest_size = 0
+        """The key with the most values so far, and their number. Where records pass in blocks,
+        only keys that dominate a block are seen, so this may be too low."""
+        self._key: Any = None
+        self._size = 0
 
     def fraction(self) -> float:
         """The progress from 0 to 1."""
@@ -39,8 +48,40 @@ class ReduceProgress:
         self.values = iter(values)
         return self.values
 
-    def merging_lines(self, texts: Iterable[bytes]) -> Iterator[bytes]:
+    def unread_part(self, key: Any, values: list[Any]) -> Iterator[Any]:
+        """`unread` for some of the values of a key."""
+        self._count(key, len(values))
+        return self.unread(values)
+
+    def unread_pairs(self, pairs: list[Pair]) -> Iterator[Pair]:
+        """`unread` for sorted pairs."""
+        if pairs and pairs[0][0] == pairs[-1][0]:
+            self._count(pairs[0][0], len(pairs))
+        return self.unread(pairs)
+
+    def merging_lines(self, texts: Iterable[bytes], form: LineForm) -> Iterator[bytes]:
         """Count the lines that are merged for the reducer."""
         for text in texts:
             self.reduced += text.count(b"\n")
+            self._count(*_middle_key(text, form))
             yield text
+
+    def _count(self, key: Any, values: int) -> None:
+        self._size = values + (self._size if key is self._key or key == self._key else 0)
+        self._key = key
+        if self._size > self.largest_size:
+            self.largest_key, self.largest_size = key, self._size
+
+
+def _middle_key(text: bytes, form: LineForm) -> tuple[bytes, int]:
+    r"""The key in the middle of sorted lines, and the number of its lines.
+
+    >>> _middle_key(b"a\t1\nb\t1\nb\t2\nb\t3\nbb\t1\n", LineForm())
+    (b'b', 3)
+    """
+    start = text.rfind(b"\n", 0, len(text) // 2) + 1
+    line = text[start : text.index(b"\n", start) + 1]
+    [key] = Lines(line, form).keys()
+    prefix = line[: len(key) + 1]
+    first = 0 if text.startswith(prefix) else text.index(b"\n" + prefix) + 1
+    return key, text.count(b"\n", first, text.rfind(b"\n" + prefix) + 1) + 1

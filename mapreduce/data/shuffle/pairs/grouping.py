@@ -51,7 +51,7 @@ class SortedGroups(Iterator[Group]):
         if ordering.group_key is None and not ordering.sort_values:
             with contextlib.ExitStack() as stack:
                 held = self._read(stack, keeps_pairs=True)
-                yield from map(self._options.progress.unread, held.pairs(counters))
+                yield from map(self._options.progress.unread_pairs, held.pairs(counters))
             return
         for key, values in self._groups:
             counters["reduce_input_groups"] += 1
@@ -93,12 +93,15 @@ class SortedGroups(Iterator[Group]):
             if isinstance(values, list):
                 if sorts:
                     values = ordering.arranged(values)
-                # As in `progress.unread`, but without a call for each key.
-                progress.reduced += len(values)
+                # As in `progress.unread_part`, but without a call for each key.
+                progress.reduced += (size := len(values))
+                if size > progress.largest_size:
+                    progress.largest_key, progress.largest_size = key, size
                 progress.values = unread = iter(values)
             else:
                 parts = many.sorted(values) if sorts else values
-                unread = itertools.chain.from_iterable(map(progress.unread, parts))
+                counted = map(progress.unread_part, itertools.repeat(key), parts)
+                unread = itertools.chain.from_iterable(counted)
             del values  # so that the iterator frees the list at its end
             yield key, unread
 
