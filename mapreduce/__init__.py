@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from mapreduce.runners.cluster.client import Cluster
     from mapreduce.runners.cluster.local_cluster import LocalCluster
     from mapreduce.usercode.executables.streaming import Executable
+    from mapreduce.usercode.isolation.per_process import per_process
 
 __all__ = [
     "JOB_INPUTS",
@@ -23,6 +24,7 @@ __all__ = [
     "Reducer",
     "Step",
     "partition_of",
+    "per_process",
 ]
 
 _MODULES = {
@@ -33,6 +35,7 @@ _MODULES = {
     "Job": "job",
     "LocalCluster": "runners.cluster.local_cluster",
     "partition_of": "data.portable_hash",
+    "per_process": "usercode.isolation.per_process",
 }
 
 

@@ -31,7 +31,7 @@ from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
 from mapreduce.runners import bars
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.usercode import calling
+from mapreduce.usercode import async_mappers, calling
 from mapreduce.usercode.executables import streaming
 from mapreduce.usercode.shipping import loading, pickling, sidefiles
 
@@ -101,7 +101,7 @@ class Job:
         priority: float = _DEFAULT.priority,
         max_running: int = _DEFAULT.max_running,
         slow_start: float = _DEFAULT.slow_start,
-        backups: bool = _DEFAULT.backups,
+        backups: bool | None = _DEFAULT.backups,
         **one_step: Any,
     ) -> None:
         self.name = name
@@ -259,6 +259,11 @@ def _compiled(
     edges = graph.edges_of(steps, inputs, lambda index: specs[index].label(index))
     mappers = graph.mappers_of(steps, inputs)
     files: dict[InputSpec, int] = {}
+
+    for index, (step, own) in enumerate(zip(steps, edges)):
+        called = [edge.input.mapper or step.mapper for edge in own] or [step.mapper]
+        concurrency = async_mappers.concurrency_of(called, step.concurrency)
+        specs[index] = msgspec.structs.replace(specs[index], concurrency=concurrency)
 
     def read(step: Step, edge: graph.Edge) -> Read:
         own = edge.input.mapper

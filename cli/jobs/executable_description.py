@@ -21,7 +21,7 @@ PROGRAMS = ("mapper", "reducer", "combiner")
 LINES = names(LineOptions)
 _FOR_CLASSES = (
     *(name for name in names(StepOptions, is_code=True) if name not in PROGRAMS),
-    *("own_inputs", "modules", "outputs"),
+    *("own_inputs", "modules", "outputs", "concurrency"),
 )
 """Options that need the classes of a SOURCE."""
 

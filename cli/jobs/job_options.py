@@ -80,6 +80,9 @@ def _option(declared: Declared) -> JobOption:
     settings: dict[str, Any]
     if declared.kind is dict:
         settings = {"multiple": True, "callback": name_value_pairs}
+    elif declared.kind is bool and declared.default is None:
+        settings = {"default": None}
+        flag, text = f"{flag}/--no-{flag}", f"{text}  [default: {about.default_text}]"
     elif declared.kind is bool:
         settings = {"is_flag": True, "flag_value": not declared.default, "default": None}
         if declared.default:

@@ -41,6 +41,9 @@ class Step:
     `sort_values`   True, or a function of the value to sort by: the values of each key are sorted
     `total_order`   every key of a partition sorts before every key of the next one
 
+    A mapper may be `async def`. Each task then runs up to `concurrency` calls at the same time, by
+    default 16.
+
     Each of its tasks gets `cpus`, `memory` (bytes, or a text such as "4GiB") and `gpus` reserved on
     its worker: see docs/resources.md.
 
@@ -64,6 +67,7 @@ class Step:
     sort_values: bool | Callable[[Any], Any] = False
     descending: bool = False
     total_order: bool = False
+    concurrency: int = 0
     # A repr or a hash with the inputs would visit each path through the graph.
     inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
     cpus: int = field(default=0, kw_only=True)
@@ -182,9 +186,11 @@ def _check_callable(name: str, value: Any) -> None:
             f"the {name} has to be a class or a function, and it is {value!r}: give the class "
             "itself; each task creates its own object"
         )
-    if inspect.iscoroutinefunction(value):
+    if name != "mapper" and (
+        inspect.iscoroutinefunction(value) or inspect.isasyncgenfunction(value)
+    ):
         raise JobError(
-            f"the {name} {place_of(value)} is async, and tasks await nothing: use a plain def"
+            f"the {name} {place_of(value)} is async, but only mappers can be: use a plain def"
         )
 
 

@@ -17,6 +17,8 @@ from mapreduce.errors import JobError
 
 MIB = 1 << 20
 REDUCERS_LIMIT = 10_000
+CONCURRENCY = 16
+"""The default of `concurrency` for async mappers."""
 
 CODE = "Code"
 SHUFFLE = "Partitions and order"
@@ -118,9 +120,10 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         SHARING, "Reduces may start in idle slots when this fraction of the maps is done.", (0, 1),
         metavar="PART",
     )] = 0.05
-    backups: Annotated[bool, Option(
+    backups: Annotated[bool | None, Option(
         SHARING, "Start second attempts of slow tasks near the end of a stage.",
-    )] = True
+        default_text="yes, except in steps with async mappers",
+    )] = None
 
 
 class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,6 +143,10 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         "Combiner in SOURCE: a class, or a function of two values; without SOURCE a program.",
         "MyCombiner if defined",
     )] = None
+    concurrency: Annotated[int, Option(
+        CODE, "The most calls of an async mapper that a task runs at the same time.", (0, 10_000),
+        default_text=str(CONCURRENCY),
+    )] = 0
 
     reducers: Annotated[int, Option(
         SHUFFLE, "Number of reduce tasks and output files; 0: the output is that of the mappers.",

@@ -152,7 +152,7 @@ class Run:
             priority=self.spec.priority,
             max_running=self.spec.max_running,
             slow_start=1.0 if is_local else self.spec.slow_start,
-            backups=self.spec.backups and not is_local,
+            backups=self.spec.has_backups(self.spec.steps[subjob.step]) and not is_local,
             paused=self.paused,
             group=self.id,
         )

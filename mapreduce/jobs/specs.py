@@ -100,6 +100,11 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     arguments: bytes = b""
     """The arguments of the command that created the job: see `dynamo.cli.jobs.job_creation`."""
 
+    def has_backups(self, step: StepSpec) -> bool:
+        """True if slow tasks of a step get a second attempt. Async mappers usually call other
+        systems, which would get these calls twice."""
+        return not step.concurrency if self.backups is None else self.backups
+
 
 class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """What all attempts of a subjob need to know. A worker receives it once, before the first."""
@@ -197,6 +202,15 @@ class HeavyKey(msgspec.Struct, frozen=True, kw_only=True):
     """The estimated fraction of all pairs that have this key."""
 
 
+class IsolationCost(msgspec.Struct, frozen=True):
+    """The time before a task that went into checking some objects of the job's code for changes, or
+    into loading the code again because of them. It is not part of the task's `seconds`."""
+
+    seconds: float
+    names: tuple[str, ...]
+    was_reloaded: bool = False
+
+
 class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """What a successful attempt has stored.
 
@@ -213,6 +227,7 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """How many records, or groups in a reduce task, it has read, skipped ones included."""
     skipped: tuple[Skipped, ...] = ()
     notes: tuple[Note, ...] = ()
+    isolation: IsolationCost | None = None
     heavy_keys: tuple[HeavyKey, ...] = ()
     """Set by the task that computes the split points of a total order; heaviest first."""
     shuffle_core: str = ""

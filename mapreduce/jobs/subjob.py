@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.pieces import Piece
-from mapreduce.jobs import notes, store_keys, summary
+from mapreduce.jobs import isolation_cost, notes, store_keys, summary
 from mapreduce.jobs.map_updates import MapOutputUpdates
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, TaskResult, TaskSpec
@@ -197,6 +197,7 @@ class Subjob:
             return ()
         results = self.results()
         said = [note for result in results for note in result.notes]
+        said += isolation_cost.notes(results)
         return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))
 
     def as_result(self) -> SubjobResult:

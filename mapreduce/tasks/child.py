@@ -205,7 +205,8 @@ class Child:
             folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
-            return attempts.run(subjob, task_spec, program, environment, self._reporter)
+            result = attempts.run(subjob, task_spec, program, environment, self._reporter)
+        return loaded.code.with_cost(result)
 
     def _described(self, error: BaseException) -> str:
         text = describe(error)

@@ -12,7 +12,7 @@ from mapreduce.jobs.progress import ProgressReader
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT
 from mapreduce.tasks import pickled_input
 from mapreduce.tasks.attempt_context import AttemptContext
-from mapreduce.usercode import calling
+from mapreduce.usercode import async_mappers, calling
 from mapreduce.usercode.executables.streaming import ExecutableTask
 
 
@@ -39,6 +39,8 @@ def call_mapper(
         task.context.input = split.slices[0].path  # `setup` may use it before anything is read
     if isinstance(mapper, ExecutableTask):
         return mapper.mapped(records, split.slices, of_step=task.input_step is not None)
+    if async_mappers.is_async(mapper):
+        return async_mappers.map_pairs(mapper, records, task.subjob.step_spec.concurrency)
     return calling.map_pairs(mapper, records)
 
 

@@ -41,6 +41,7 @@ from mapreduce.errors import (
     place_of,
     stopped,
 )
+from mapreduce.usercode.awaiting import is_async
 from mapreduce.usercode.returned import SAFE_TYPES, guarded
 
 _NO_PAIRS: tuple[Pair, ...] = ()
@@ -106,7 +107,7 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
             results = each  # the default `map` returns each record unchanged
         case _:
             results = itertools.starmap(call, flat(each))
-    results = itertools.chain((_drained(context),), results, (_end(mapper),))
+    results = itertools.chain((drained(context),), results, (_end(mapper),))
     return Results(results) if name == "map_table" else flat(results)
 
 
@@ -161,7 +162,7 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
     else:
         results = itertools.starmap(method if is_default else call, each)
     after = _closed(each), _end(reducer)
-    return itertools.chain.from_iterable(itertools.chain((_drained(context),), results, after))
+    return itertools.chain.from_iterable(itertools.chain((drained(context),), results, after))
 
 
 def _closed(groups: Generator[Group, None, None]) -> Iterator[Pair]:
@@ -203,17 +204,25 @@ def _as_iterable_method(
             raise stopped(error) from None
         if pairs is None:
             pairs = _NO_PAIRS
-        elif not hasattr(pairs, "__iter__"):
-            _check_has_run(method, pairs)
-            pairs = _of_table(pairs)
         elif type(pairs) not in SAFE_TYPES:
-            pairs = _of_table(pairs) if _is_table(pairs) else guarded(pairs)
+            if not hasattr(pairs, "__iter__"):
+                _check_has_run(method, pairs)
+            pairs = as_pairs(pairs)
         if emitted:
-            pairs = itertools.chain(_drained(context), pairs)
+            pairs = itertools.chain(drained(context), pairs)
         return pairs
 
     call.__wrapped__ = method  # type: ignore[attr-defined]  # for the method's name in errors
     return call
+
+
+def as_pairs(returned: Any) -> Iterable[Pair]:
+    """The pairs that a method has returned: as an iterable, a table or None. Raises `BadPair`."""
+    if returned is None:
+        return _NO_PAIRS
+    if hasattr(returned, "__iter__") and not _is_table(returned):
+        return guarded(returned)
+    return _of_table(returned)
 
 
 def _is_table(returned: Any) -> bool:
@@ -224,13 +233,14 @@ def _is_table(returned: Any) -> bool:
 def _of_table(returned: Any) -> Iterable[Pair]:
     """The pairs of a table. Raises `BadPair` for any other object."""
     if not _is_table(returned):
-        raise BadPair(f"{_shown(returned)} is not a list of pairs: return pairs, or None")
+        raise BadPair(f"{shown(returned)} is not a list of pairs: return pairs, or None")
     from mapreduce.data.formats.tables import TablePairs
 
     return TablePairs(returned)
 
 
-def _drained(context: Context) -> list[Pair]:
+def drained(context: Context) -> list[Pair]:
+    """Take the pairs that were emitted so far."""
     emitted = context.emitted.copy()
     del context.emitted[: len(emitted)]  # a thread may have emitted more meanwhile
     return emitted
@@ -240,7 +250,7 @@ def _check_yielded(method: Callable[..., Any], context: Context) -> None:
     """Raise `BadPair` if a generator method has also emitted pairs: the order would be unclear."""
     if context.emitted and _is_generator(method):
         raise BadPair(
-            f"the pair {_shown(context.emitted[0])} was emitted by a method that also has a yield: "
+            f"the pair {shown(context.emitted[0])} was emitted by a method that also has a yield: "
             "use either yield key, value or emit for all its pairs"
         ).late()
 
@@ -249,13 +259,17 @@ def _set_up(user: Any) -> None:
     _check_hooks(user)
     if _is_idle(user.setup):
         return
-    if _is_generator(user.setup):
-        raise JobError(
-            f"{place_of(user.setup)} has a yield, so calling it runs nothing: setup can't return "
-            "pairs, only the other methods can"
-        )
+    check_setup(user.setup)
     with _during(user.setup, user.context):
         _check_has_run(user.setup, user.setup())
+
+
+def check_setup(setup: Callable[..., Any]) -> None:
+    if _is_generator(setup) or inspect.isasyncgenfunction(setup):
+        raise JobError(
+            f"{place_of(setup)} has a yield, so calling it runs nothing: setup can't return "
+            "pairs, only the other methods can"
+        )
 
 
 def _check_hooks(user: Any) -> None:
@@ -265,8 +279,11 @@ def _check_hooks(user: Any) -> None:
 
 
 def _check_not_async(method: Callable[..., Any]) -> None:
-    if inspect.iscoroutinefunction(method) or inspect.isasyncgenfunction(method):
-        raise _async_error(method)
+    if is_async(method):
+        raise JobError(
+            f"{place_of(method)} is async, but only a mapper's map, map_batch or map_table can be, "
+            "and then its setup and cleanup: use a plain def, and call asyncio.run(...) in it"
+        )
 
 
 def _check_has_run(method: Callable[..., Any], returned: object) -> None:
@@ -274,26 +291,33 @@ def _check_has_run(method: Callable[..., Any], returned: object) -> None:
     if inspect.iscoroutine(returned):
         returned.close()  # or Python warns that it was never awaited
     if inspect.iscoroutine(returned) or inspect.isasyncgen(returned):
-        raise _async_error(method)
-
-
-def _async_error(method: Callable[..., Any]) -> JobError:
-    return JobError(
-        f"{place_of(method)} is async, and tasks await nothing: define it with a plain def, and "
-        "call asyncio.run(...) in it"
-    )
+        raise JobError(
+            f"{place_of(method)} is async behind a plain function, so nothing awaits it: in a "
+            "mapper's map, make that function async too; elsewhere call asyncio.run(...) in it"
+        )
 
 
 def check_class(kind: type, base: type[Mapper] | type[Reducer]) -> None:
     """Raise `JobError` for a class that is not a mapper or reducer, whose constructor needs
-    arguments, or whose methods are async or have the wrong parameters."""
+    arguments, or whose methods are wrongly async or have the wrong parameters."""
     name = check_methods(kind, base)
     check_takes(kind)
+    method = as_of_object(kind, name)
+    if base is Mapper and is_async(method):
+        check_async_mapper(name, method)
+        return
     _check_hooks(kind)
-    check_takes(as_of_object(kind, name), *_ARGUMENTS[name])
+    check_takes(method, *_ARGUMENTS[name])
     if issubclass(kind, PartitionReducer):
         check_takes(as_of_object(kind, "reduce"), "a piece")
         _check_not_async(kind.output)
+
+
+def check_async_mapper(name: str, method: Callable[..., Any]) -> None:
+    """Raise `JobError` if the async method `name` of a mapper can't be called."""
+    if name == "map_all":  # it is called once, so nothing would run at the same time
+        _check_not_async(method)
+    _check_parameters(method, *_ARGUMENTS[name])
 
 
 def as_of_object(kind: type, name: str) -> Callable[..., Any]:
@@ -307,6 +331,10 @@ def check_takes(method: Callable[..., Any], *arguments: str) -> None:
     """Raise `JobError` if `method` is async, or can't be called with the described arguments.
     Without this check the call would fail in C code, and the error would not name user code."""
     _check_not_async(method)
+    _check_parameters(method, *arguments)
+
+
+def _check_parameters(method: Callable[..., Any], *arguments: str) -> None:
     if _plainly_takes(method, len(arguments)):
         return
     try:
@@ -341,12 +369,12 @@ def _plainly_takes(method: Callable[..., Any], count: int) -> bool:
 
 def _end(user: Any) -> Iterator[Pair]:
     """The pairs of `cleanup`, and those emitted after the last record or group."""
-    yield from _drained(user.context)
+    yield from drained(user.context)
     if _is_idle(user.cleanup):
         return
     with _during(user.cleanup, user.context):
         yield from _as_iterable_method(user.cleanup, user.context)()
-    yield from _drained(user.context)
+    yield from drained(user.context)
 
 
 def _is_generator(method: Any) -> bool:
@@ -417,7 +445,7 @@ def _where_in_batch(
     if record is None:
         return _outside(method)
     key, value = record
-    return f"in {place_of(method)}, at the record ({_shown(key)}, {_shown(value)}){of}"
+    return f"in {place_of(method)}, at the record ({shown(key)}, {shown(value)}){of}"
 
 
 def _where_in_group(method: Callable[..., Any], current: list[Any], with_record: bool) -> str:
@@ -425,7 +453,7 @@ def _where_in_group(method: Callable[..., Any], current: list[Any], with_record:
         return f"in {place_of(method)}"
     if not current:
         return _outside(method)
-    return f"in {place_of(method)}, at the key {_shown(current[0])}"
+    return f"in {place_of(method)}, at the key {shown(current[0])}"
 
 
 def _outside(method: Callable[..., Any]) -> str:
@@ -437,7 +465,7 @@ def _outside(method: Callable[..., Any]) -> str:
     return f"in {kind}{where}, before its first record or after its last"
 
 
-def _shown(value: Any) -> str:
+def shown(value: Any) -> str:
     """The `repr` of a value, shortened."""
     text = repr(value[: 2 * _SHOWN_CHARACTERS] if isinstance(value, str | bytes) else value)
     return text if len(text) <= _SHOWN_CHARACTERS else f"{text[:_SHOWN_CHARACTERS]}..."

@@ -67,7 +67,7 @@ def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) 
 
     def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
         with code.task(subjob, task_spec) as program:
-            result = attempts.run(subjob, task_spec, program, environment)
+            result = code.with_cost(attempts.run(subjob, task_spec, program, environment))
         pending.append(events.AttemptSucceeded(task_spec.attempt, WORKER, result))
 
     driver.start = start

@@ -163,7 +163,7 @@ def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
     """Settings that apply unless the user or Spark's configuration has others."""
     defaults = {
         "spark.task.maxFailures": str(spec.max_attempts),
-        "spark.speculation": str(spec.backups).lower(),
+        "spark.speculation": str(all(map(spec.has_backups, spec.steps))).lower(),
         "spark.shuffle.compress": "false",  # blocks are compressed already
         "spark.python.daemon.module": "mapreduce.runners.spark.daemon",
         "spark.executor.defaultJavaOptions": _QUICK_COMPILER,
@@ -186,8 +186,14 @@ def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
             f"the job has max_attempts={spec.max_attempts}, but Spark is set to {attempts}: set "
             f"{remedy}, or leave max_attempts out"
         )
-    if not spec.backups and conf.get("spark.speculation", "false") == "true":
-        raise JobError("the job has backups=False, but spark.speculation is true: turn it off")
+    if conf.get("spark.speculation", "false") == "true":
+        if spec.backups is False:
+            raise JobError("the job has backups=False, but spark.speculation is true: turn it off")
+        if not all(map(spec.has_backups, spec.steps)):
+            raise JobError(
+                "the job has an async mapper, and spark.speculation is true, which would repeat "
+                "some of its calls: turn it off, or allow that with backups=True"
+            )
 
 
 def _no_java() -> str:

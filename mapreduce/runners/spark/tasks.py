@@ -179,7 +179,7 @@ class _Attempt:
             folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
-            return attempts.run(subjob, task_spec, program, environment)
+            return loaded.code.with_cost(attempts.run(subjob, task_spec, program, environment))
 
     def _new_split_points(self) -> dict[str, bytes]:
         """The split points that this task has computed, if it is the one that does."""

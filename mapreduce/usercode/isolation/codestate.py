@@ -13,12 +13,13 @@ import io
 import sys
 import threading
 import weakref
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator, Mapping, Set
 from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, cast
 
 from mapreduce.api import Step
+from mapreduce.usercode.isolation import per_process
 from mapreduce.usercode.isolation.namespaces import Names, Parts, names_in
 from mapreduce.usercode.isolation.randomness import is_generator
 from mapreduce.usercode.isolation.sharing import (
@@ -34,6 +35,8 @@ from mapreduce.usercode.shipping.ownership import forget_modules, is_own
 
 KEPT_BYTES = 64 << 20
 """Of a larger pickle only a digest is kept. If a task changes it, the code is loaded again."""
+LARGE_BYTES = 64 << 10
+"""A pickle of this size takes about a millisecond to compare."""
 
 _SHARED_IF_NAMED = (
     *(type(threading.Lock()), type(threading.RLock()), threading.local),
@@ -64,10 +67,13 @@ class CodeState:
         self._caches: list[Any] = []
         self._shared: dict[int, Any] = {}
         """Objects that are never copied, by id."""
+        self._made = per_process.result_ids()
         self._is_complete = False
         self._todo: deque[Any] = deque()
         self._changeable: list[tuple[Names, int]] = []
         """The places of objects that can change."""
+        self._sizes: Counter[str] = Counter()
+        """The bytes of their pickles, by name."""
         self.uncopied: list[str] = []
         """The names of objects that can't be copied, and may have been changed."""
         self.generators: list[Any] = []
@@ -93,13 +99,27 @@ class CodeState:
                 attributes.clear()
         for cached in self._caches:
             cached.cache_clear()
-        self._forget_modules()
         if self._changeable and self._pickled() != self._unchanged:
             if self._saved.data is None:
-                self.uncopied = [names.names[place] for names, place in self._changeable]
+                self.uncopied = list(self.largest or self._sizes)
             else:
                 self._put_copies()
         return not self.uncopied
+
+    def forget_modules(self, kept: Set[str] = frozenset()) -> Set[str]:
+        """Forget the user's modules that a task was the first to import, except those in `kept`:
+        the next task imports them again. Returns their names."""
+        if len(sys.modules) == len(self._modules):
+            return frozenset()
+        forgotten = forget_modules(self._modules | kept)
+        self._modules.update(sys.modules)
+        return forgotten
+
+    @functools.cached_property
+    def largest(self) -> tuple[str, ...]:
+        """The names of the objects that take noticeably long to check: at most three."""
+        sizes = self._sizes.most_common(3)
+        return tuple(name for name, size in sizes if size >= max(LARGE_BYTES, sizes[0][1] / 10))
 
     @contextlib.contextmanager
     def on_copies(self) -> Iterator[None]:
@@ -110,6 +130,7 @@ class CodeState:
             yield
         finally:
             self.restore()
+            self.forget_modules()
             for names, place, value in originals:
                 names.put(place, value)
 
@@ -130,12 +151,6 @@ class CodeState:
             Pickler(cast(BinaryIO, pickled), self._is_shared).dump([*objects, self.generators])
         return pickled
 
-    def _forget_modules(self) -> None:
-        """Forget the user's modules that a task was the first to import: the next imports them."""
-        if len(sys.modules) != len(self._modules):
-            forget_modules(self._modules)
-            self._modules.update(sys.modules)
-
     # Finding all names ---------------------------------------------------------------------------
 
     def _save(self, space: dict[str, Any], wanted: Set[str] | None) -> None:
@@ -154,14 +169,14 @@ class CodeState:
         try:
             if name in _PYTHON_NAMES or self._is_constant(value):
                 return
-            self._explore(value)
+            self._sizes[name] += self._explore(value)
         except Exception:  # an object's own methods may raise any error when it is pickled
             self.uncopied.append(name)
         else:
             self._changeable.append((names, place))
 
-    def _explore(self, value: Any) -> None:
-        """Pickle an object, to find the code and the random generators in it."""
+    def _explore(self, value: Any) -> int:
+        """Pickle an object, to find the code and the random generators in it. Returns its size."""
         generators = []
 
         def is_shared_part(part: Any) -> bool:
@@ -169,8 +184,10 @@ class CodeState:
                 generators.append(part)
             return shared
 
-        Pickler(cast(BinaryIO, SavedPickle(self._kept_bytes)), is_shared_part).dump(value)
+        pickled = SavedPickle(self._kept_bytes)
+        Pickler(cast(BinaryIO, pickled), is_shared_part).dump(value)
         self.generators += generators
+        return pickled.size_bytes
 
     def _is_constant(self, value: Any) -> bool:
         """True if the object itself can't change. Code that it refers to is followed."""
@@ -199,7 +216,7 @@ class CodeState:
         """True if all tasks share the object. Code among them is followed."""
         if id(value) in self._shared:
             return True
-        if not is_shared(value) and id(value) not in self._installed:
+        if not (is_shared(value) or id(value) in self._made or id(value) in self._installed):
             return False
         if not self._is_complete:
             self._shared[id(value)] = value

@@ -53,13 +53,13 @@ class SavedPickle:
     def __init__(self, most: float) -> None:
         self._most = most
         self._written: list[bytes] = []
-        self._size = 0
+        self.size_bytes = 0
         self._hash: Any = None
 
     def write(self, data: bytes) -> None:
         """Called by the pickler."""
-        self._size += memoryview(data).nbytes
-        if self._size <= self._most:
+        self.size_bytes += memoryview(data).nbytes
+        if self.size_bytes <= self._most:
             self._written.append(bytes(data))
             return
         if self._hash is None:

@@ -7,17 +7,17 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
+import msgspec
+
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import IsolationCost, JobSpec, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.usercode.isolation import per_process
 from mapreduce.usercode.isolation.codestate import KEPT_BYTES, CodeState
 from mapreduce.usercode.isolation.processstate import ProcessState
 from mapreduce.usercode.isolation.randomness import Randomness
 from mapreduce.usercode.isolation.working_folder import current_folder, working_in
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.ownership import forget_modules
-
-SLOW_S = 0.2
-"""If code that takes longer to load is loaded again for a task, the task's log explains why."""
 
 
 class LoadedOnce(JobError):
@@ -28,7 +28,8 @@ class TaskCode:
     """The program that `load` returns, used by one task after the other.
 
     Changes of a task are undone before the next one. If they can't be undone or detected, the code
-    is loaded again. Between tasks, the current folder is that of the caller.
+    is loaded again. Results of `per_process` stay until `close`. Between tasks, the current folder
+    is that of the caller.
     """
 
     def __init__(
@@ -42,11 +43,16 @@ class TaskCode:
         self._load = load
         self._is_running = is_running
         self._is_used = False
+        self._cost: IsolationCost | None = None
+        """What the isolation of the latest task has taken, if some objects are to blame."""
+        self._saving_s = 0.0
+        """The time to save the code's first state, until a task has reported it."""
         self._resources = contextlib.ExitStack()
         self._modules = set(sys.modules)
         self._before = ProcessState()
         self._resources.callback(self._before.restore)
         self._randomness = self._resources.enter_context(Randomness(spec))
+        self._scope = self._resources.enter_context(per_process.new_scope())
         with self._resources:
             self._load_code()
             if is_running:
@@ -56,9 +62,13 @@ class TaskCode:
     @contextlib.contextmanager
     def task(self, subjob: SubjobSpec, task_spec: TaskSpec) -> Iterator[Program]:
         """The program for one task. Raises `LoadedOnce` if the task needs a new process."""
-        if self._is_used and not self._code.restore() and not self._is_running:
-            self._reload()
-        self._is_used = True
+        began = time.perf_counter() - self._saving_s
+        uncopied = self._isolate() if self._is_used else ()
+        seconds = time.perf_counter() - began
+        self._cost = None
+        if names := uncopied or self._code.largest:
+            self._cost = IsolationCost(seconds, names, was_reloaded=bool(uncopied))
+        self._is_used, self._saving_s = True, 0.0
         self._randomness.begin(subjob, task_spec)
         try:
             with self._randomness.reseeded(self._code.generators), working_in(self._folder):
@@ -66,29 +76,49 @@ class TaskCode:
         finally:
             self._process.restore()
 
+    def with_cost(self, result: TaskResult) -> TaskResult:
+        """The result of the latest task, with what its isolation has cost."""
+        return msgspec.structs.replace(result, isolation=self._cost) if self._cost else result
+
+    @property
+    def has_results(self) -> bool:
+        """True if the process holds results of `per_process`."""
+        return self._scope.has_results
+
     def close(self) -> None:
         """Restore the state of the process from before the code was loaded."""
         self._resources.close()
+
+    def _isolate(self) -> tuple[str, ...]:
+        """Undo what the last task has changed. Returns the names of the objects because of which
+        the code was loaded again."""
+        self._scope.forget(self._code.forget_modules(kept=self._scope.imported))
+        if self._code.restore() or self._is_running:
+            return ()
+        uncopied = tuple(self._code.uncopied)
+        self._reload()
+        return uncopied
 
     def _load_code(self) -> None:
         self._randomness.loading()
         with working_in(current_folder()):
             program = self._load()
             self._folder = current_folder()  # the code may have changed it for its tasks
+        began = time.perf_counter()
         self._code = CodeState(program, math.inf if self._is_running else KEPT_BYTES)
+        self._saving_s = time.perf_counter() - began
         self._process = ProcessState()
         self._is_used = False
 
     def _reload(self) -> None:
         reason = (
             f"because {', '.join(self._code.uncopied)} may have changed and can't be copied: "
-            "create in setup() what tasks change"
+            "create it in a function with @mapreduce.per_process, or in setup()"
         )
         del self._code  # its objects may be too large to have them twice in memory
-        forget_modules(self._modules)
+        self._scope.forget(forget_modules(self._modules | self._scope.imported))
         gc.collect()
         self._before.restore()
-        began = time.perf_counter()
         try:
             self._load_code()
         except Exception as error:
@@ -96,5 +126,3 @@ class TaskCode:
                 f"the job's code has to be loaded again for each task {reason}; or use the runner "
                 f"local. But loading it a second time failed: {error!r}"
             ) from error
-        if (took_s := time.perf_counter() - began) > SLOW_S:
-            print(f"the job's code was loaded again ({took_s:.1f} s) {reason}")

@@ -39,15 +39,17 @@ def location_of(module: ModuleType) -> str | None:
     return None
 
 
-def forget_modules(known: Set[str]) -> None:
+def forget_modules(known: Set[str]) -> set[str]:
     """Remove the user's modules from `sys.modules`, so that they are imported again. `known`
-    modules stay, and packages with machine code, as some of these can be loaded only once."""
+    modules stay, and packages with machine code, as some of these can be loaded only once.
+    Returns the names of the removed ones."""
     new = {name: sys.modules[name] for name in sys.modules.keys() - known if is_own(name)}
     files = {name: getattr(module, "__file__", None) or "" for name, module in new.items()}
     compiled = {_package(name) for name, file in files.items() if file.endswith((".so", ".pyd"))}
-    for name in new:
-        if _package(name) not in compiled:
-            del sys.modules[name]
+    forgotten = {name for name in new if _package(name) not in compiled}
+    for name in forgotten:
+        del sys.modules[name]
+    return forgotten
 
 
 def _package(name: str) -> str:

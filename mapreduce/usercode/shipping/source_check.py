@@ -2,7 +2,7 @@
 
 import ast
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -34,6 +34,8 @@ JOB = "job"
 NAMED = options.names(options.StepOptions, is_code=True)
 """The fields of a step that contain code."""
 
+_Function = ast.FunctionDef | ast.AsyncFunctionDef
+
 _parsing = threading.Lock()
 """Parsing is not thread-safe: https://github.com/python/cpython/issues/106905"""
 
@@ -59,7 +61,50 @@ def check_source(source: bytes, code: Code, steps: Sequence[StepSpec]) -> tuple[
     for step in checked:
         for field in NAMED:
             _check_has(getattr(step, field), names, code.filename)
-    return checked
+    async_mappers = _async_mappers(parsed(source))
+    return tuple(_with_concurrency(step, code, async_mappers) for step in checked)
+
+
+def _with_concurrency(step: StepSpec, code: Code, is_async: Mapping[str, bool]) -> StepSpec:
+    kinds = [is_async.get(name) for name in (step.mapper, *code.mappers)]
+    if step.concurrency and all(kind is False for kind in kinds):
+        raise not_async(step.concurrency)
+    if any(kinds) and not step.concurrency:
+        return msgspec.structs.replace(step, concurrency=options.CONCURRENCY)
+    return step
+
+
+def not_async(concurrency: int) -> JobError:
+    return JobError(
+        f"the step has a concurrency of {concurrency}, but no async mapper: define its map with "
+        "async def, or leave concurrency out"
+    )
+
+
+def _async_mappers(tree: ast.Module) -> dict[str, bool]:
+    """Whether each function and mapper class of a file is async. Those for which that depends on
+    other code are left out."""
+    found: dict[str, bool] = {}
+    for one in tree.body:
+        if isinstance(one, ast.ClassDef):
+            own = {part.name: part for part in one.body if isinstance(part, _Function)}
+            kinds = [_is_async(own[name]) for name in MAP_METHODS if name in own]
+            kind = next(iter(kinds or [found[base] for base in _bases(one) & found.keys()]), None)
+        elif isinstance(one, _Function):
+            kind = _is_async(one)
+        else:
+            continue
+        if kind is not None:
+            found[one.name] = kind
+    return found
+
+
+def _is_async(function: _Function) -> bool | None:
+    """None if a decorator may make it async, or if it may return an async mapper."""
+    if isinstance(function, ast.AsyncFunctionDef):
+        return True
+    is_plain = len(function.args.args) > len(function.args.defaults) and not function.decorator_list
+    return False if is_plain else None
 
 
 def check_classes(source: bytes, spec: JobSpec) -> None:
@@ -102,7 +147,7 @@ def _table_mappers(classes: Iterable[ast.ClassDef]) -> set[str]:
     """The names of the classes whose method `map_table` is called."""
     methods: dict[str, set[str]] = {}
     for one in classes:
-        own = {part.name for part in one.body if isinstance(part, ast.FunctionDef)}
+        own = {part.name for part in one.body if isinstance(part, _Function)}
         methods[one.name] = own.union(*(methods.get(base, ()) for base in _bases(one)))
     return {
         name

@@ -261,14 +261,15 @@ async def generator(*arguments):
 @pytest.mark.parametrize("method", [coroutine, generator])
 @pytest.mark.parametrize("role", ["mapper", "reducer"])
 @pytest.mark.parametrize("name", ["setup", "work", "cleanup"])
-def test_async_methods_are_refused_also_behind_a_decorator(name, role, method):
+def test_async_methods_that_nothing_would_await_are_refused(name, role, method):
     base, work = (Mapper, "map") if role == "mapper" else (Reducer, "reduce")
 
     def job(function):
         return Job("async", **{role: type("Own", (base,), {name.replace("work", work): function})})
 
-    with pytest.raises(JobError, match=f"{method.__name__} .* is async"):
-        job(method)
+    if (role, name) != ("mapper", "work"):
+        with pytest.raises(JobError, match=f"{method.__name__} .* is async"):
+            job(method)
     with pytest.raises(JobError, match="is async"):
         job(lambda *arguments: method()).run("range:1", runner="inline")
 

@@ -1,0 +1,262 @@
+"""`per_process`: objects that all tasks of a run in one process share, such as models.
+
+The results are kept here, in the `Scope` of the run, and not in the decorated function. So
+isolation does not see them, and they are in no pickle of the job's code.
+"""
+
+import contextlib
+import functools
+import gc
+import inspect
+import os
+import sys
+import threading
+import weakref
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Set
+from types import FunctionType, ModuleType
+from typing import Any, ParamSpec, TypeVar, cast
+
+from mapreduce.errors import JobError, place_of
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_MISSING: Any = object()
+
+
+def per_process(function: Callable[P, T]) -> Callable[P, T]:
+    """Decorate a function that loads a model, builds a table or opens a connection.
+
+    Its result is made at the first call in each process of a run, once for equal arguments, which
+    must be hashable. Later calls return the same object, also in other tasks and threads, until the
+    run ends. What tasks change in it is not undone. An error is not kept: the next call tries
+    again. The function may be `async`. Outside of a run, a result lives as long as the function.
+
+    >>> @per_process
+    ... def squares(count):
+    ...     print("computing")
+    ...     return {number: number * number for number in range(count)}
+    >>> squares(10)[3], squares(count=10)[4]
+    computing
+    (9, 16)
+    """
+    _check(function)
+
+    # These two are pickled by value with the user's code, so they use only functions from here.
+    def call(*args: Any, **kwargs: Any) -> Any:
+        return _result(function, args, kwargs).value
+
+    async def awaited(*args: Any, **kwargs: Any) -> Any:
+        return await _awaited(function, args, kwargs)
+
+    wrapper = awaited if inspect.iscoroutinefunction(function) else call
+    return cast(Callable[P, T], functools.update_wrapper(wrapper, function, updated=()))
+
+
+def _check(function: Callable[..., Any]) -> None:
+    if not callable(function):
+        raise JobError(
+            f"per_process takes a function that makes the object, not a {type(function).__name__}: "
+            "write @per_process above its def"
+        )
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise JobError(
+            f"{place_of(function)} has a yield, so only the first task could read its result: a "
+            "per_process function returns its object"
+        )
+    if isinstance(function, FunctionType) and function.__code__.co_varnames[:1] == ("self",):
+        raise JobError(
+            f"{place_of(function)} is a method, and each task has another self: make it a function "
+            "outside the class, and pass what it needs as arguments"
+        )
+
+
+class _Result:
+    """What one function returns for one set of arguments."""
+
+    def __init__(self, arguments: Hashable) -> None:
+        self.arguments = arguments
+        self.value = _MISSING
+        self.making = threading.RLock()
+
+    @functools.cached_property
+    def modules(self) -> Set[str]:
+        """The modules that define the classes and functions in the value and the arguments."""
+        found: set[str] = set()
+        seen: set[int] = set()
+        level = [self.value, self.arguments]
+        while level := [one for one in filter(gc.is_tracked, level) if id(one) not in seen]:
+            seen.update(map(id, level))
+            found.update(kind.__module__ for kind in set(map(type, level)))
+            code = [one for one in level if issubclass(type(one), type | FunctionType)]
+            found.update(one.__module__ for one in code)
+            ends = type | FunctionType | ModuleType
+            level = gc.get_referents(*(one for one in level if not issubclass(type(one), ends)))
+        return found
+
+
+_Results = dict[Hashable, _Result]
+"""The results of one function, by their arguments."""
+
+
+class Scope:
+    """The results of one run in this process."""
+
+    def __init__(self, *, is_run: bool = True) -> None:
+        self.ending = contextlib.ExitStack()
+        """What to close before the results are dropped."""
+        self.imported: set[str] = set()
+        """The modules that were first imported while a result was made. They stay with it."""
+        self._is_run = is_run
+        self._of_function: weakref.WeakKeyDictionary[Any, _Results] = weakref.WeakKeyDictionary()
+        self._of_definition: dict[Hashable, _Results] = {}
+        """The same for functions that can be recognised after their module was loaded again."""
+
+    def results(self, function: Callable[..., Any]) -> _Results:
+        """The results of a function. Threads race only through `setdefault`, which is atomic."""
+        if (results := self._of_function.get(function)) is None:
+            results = {}
+            if self._is_run and (definition := _definition(function)):
+                results = self._of_definition.setdefault(definition, results)
+            results = self._of_function.setdefault(function, results)
+        return results
+
+    @property
+    def has_results(self) -> bool:
+        return any(self._tables())
+
+    def forget(self, modules: Set[str]) -> None:
+        """Drop the results with objects of `modules`, which will be loaded again: they would not be
+        instances of the new classes."""
+        for results in self._tables() if modules else ():
+            for key, result in list(results.items()):
+                if result.value is _MISSING or not modules.isdisjoint(result.modules):
+                    del results[key]
+
+    def close(self) -> None:
+        self.ending.close()
+        had_results = self.has_results
+        self._of_function.clear()
+        self._of_definition.clear()
+        if had_results:
+            gc.collect()  # models have reference cycles
+
+    def unlock(self) -> None:
+        """After a fork, the threads that were making results don't exist."""
+        for result in self:
+            result.making = threading.RLock()
+
+    def __iter__(self) -> Iterator[_Result]:
+        return (result for results in self._tables() for result in list(results.values()))
+
+    def _tables(self) -> list[_Results]:
+        return [*self._of_function.values(), *self._of_definition.values()]
+
+
+def _definition(function: Callable[..., Any]) -> Hashable | None:
+    """A value that is equal for a function and its twin in a reloaded module. None for closures and
+    other callables, which may differ although their code is equal."""
+    if not isinstance(function, FunctionType) or function.__closure__:
+        return None
+    named_defaults = tuple((function.__kwdefaults__ or {}).items())
+    definition = function.__module__, function.__code__, function.__defaults__, named_defaults
+    try:
+        hash(definition)
+    except TypeError:
+        return None
+    return definition
+
+
+_scopes = [Scope(is_run=False)]
+"""The last is the current one. The runner `inline` adds its run's to that of the program."""
+os.register_at_fork(after_in_child=lambda: current_scope().unlock())
+
+
+def current_scope() -> Scope:
+    return _scopes[-1]
+
+
+def result_ids() -> set[int]:
+    """The ids of all results, for those that code has put into globals while it was loaded."""
+    return {id(result.value) for scope in _scopes for result in scope}
+
+
+@contextlib.contextmanager
+def new_scope() -> Iterator[Scope]:
+    """Make all results anew inside the `with` block, and drop them at its end."""
+    scope = Scope()
+    _scopes.append(scope)
+    try:
+        yield scope
+    finally:
+        _scopes.remove(scope)
+        scope.close()
+
+
+def _result(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> _Result:
+    """The result of a call, made now if there is none. Other threads wait for it."""
+    scope = _scopes[-1]
+    results = scope.results(function)
+    spelling = args, tuple(kwargs.items())
+    try:
+        result = results.get(spelling)
+    except TypeError as error:
+        raise JobError(
+            f"the arguments of the per_process function {place_of(function)} must be hashable "
+            f"({error}): pass texts, numbers, paths or tuples"
+        ) from None
+    if result is None:
+        arguments = _bound(function, args, kwargs)
+        result = results[spelling] = results.setdefault(arguments, _Result(arguments))
+    if result.value is _MISSING:
+        with result.making, _keeping_imports(scope):
+            if result.value is _MISSING:
+                result.value = _started(function(*args, **kwargs), function, scope)
+    return result
+
+
+def _bound(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Hashable:
+    """The arguments of a call, the same however they were written: by position, by name or not at
+    all."""
+    try:
+        bound = inspect.signature(function).bind(*args, **kwargs)
+        bound.apply_defaults()
+        arguments = bound.args, tuple(sorted(bound.kwargs.items()))
+        hash(arguments)
+    except (TypeError, ValueError):  # no signature, a wrong call, or a list as a default
+        return args, tuple(kwargs.items())
+    return arguments
+
+
+@contextlib.contextmanager
+def _keeping_imports(scope: Scope) -> Iterator[None]:
+    before = set(sys.modules)
+    yield
+    scope.imported |= sys.modules.keys() - before
+
+
+def _started(value: Any, function: Callable[..., Any], scope: Scope) -> Any:
+    """A coroutine can be awaited once, so it becomes a task. Other values stay as they are."""
+    if not inspect.iscoroutinefunction(function):
+        return value
+    import asyncio  # most jobs never need it
+
+    async def finished(coroutine: Awaitable[Any]) -> Any:
+        with _keeping_imports(scope):
+            return await coroutine
+
+    return asyncio.ensure_future(finished(value))
+
+
+async def _awaited(
+    function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
+) -> Any:
+    import asyncio
+
+    result = _result(function, args, kwargs)
+    task = result.value
+    try:
+        return await asyncio.shield(task)  # other callers still need it if this one is cancelled
+    finally:
+        if task is result.value and task.done() and (task.cancelled() or task.exception()):
+            result.value = _MISSING
