@@ -4,6 +4,7 @@ A task calls `map_all` or `reduce_all` of these classes once, which calls the us
 """
 
 import contextlib
+import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
@@ -171,6 +172,8 @@ class CombineTask(_Task):
 
 def factory(task: type[_Task], settings: Settings, user: type) -> Callable[[], Any]:
     """A function that creates a task's object. It has the name of the user's class."""
+    # Without the other classes, so that an edit of the reducer does not change the map tasks.
+    settings = dataclasses.replace(settings, mapper=Mapper, reducer=Reducer, combiner=None)
     return named_like(user, functools.partial(task, settings, user))
 
 

@@ -20,6 +20,8 @@ class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
     """Why these tasks can't be reused; "" if they can."""
     sees_task: bool = False
     """True if the code may read the number of its task, which then is part of the task's input."""
+    files: tuple[str, ...] = ()
+    """The local modules and side files that were read for it. They are not part of the digest."""
 
     @property
     def digest(self) -> str:

@@ -48,7 +48,8 @@ class Randomness:
         """Seed the generators for a task."""
         task, split = task_spec.attempt.task, task_spec.split
         # The number of a map task changes when a file is added before its split.
-        self._task = f"{subjob.step} {task.kind} {(split and split.name) or task.index}"
+        step = _described_step(subjob.spec, subjob.step)
+        self._task = f"{step} {task.kind} {(split and split.name) or task.index}"
         for module in _imported():
             self._seed_for_task(module)
 
@@ -69,6 +70,18 @@ class Randomness:
         finally:
             for generator, state in saved:
                 _set_own_state(generator, state)
+
+    def common_seeds(self) -> str:
+        """What the numbers of all tasks depend on: the job, and each generator that its code has
+        seeded or drawn from while it was loaded."""
+        used = {}
+        with kept():
+            for module in _imported():
+                drawn = self._drawn.get(module.__name__) or _draw(module)
+                _seed(module, self._job)
+                if drawn != _draw(module):
+                    used[module.__name__] = drawn
+        return f"{self._job} {used}"
 
     def _seed_for_task(self, module: ModuleType) -> None:
         name = module.__name__
@@ -99,6 +112,12 @@ class Randomness:
                 self._seed_for_task(module)
 
         return run_and_seed
+
+
+def common_seeds(spec: JobSpec) -> list[str]:
+    """For each step of the job that is loaded now, what the numbers of all its tasks depend on."""
+    job = next((one.common_seeds() for one in sys.meta_path if isinstance(one, Randomness)), "")
+    return [f"{job} {_described_step(spec, step)}" for step in range(len(spec.steps))]
 
 
 @contextlib.contextmanager
@@ -159,10 +178,14 @@ def _imported() -> list[ModuleType]:
 
 
 def _described(spec: JobSpec) -> str:
-    """What is the same in every runner: the job's file name, classes and parameters."""
+    """What is the same in every runner: the job's file name and parameters."""
     file = spec.code.filename.rpartition("/")[2]
-    classes = [(step.mapper, step.reducer) for step in spec.steps]
-    return re.sub(" at 0x[0-9a-f]+", "", f"{file} {classes} {sorted(spec.params.items())}")
+    return f"{file} {sorted(spec.params.items())}"
+
+
+def _described_step(spec: JobSpec, step: int) -> str:
+    """Its reducer and other steps don't count, so that its maps can be reused when these change."""
+    return re.sub(" at 0x[0-9a-f]+", "", f"{step} {spec.steps[step].mapper}")
 
 
 def _seed(module: Any, text: str) -> None:

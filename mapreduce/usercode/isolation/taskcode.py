@@ -59,6 +59,11 @@ class TaskCode:
                 self._resources.enter_context(self._code.on_copies())
             self._resources = self._resources.pop_all()
 
+    @property
+    def program(self) -> Program:
+        """The program outside of a task, to be inspected only."""
+        return self._code.program
+
     @contextlib.contextmanager
     def task(self, subjob: SubjobSpec, task_spec: TaskSpec) -> Iterator[Program]:
         """The program for one task. Raises `LoadedOnce` if the task needs a new process."""

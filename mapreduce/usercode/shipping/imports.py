@@ -89,8 +89,8 @@ class _Folder:
         names = {
             name
             for statement in ast.walk(tree)
-            for module in _named(statement, package)
-            for name in _with_packages(module)
+            for module in named_by(statement, package)
+            for name in with_packages(module)
         }
         return [name for name in names if not self._means_library(name, tree)]
 
@@ -122,13 +122,14 @@ def _used_names(module: str, tree: ast.Module) -> set[str]:
     return {name for name in used if name != "*" and not name.startswith("__")}
 
 
-def _with_packages(name: str) -> Iterator[str]:
+def with_packages(name: str) -> Iterator[str]:
     """`a`, `a.b` and `a.b.c` for `a.b.c`."""
     parts = name.split(".")
     return (".".join(parts[:count]) for count in range(1, len(parts) + 1))
 
 
-def _named(statement: ast.AST, package: str) -> list[str]:
+def named_by(statement: ast.AST, package: str) -> list[str]:
+    """The modules that a statement in a module of `package` may import."""
     if isinstance(statement, ast.Import):
         return [alias.name for alias in statement.names]
     if not isinstance(statement, ast.ImportFrom):
@@ -146,6 +147,18 @@ def _absolute(level: int, module: str, names: Iterable[str], package: str) -> li
     return [source, *(f"{source}.{name}" for name in names)]
 
 
+def location_of_name(module: str) -> str | None:
+    """The file or folder of a module, which may not be imported yet."""
+    try:
+        spec = importlib.util.find_spec(module)
+    except ValueError:  # it is imported, but has no location
+        return None
+    if spec is None:
+        return None
+    folders = spec.submodule_search_locations or ()
+    return spec.origin if spec.has_location else next(iter(folders), None)
+
+
 def imported_by(function: FunctionType) -> Iterator[str]:
     """The names of the modules that a function may import when it is called."""
     package = function.__globals__.get("__package__") or ""
@@ -158,7 +171,7 @@ def imported_by(function: FunctionType) -> Iterator[str]:
             if instruction.opcode == _IMPORT:
                 module = instruction.argval
                 for name in _absolute(level.argval, module, names.argval or (), package):
-                    yield from _with_packages(name)
+                    yield from with_packages(name)
 
 
 def codes_in(code: CodeType) -> Iterator[CodeType]:

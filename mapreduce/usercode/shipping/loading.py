@@ -42,6 +42,11 @@ def module_name(run: str) -> str:
     return f"mapreduce_job_{run.replace('.', '_')}"
 
 
+def is_source_module(name: str) -> bool:
+    """True for the name of a module that a source file has become."""
+    return name.startswith(module_name(""))
+
+
 def load_source(source: bytes, filename: str, name: str) -> ModuleType:
     """Run a source file as the module `name`. Tracebacks show `filename` and the lines."""
     spec = importlib.util.spec_from_loader(name, loader=None, origin=filename)

@@ -5,7 +5,7 @@ pickles.
 """
 
 import contextlib
-import importlib.util
+import importlib
 import io
 import linecache
 import pickle
@@ -21,7 +21,7 @@ from mapreduce.errors import JobError
 from mapreduce.jobs import options
 from mapreduce.jobs.specs import Code, StepSpec
 from mapreduce.usercode.shipping import loading
-from mapreduce.usercode.shipping.imports import codes_in, imported_by
+from mapreduce.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.ownership import installed_folders, is_own_file, location_of
 from mapreduce.usercode.shipping.source_check import NAMED
@@ -140,24 +140,12 @@ def _imported_late(pickler: _Pickler, sent_as_files: Collection[str]) -> _Names:
     installed = installed_folders()
     for name in sorted(pickler.imports):
         top = name.partition(".")[0]
-        if top in sent_as_files or not is_own_file(_location_of_name(top), installed):
+        if top in sent_as_files or not is_own_file(location_of_name(top), installed):
             continue
         with contextlib.suppress(Exception):  # user code may handle this error when it is called
             module = importlib.import_module(name)
             names |= {(name, used) for used in vars(module).keys() & pickler.names}
     return names
-
-
-def _location_of_name(module: str) -> str | None:
-    """The file or folder of a module, which may not be imported yet."""
-    try:
-        spec = importlib.util.find_spec(module)
-    except ValueError:  # it is imported, but has no location
-        return None
-    if spec is None:
-        return None
-    folders = spec.submodule_search_locations or ()
-    return spec.origin if spec.has_location else next(iter(folders), None)
 
 
 def _own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[ModuleType]:
