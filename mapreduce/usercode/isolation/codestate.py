@@ -14,7 +14,7 @@ import sys
 import threading
 import weakref
 from collections import Counter, deque
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, cast
 
@@ -106,14 +106,13 @@ class CodeState:
                 self._put_copies()
         return not self.uncopied
 
-    def forget_modules(self, kept: Set[str] = frozenset()) -> Set[str]:
-        """Forget the user's modules that a task was the first to import, except those in `kept`:
-        the next task imports them again. Returns their names."""
-        if len(sys.modules) == len(self._modules):
-            return frozenset()
-        forgotten = forget_modules(self._modules | kept)
-        self._modules.update(sys.modules)
-        return forgotten
+    def forget_modules(self, kept: Callable[[], Set[str]] = set) -> None:
+        """Forget the user's modules that a task was the first to import: the next imports them.
+        `kept` returns those that have to stay."""
+        if len(sys.modules) != len(self._modules):
+            if any(map(is_own, sys.modules.keys() - self._modules)):
+                forget_modules(self._modules | kept())
+            self._modules.update(sys.modules)
 
     @functools.cached_property
     def largest(self) -> tuple[str, ...]:

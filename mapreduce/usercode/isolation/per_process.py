@@ -97,16 +97,19 @@ class _Result:
 
 _Results = dict[Hashable, _Result]
 """The results of one function, by their arguments."""
+Seeded = Callable[[str], contextlib.AbstractContextManager[object]]
+"""Gives a block its own random numbers, which follow from a name."""
 
 
 class Scope:
     """The results of one run in this process."""
 
-    def __init__(self, *, is_run: bool = True) -> None:
+    def __init__(self, seeded: Seeded = contextlib.nullcontext, *, is_run: bool = True) -> None:
         self.ending = contextlib.ExitStack()
         """What to close before the results are dropped."""
-        self.imported: set[str] = set()
-        """The modules that were first imported while a result was made. They stay with it."""
+        self._seeded = seeded
+        self._imported: set[str] = set()
+        """The modules that were first imported while a result was made."""
         self._is_run = is_run
         self._of_function: weakref.WeakKeyDictionary[Any, _Results] = weakref.WeakKeyDictionary()
         self._of_definition: dict[Hashable, _Results] = {}
@@ -120,6 +123,32 @@ class Scope:
                 results = self._of_definition.setdefault(definition, results)
             results = self._of_function.setdefault(function, results)
         return results
+
+    def made(self, function: Callable[..., Any], call: Callable[[], Any], arguments: object) -> Any:
+        """A new result. It is the same in every process, and leaves the random numbers of the task
+        that happens to make it as they are."""
+        name = f"{getattr(function, '__qualname__', '')} {arguments!r}"
+        with self._seeded(name), self._noting_imports():
+            value = call()
+        if not inspect.iscoroutinefunction(function):
+            return value
+        import asyncio  # most jobs never need it
+
+        return asyncio.ensure_future(self._finished(value))  # a coroutine can be awaited only once
+
+    async def _finished(self, coroutine: Awaitable[Any]) -> Any:
+        with self._noting_imports():
+            return await coroutine
+
+    @contextlib.contextmanager
+    def _noting_imports(self) -> Iterator[None]:
+        before = set(sys.modules)
+        yield
+        self._imported |= sys.modules.keys() - before
+
+    def modules(self) -> set[str]:
+        """The modules that belong to the results."""
+        return self._imported.union(*(one.modules for one in self if one.value is not _MISSING))
 
     @property
     def has_results(self) -> bool:
@@ -182,9 +211,9 @@ def result_ids() -> set[int]:
 
 
 @contextlib.contextmanager
-def new_scope() -> Iterator[Scope]:
+def new_scope(seeded: Seeded = contextlib.nullcontext) -> Iterator[Scope]:
     """Make all results anew inside the `with` block, and drop them at its end."""
-    scope = Scope()
+    scope = Scope(seeded)
     _scopes.append(scope)
     try:
         yield scope
@@ -209,9 +238,10 @@ def _result(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[st
         arguments = _bound(function, args, kwargs)
         result = results[spelling] = results.setdefault(arguments, _Result(arguments))
     if result.value is _MISSING:
-        with result.making, _keeping_imports(scope):
+        with result.making:
             if result.value is _MISSING:
-                result.value = _started(function(*args, **kwargs), function, scope)
+                call = functools.partial(function, *args, **kwargs)
+                result.value = scope.made(function, call, result.arguments)
     return result
 
 
@@ -226,26 +256,6 @@ def _bound(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str
     except (TypeError, ValueError):  # no signature, a wrong call, or a list as a default
         return args, tuple(kwargs.items())
     return arguments
-
-
-@contextlib.contextmanager
-def _keeping_imports(scope: Scope) -> Iterator[None]:
-    before = set(sys.modules)
-    yield
-    scope.imported |= sys.modules.keys() - before
-
-
-def _started(value: Any, function: Callable[..., Any], scope: Scope) -> Any:
-    """A coroutine can be awaited once, so it becomes a task. Other values stay as they are."""
-    if not inspect.iscoroutinefunction(function):
-        return value
-    import asyncio  # most jobs never need it
-
-    async def finished(coroutine: Awaitable[Any]) -> Any:
-        with _keeping_imports(scope):
-            return await coroutine
-
-    return asyncio.ensure_future(finished(value))
 
 
 async def _awaited(

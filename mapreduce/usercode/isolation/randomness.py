@@ -89,6 +89,28 @@ class Randomness:
             self._drawn[name] = _draw(module)
         _seed(module, f"{self._job} {self._drawn[name]} {self._task}")
 
+    @contextlib.contextmanager
+    def apart(self, name: str) -> Iterator[None]:
+        """Give a block its own numbers, whichever task runs it. They follow from `name`."""
+        task, drawn = self._task, self._drawn.copy()
+        states = {module: _state(module) for module in _imported()}
+        self._task = re.sub(r" at 0x[0-9a-f]+", "", name)
+        for module in states:
+            self._seed_for_task(module)
+        try:
+            yield
+        finally:
+            self._task = task
+            if not task:  # the code is being loaded, and may still set its seeds
+                self._drawn = drawn
+            for module in _imported():
+                if module in states:
+                    _set_state(module, states[module])
+                elif task:
+                    self._seed_for_task(module)
+                else:
+                    _seed(module, self._job)
+
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:

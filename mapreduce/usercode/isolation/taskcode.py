@@ -52,7 +52,7 @@ class TaskCode:
         self._before = ProcessState()
         self._resources.callback(self._before.restore)
         self._randomness = self._resources.enter_context(Randomness(spec))
-        self._scope = self._resources.enter_context(per_process.new_scope())
+        self._scope = self._resources.enter_context(per_process.new_scope(self._randomness.apart))
         with self._resources:
             self._load_code()
             if is_running:
@@ -97,7 +97,7 @@ class TaskCode:
     def _isolate(self) -> tuple[str, ...]:
         """Undo what the last task has changed. Returns the names of the objects because of which
         the code was loaded again."""
-        self._scope.forget(self._code.forget_modules(kept=self._scope.imported))
+        self._code.forget_modules(kept=self._scope.modules)
         if self._code.restore() or self._is_running:
             return ()
         uncopied = tuple(self._code.uncopied)
@@ -106,9 +106,12 @@ class TaskCode:
 
     def _load_code(self) -> None:
         self._randomness.loading()
+        before = sys.modules.copy()
         with working_in(current_folder()):
             program = self._load()
             self._folder = current_folder()  # the code may have changed it for its tasks
+        # An earlier run in this process may have had a source file of the same name.
+        self._replaced = {name for name in before if sys.modules.get(name) is not before[name]}
         began = time.perf_counter()
         self._code = CodeState(program, math.inf if self._is_running else KEPT_BYTES)
         self._saving_s = time.perf_counter() - began
@@ -121,7 +124,7 @@ class TaskCode:
             "create it in a function with @mapreduce.per_process, or in setup()"
         )
         del self._code  # its objects may be too large to have them twice in memory
-        self._scope.forget(forget_modules(self._modules | self._scope.imported))
+        self._scope.forget(forget_modules(self._modules) | self._replaced)
         gc.collect()
         self._before.restore()
         try:

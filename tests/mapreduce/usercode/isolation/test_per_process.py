@@ -132,6 +132,18 @@ def test_functions_with_the_same_code_have_their_own_results(tmp_path):
     assert values(result) == ["abcd"] * 4
 
 
+def test_random_numbers_do_not_depend_on_which_task_makes_a_result(tmp_path):
+    source = "import random\n@per_process\ndef drawn(name):\n    return random.random()\n"
+    use = "(key >= {} and (drawn('a'), drawn('b')), random.random())"
+    early, late = (tmp_path / name for name in ("early", "late"))
+    early.mkdir(), late.mkdir()
+    by_first = values(run_source(early, source + mapper(use.format(0))))
+    by_third = values(run_source(late, source + mapper(use.format(2))))
+    assert by_first[2:] == by_third[2:]
+    assert by_first[0][1] == by_third[0][1]
+    assert len({*by_first[0][0], *(own for _, own in by_first)}) == 6
+
+
 def test_threads_wait_for_the_one_that_makes_the_result():
     arrived = threading.Barrier(4)
 
