@@ -130,6 +130,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data",
     ),
     "mapreduce.jobs": (
+        "mapreduce.terminal",
         "mapreduce.errors",
         "mapreduce.snapshots",
         "mapreduce.api",
@@ -154,6 +155,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.processes",
     ),
     "mapreduce.tasks": (
+        "mapreduce.terminal",
         "mapreduce.errors",
         "mapreduce.snapshots",
         "mapreduce.api",
@@ -300,6 +302,7 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data.formats.table_frames",
         "mapreduce.data.shuffle.tables",
     ),
+    "vmprof": ("mapreduce.tasks.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),
     "starlette": ("dynamo.cli.ui",),
@@ -313,6 +316,7 @@ PURE = (
     "mapreduce.jobs.procedures",
     "mapreduce.jobs.requests",
     "mapreduce.jobs.run",
+    "mapreduce.jobs.stragglers",
     "mapreduce.jobs.subjob",
     "mapreduce.jobs.tracker",
     "dynamo.values",

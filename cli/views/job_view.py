@@ -9,7 +9,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from dynamo.cli.views import show
+from msgspec.structs import asdict
+
+from dynamo.cli.views import show, usage_view
 from dynamo.keyfiles import Role
 from mapreduce.runners.bars import label, stages
 from mapreduce.terminal import safe_name
@@ -70,6 +72,7 @@ def summary(record: Record) -> list[str]:
     lines += [_line(name, counts) for name, counts in past]
     no_waiting = {"waiting": 0} if ended(record) else {}
     lines += [_line(name, {**counts, **no_waiting}) for name, counts in stages(record).items()]
+    lines += _usage(record["told"], record["steps"])
     lines += _running(record["tasks"])
     lines += _slowest(record["slowest"])
     if record["backups"]:
@@ -81,6 +84,7 @@ def summary(record: Record) -> list[str]:
     lines += _shuffle(record["told"])
     lines += _counters(record["counters"]) + _skipped(record.get("skipped", ()))
     lines += _uneven(record["told"]) + _notes(record.get("notes", ()), record["steps"])
+    lines += usage_view.profile(record.get("profile", ()))
     written = f"{record['output_records']:,} records, {show.size(record['output_bytes'])}"
     if record["state"] == "succeeded":
         lines.append(f"  output   {safe_name(record['output'])}: {written}")
@@ -95,9 +99,11 @@ def local_summary(result: Record, output: str) -> list[str]:
     lines = [f"job {result['job']}: {result['state']} in {show.duration(result['seconds'])}"]
     past = ended_stages(result["steps"], len(result["steps"]))
     lines += [_line(name, counts) for name, counts in past]
+    lines += _usage(result["steps"], len(result["steps"]))
     lines += _shuffle(result["steps"])
     lines += _counters(result["counters"]) + _skipped(result.get("skipped", ()))
     lines += _uneven(result["steps"]) + _notes(result.get("notes", ()), len(result["steps"]))
+    lines += usage_view.profile(result.get("profile", ()))
     return [*lines, f"  output   {output}"]
 
 
@@ -109,6 +115,19 @@ def ended_stages(ended_steps: Sequence[Record], steps: int) -> Iterator[tuple[st
             if counts["tasks"]:
                 name = label(stage, {"step": number, "steps": steps})
                 yield name, {**counts, "done": counts["tasks"], "total": counts["tasks"]}
+
+
+def _usage(told: Sequence[Record], steps: int) -> list[str]:
+    return [
+        f"  {'' if index else 'used':<8} {name}: {usage_view.text(usage)}"
+        for index, (name, usage) in enumerate(usages(told, steps).items())
+    ]
+
+
+def usages(told: Sequence[Record], steps: int) -> dict[str, Record]:
+    """Stage -> what its finished tasks have used, where that is known."""
+    used = {name: counts.get("usage") for name, counts in ended_stages(told, steps)}
+    return {name: usage for name, usage in used.items() if usage and usage["peak_memory_bytes"]}
 
 
 def _running(tasks: Sequence[Record]) -> list[str]:
@@ -263,6 +282,7 @@ def _slowest(tasks: Sequence[Record]) -> list[str]:
     return [
         f"  {'' if index else 'slowest':<8} {task['attempt']} on {task['worker']}: "
         + show.duration(task["seconds"])
+        + (f"; {usage_view.text(task['usage'])}" if task.get("usage") else "")
         for index, task in enumerate(tasks)
     ]
 
@@ -319,8 +339,10 @@ def history(
             attempt.locality,
             show.duration(max(0.0, attempt.started_at - start)),
             show.duration(None if attempt.ended_at is None else attempt.seconds),
+            *usage_view.cells(asdict(attempt.usage) if attempt.usage else None),
         )
         for task in tasks
         for attempt in task.attempts
     ]
-    yield show.Table(("attempt", "state", "worker", "locality", "after", "time"), rows)
+    columns = "attempt", "state", "worker", "locality", "after", "time", *usage_view.COLUMNS
+    yield show.Table(columns, rows)

@@ -61,7 +61,12 @@ def _winners(record: JobRecord, tasks: Iterable[PastTask]) -> Iterator[TaskRecor
         for attempt in task.attempts:
             if attempt.state == "succeeded":
                 name = f"{step}{task.task}.{attempt.number}"
-                yield TaskRecord(attempt=name, worker=attempt.worker, seconds=attempt.seconds)
+                yield TaskRecord(
+                    attempt=name,
+                    worker=attempt.worker,
+                    seconds=attempt.seconds,
+                    usage=attempt.usage,
+                )
 
 
 # Writing -----------------------------------------------------------------------------------------

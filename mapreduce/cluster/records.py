@@ -23,9 +23,11 @@ from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import checks, store_keys
 from mapreduce.jobs.notes import Note
+from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
+from mapreduce.scheduling.usage import Usage
 from mapreduce.usercode.shipping import sidefiles, source_check
 
 log = logging.getLogger("mapreduce.master")
@@ -51,6 +53,8 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
     progress: float | None = None
     step: str = ""
     """As in `PastTask`, if it runs in one of the job's `parallel` steps."""
+    usage: Usage | None = None
+    """None while it runs."""
 
 
 class StepRecord(msgspec.Struct, frozen=True):
@@ -106,6 +110,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """Skipped records (`skip_bad_records`): step, input, position and error."""
     notes: tuple[Note, ...] = ()
     """Advice and warnings of the latest run."""
+    profile: tuple[HotLine, ...] = ()
+    """With the option `profile`: the hottest lines of the finished tasks."""
     output_bytes: int = 0
     output_records: int = 0
     output_parts: tuple[str, ...] = ()

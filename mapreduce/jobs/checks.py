@@ -3,7 +3,7 @@
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
 from mapreduce.errors import JobError
-from mapreduce.jobs import options, store_keys, variables
+from mapreduce.jobs import options, profiles, store_keys, variables
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 
@@ -27,6 +27,8 @@ def check(spec: JobSpec) -> None:
     for mapper in (*(each.mapper for each in spec.inputs), *(read.mapper for read in reads)):
         if mapper < 0:
             raise JobError(f"mappers of inputs are numbered from 1, not {mapper}")
+    if spec.profile:
+        profiles.check(spec.code.kind)
     Plan(spec).check()
     _check_outputs(spec)
 

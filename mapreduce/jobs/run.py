@@ -15,9 +15,10 @@ from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
 from mapreduce.errors import OutputChanged
-from mapreduce.jobs import notes, summary
+from mapreduce.jobs import notes, profiles, summary
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.plan import Plan
+from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
 from mapreduce.jobs.subjob import Subjob, TaskTables
 from mapreduce.scheduling.events import AttemptId, JobStarted, JobState
@@ -252,6 +253,10 @@ class Run:
         of_steps = (note for subjob in self.subjobs.values() for note in subjob.notes())
         return notes.distinct(sorted((*self.driver_notes, *of_steps), key=lambda note: note.step))
 
+    def profile(self) -> tuple[HotLine, ...]:
+        """The hottest lines of all steps so far."""
+        return profiles.merged(line for one in self.subjobs.values() for line in one.profile())
+
     def step_summaries(self) -> list[dict[str, Any]]:
         """Summaries (`mapreduce.jobs.summary.step`) of all steps up to the last that has started.
         One of them that has not started has no tasks."""
@@ -273,6 +278,7 @@ class Run:
             self.counters(),
             skipped=self.skipped(),
             notes=list(map(asdict, self.notes())),
+            profile=list(map(asdict, self.profile())),
         )
 
     # The output ----------------------------------------------------------------------------------

@@ -13,8 +13,10 @@ from mapreduce.data.pieces import Piece, with_updates
 from mapreduce.data.slices import Slice
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
+from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.usage import Usage
 
 INTERMEDIATE_FORMAT = "pickle"
 """The file format of the data between two steps."""
@@ -211,6 +213,14 @@ class IsolationCost(msgspec.Struct, frozen=True):
     was_reloaded: bool = False
 
 
+class LargestKey(msgspec.Struct, frozen=True, array_like=True):
+    """The key with the most values in a reduce task."""
+
+    key: str
+    """The `repr` of the key, shortened."""
+    values: int
+
+
 class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """What a successful attempt has stored.
 
@@ -223,6 +233,11 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     parts: tuple[Part, ...] = ()
     counters: dict[str, int] = {}
     seconds: float = 0.0
+    waited_seconds: float = 0.0
+    """The part of `seconds` in which an early reduce has waited for maps."""
+    usage: Usage = Usage()
+    largest_key: LargestKey | None = None
+    profile: tuple[HotLine, ...] = ()
     records: int = 0
     """How many records, or groups in a reduce task, it has read, skipped ones included."""
     skipped: tuple[Skipped, ...] = ()
@@ -232,6 +247,10 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """Set by the task that computes the split points of a total order; heaviest first."""
     shuffle_core: str = ""
     """What the task's process has for the shuffle: "compiled" or "python"."""
+
+    @property
+    def busy_seconds(self) -> float:
+        return self.seconds - self.waited_seconds
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
@@ -243,6 +262,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """For people: the traceback of user code, or how the process ended."""
     lost: tuple[TaskId, ...] = ()
     """Map tasks whose output this reduce attempt could not read."""
+    usage: Usage | None = None
+    """None if its process has died, or the attempt has not begun."""
     output: str = ""
     """The last 64 KiB that user code printed."""
     spent: bool = False

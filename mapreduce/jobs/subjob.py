@@ -14,9 +14,10 @@ from msgspec.structs import replace
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.pieces import Piece
-from mapreduce.jobs import isolation_cost, notes, store_keys, summary
+from mapreduce.jobs import isolation_cost, notes, profiles, store_keys, stragglers, summary
 from mapreduce.jobs.map_updates import MapOutputUpdates
 from mapreduce.jobs.notes import Note
+from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, TaskResult, TaskSpec
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.status import JobStatus, TaskStatus
@@ -52,6 +53,7 @@ class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
     counters: dict[str, int] = {}
     skipped: tuple[dict[str, Any], ...] = ()
     notes: tuple[Note, ...] = ()
+    profile: tuple[HotLine, ...] = ()
     named_parts: tuple[Part, ...] = ()
     """The parts of named outputs, which are published with the job's output."""
     sizes: dict[str, int] = {}
@@ -198,7 +200,17 @@ class Subjob:
         results = self.results()
         said = [note for result in results for note in result.notes]
         said += isolation_cost.notes(results)
+        if not self.sampling and len(results) == len(self.layout.splits) + self.reducers:
+            said += stragglers.notes(self.layout.splits, results, _seconds(self.status()))
         return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))
+
+    def profile(self) -> tuple[HotLine, ...]:
+        """The hottest lines of the winning attempts so far, if the job is profiled."""
+        if self.result:
+            return self.result.profile
+        if not (self._spec.profile and self.is_scheduled):
+            return ()
+        return profiles.merged(line for result in self.results() for line in result.profile)
 
     def as_result(self) -> SubjobResult:
         """The result of the subjob, which has succeeded."""
@@ -208,6 +220,7 @@ class Subjob:
             counters=dict(self.counters()),
             skipped=tuple(self.skipped()),
             notes=self.notes(),
+            profile=self.profile(),
             named_parts=tuple(part for part in parts if not is_main(part.name)),
             sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
         )
@@ -217,3 +230,9 @@ class Subjob:
         self._final_status = self.status()
         self.result, self.layout, self._pieces = result, Layout(), None
         self.updates, self._counters = MapOutputUpdates(), summary.TotalCounters()
+
+
+def _seconds(status: JobStatus) -> float:
+    """From the start of a subjob to the end of its last task."""
+    ends = (stage.ended_at or status.started_at for stage in (status.map, status.reduce))
+    return max(ends) - status.started_at

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from mapreduce.jobs.specs import TaskResult
+from mapreduce.scheduling import usage
 from mapreduce.scheduling.events import Locality
 from mapreduce.scheduling.status import JobStatus, StageStatus
 
@@ -70,10 +71,11 @@ def summarise(
     counters: Mapping[str, int],
     skipped: Sequence[Mapping[str, Any]] = (),
     notes: Sequence[Mapping[str, Any]] = (),
+    profile: Sequence[Mapping[str, Any]] = (),
 ) -> dict[str, Any]:
     """The summary of a job that succeeded after `seconds`. `steps` are results of `step`, `skipped`
     of `skipped_records`. The keys from "skipped" on are missing if their lists are empty."""
-    lists = {"skipped": skipped, "notes": notes}
+    lists = {"skipped": skipped, "notes": notes, "profile": profile}
     optional = {key: list(items) for key, items in lists.items() if items}
     return {
         "job": job,
@@ -84,27 +86,32 @@ def summarise(
     } | optional
 
 
-def step(status: JobStatus | None, results: Iterable[TaskResult] = ()) -> dict[str, Any]:
+def step(status: JobStatus | None, results: Sequence[TaskResult] = ()) -> dict[str, Any]:
     """The summary of a step; without a `status`, of one that has not started. "shuffle" counts its
     finished map and reduce tasks by what their processes had: "compiled" or "python"."""
     maps, reduces = (status.map, status.reduce) if status else (StageStatus(), StageStatus())
     cores = Counter(result.shuffle_core for result in results if result.shuffle_core)
     shuffle = {"shuffle": dict(cores)} if cores and reduces.total else {}
-    return {"map": stage(maps), "reduce": stage(reduces) | shuffle}
+    return {
+        "map": stage(maps, results[: maps.done]),
+        "reduce": stage(reduces, results[maps.done :]) | shuffle,
+    }
 
 
-def sample(status: JobStatus, results: Iterable[TaskResult]) -> dict[str, Any]:
+def sample(status: JobStatus, results: Sequence[TaskResult]) -> dict[str, Any]:
     """The summary of the sampling for a total order, with the heavy keys that it found, if any."""
     heavy = [msgspec.to_builtins(key) for result in results for key in result.heavy_keys]
-    return stage(status.map) | ({"heavy_keys": heavy} if heavy else {})
+    return stage(status.map, results) | ({"heavy_keys": heavy} if heavy else {})
 
 
-def stage(stage: StageStatus) -> dict[str, Any]:
-    """The summary of the map, the reduce or the sampling tasks of a step."""
+def stage(stage: StageStatus, results: Sequence[TaskResult]) -> dict[str, Any]:
+    """The summary of the map, the reduce or the sampling tasks of a step. "usage" is that of the
+    winning attempts, which have these `results`."""
     return {
         "tasks": stage.total,
         "seconds": round(stage.seconds or 0.0, 3),
         "failed_attempts": stage.failed_attempts,
         "lost_attempts": stage.lost_attempts,
         "localities": stage.localities,
+        "usage": msgspec.structs.asdict(usage.total(result.usage for result in results)),
     }

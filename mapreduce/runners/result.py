@@ -12,6 +12,7 @@ from typing import Any, overload
 from mapreduce.api import Pair
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
+from mapreduce.jobs.profiles import HotLine
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.terminal import safe_name
@@ -67,6 +68,11 @@ class RunResult:
     def notes(self) -> list[Note]:
         """Advice and warnings, such as what has held the job up. Print them to read them."""
         return [Note(**note) for note in self.summary.get("notes", ())]
+
+    @property
+    def profile(self) -> list[HotLine]:
+        """With `profile=True`, the lines of the job's code that took the most time."""
+        return [HotLine(**line) for line in self.summary.get("profile", ())]
 
     def to_pandas(self) -> Any:
         """The pairs as a pandas.DataFrame with the columns "key" and "value"."""

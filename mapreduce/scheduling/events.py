@@ -9,6 +9,8 @@ from typing import Any, Literal
 
 import msgspec
 
+from mapreduce.scheduling.usage import Usage
+
 
 class TaskId(msgspec.Struct, frozen=True, array_like=True, order=True):
     """The `index`-th map or reduce task of the run `job`."""
@@ -167,6 +169,7 @@ class AttemptSucceeded(Event, frozen=True):
     attempt: AttemptId
     worker: str
     result: Any = None
+    usage: Usage | None = None
 
 
 class AttemptFailed(Event, frozen=True):
@@ -178,6 +181,7 @@ class AttemptFailed(Event, frozen=True):
     worker: str
     error: str
     lost: tuple[TaskId, ...] = ()
+    usage: Usage | None = None
 
 
 class AttemptReturned(Event, frozen=True):

@@ -238,6 +238,8 @@ class Scheduler(SchedulerTables):
         attempt = attempt or self._adopt(event.attempt, event.worker)
         if event.attempt.task.job in self._forgotten:
             return
+        if attempt:
+            attempt.usage = event.usage
         if job is None or task is None or attempt is None:
             self._discard(event, task)
         elif task.winner is attempt or attempt.state is AttemptState.OUTPUT_LOST:
@@ -273,6 +275,7 @@ class Scheduler(SchedulerTables):
         attempt = attempt or self._adopt(event.attempt, event.worker)
         if not job or not task or not attempt or attempt.state is not AttemptState.RUNNING:
             return
+        attempt.usage = event.usage
         lost = [m for m in map(job.task, event.lost) if m and m.id.kind == "map"]
         if not lost:
             self._fail(job, task, attempt, event.error)

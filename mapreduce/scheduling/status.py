@@ -9,6 +9,7 @@ from mapreduce.scheduling.events import AttemptId, JobState, Locality, TaskId
 from mapreduce.scheduling.policy import Policy
 from mapreduce.scheduling.stages import Job, Stage
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
+from mapreduce.scheduling.usage import Usage
 from mapreduce.scheduling.workers import Workers
 
 RATE_WINDOW_S = 10.0
@@ -88,6 +89,8 @@ class AttemptStatus(msgspec.Struct, frozen=True, kw_only=True):
     started_at: float
     ended_at: float | None
     backup: bool = False
+    usage: Usage | None = None
+    """None unless its process has reported its end."""
 
     @property
     def seconds(self) -> float:
@@ -337,6 +340,7 @@ def _attempt(attempt: Attempt) -> AttemptStatus:
         started_at=attempt.given_at,
         ended_at=attempt.ended_at,
         backup=attempt.backup,
+        usage=attempt.usage,
     )
 
 

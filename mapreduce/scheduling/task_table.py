@@ -9,6 +9,7 @@ from enum import Enum
 from typing import Any
 
 from mapreduce.scheduling.events import AttemptId, Locality, TaskId
+from mapreduce.scheduling.usage import Usage
 
 
 class AttemptState(Enum):
@@ -47,6 +48,8 @@ class Attempt:
     """From 0 to 1, as last reported."""
     progress_at: float = 0.0
     """When `progress` was reported."""
+    usage: Usage | None = None
+    """Known once its worker has reported its end."""
 
 
 @dataclass(slots=True)

@@ -10,6 +10,7 @@ from mapreduce.api import Context, Step
 from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.pieces import Piece
+from mapreduce.data.shuffle import ReduceProgress
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.record_selection import Selection
@@ -49,6 +50,7 @@ class AttemptContext(NamedTuple):
     selection: Selection
     fetched: list[Piece]
     """The pieces of a reduce task, once it has all."""
+    progress: ReduceProgress
 
     @property
     def step(self) -> Step:

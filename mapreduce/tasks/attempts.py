@@ -23,9 +23,11 @@ from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
 from mapreduce.jobs.progress import ProgressReporter
 from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
-from mapreduce.tasks import input_types, mapping, shuffle_io, table_types, totalorder
+from mapreduce.scheduling.usage import Usage
+from mapreduce.tasks import input_types, mapping, metering, shuffle_io, table_types, totalorder
 from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
+from mapreduce.tasks.metering import Meter
 from mapreduce.tasks.record_selection import Selection
 from mapreduce.usercode import calling
 from mapreduce.usercode.executables.streaming import ExecutableTask
@@ -38,20 +40,29 @@ def run(
     task_spec: TaskSpec,
     program: Program,
     environment: AttemptEnvironment,
+    meter: Meter,
     reporter: ProgressReporter | None = None,
 ) -> TaskResult:
-    """Run one attempt at a map or reduce task. `reporter` reports its progress.
+    """Run one attempt at a map or reduce task. `meter` measures it, also if it fails, and
+    `reporter` reports its progress.
 
     Errors of user code are raised unchanged. Raises `PieceLost` for pieces that can't be read, and
     `BadRecord` for input in a wrong format.
     """
     started = time.perf_counter()
+    if wait := environment.next_update:
+        environment = environment._replace(next_update=functools.partial(meter.waiting, wait))
     with _output(subjob, task_spec, environment) as output:
         task = opened(subjob, task_spec, program, environment, output)
         reporting = (
             reporter.over(task_spec.attempt, task.context) if reporter else contextlib.nullcontext()
         )
-        with reporting, explained(task), counting_second_passes(task.counters):
+        with (
+            reporting,
+            meter.measuring(task),
+            explained(task),
+            counting_second_passes(task.counters),
+        ):
             result = _run_task(task)
             parts = output.close()
     if task_spec.probe is not None:
@@ -66,6 +77,11 @@ def run(
         parts=parts,
         counters=dict(counters),
         seconds=time.perf_counter() - started,
+        waited_seconds=meter.waited_s,
+        usage=meter.usage or Usage(),
+        largest_key=metering.largest_key(task.progress),
+        profile=meter.profile,
+        notes=(*result.notes, *meter.notes),
         records=task.selection.records,
         skipped=tuple(task.selection.skipped),
         shuffle_core=shuffle.CORE,
@@ -93,8 +109,9 @@ def opened(
         write_named=output.emit,
     )
     selection = Selection(task_spec)
+    progress = shuffle.ReduceProgress()
     return AttemptContext(
-        subjob, task_spec, program, environment, context, Counter(), output, selection, []
+        subjob, task_spec, program, environment, context, Counter(), output, selection, [], progress
     )
 
 

@@ -42,6 +42,7 @@ from mapreduce.scheduling.events import TaskId
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.loaded_code import CodeLoader
+from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import LoadedOnce
 from mapreduce.usercode.isolation.working_folder import current_folder
@@ -137,7 +138,9 @@ class Child:
                         self._subjob = within(self._config.allowance, message)
                     case TaskSpec():
                         assert self._subjob is not None
-                        outcome = self._attempt(self._subjob, message)
+                        meter = Meter(owns_process=True)
+                        outcome = self._attempt(self._subjob, message, meter)
+                        outcome = msgspec.structs.replace(outcome, usage=meter.usage)
                         if not self._clean_up():
                             outcome = msgspec.structs.replace(outcome, spent=True)
                         _flush()
@@ -159,11 +162,11 @@ class Child:
         with self._sending:
             self._connection.send_bytes(msgspec.msgpack.encode(message))
 
-    def _attempt(self, subjob: SubjobSpec, task_spec: TaskSpec) -> Outcome:
+    def _attempt(self, subjob: SubjobSpec, task_spec: TaskSpec, meter: Meter) -> Outcome:
         """Run one attempt. Every error, also of user code, becomes part of the outcome."""
         try:
             with task_limits.memory(subjob.spec.memory_limit_bytes):
-                result = self._result(subjob, task_spec)
+                result = self._result(subjob, task_spec, meter)
         except PieceLost as error:
             lost = TaskId(task_spec.attempt.task.job, "map", error.map_index)
             return Outcome(attempt=task_spec.attempt, error=str(error), lost=(lost,))
@@ -187,7 +190,7 @@ class Child:
                 return False
         return not has_thread
 
-    def _result(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
+    def _result(self, subjob: SubjobSpec, task_spec: TaskSpec, meter: Meter) -> TaskResult:
         if self._store is None:
             self._store = pickle.loads(self._config.open_store)()
             # Before any user code runs, and after the threads of this package have started.
@@ -205,7 +208,7 @@ class Child:
             folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
-            result = attempts.run(subjob, task_spec, program, environment, self._reporter)
+            result = attempts.run(subjob, task_spec, program, environment, meter, self._reporter)
         return loaded.code.with_cost(result)
 
     def _described(self, error: BaseException) -> str:

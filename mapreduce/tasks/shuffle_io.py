@@ -107,8 +107,8 @@ def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
         reduce_input_records=sum(piece.records for piece in fetched.pieces),
         reduce_input_bytes=sum(piece.size_bytes for piece in fetched.pieces),
     )
-    progress = shuffle.ReduceProgress(task.counters["reduce_input_records"])
-    task.context.measured = progress.fraction
+    task.progress.records = task.counters["reduce_input_records"]
+    task.context.measured = task.progress.fraction
     groups = gather(
         fetched.pieces,
         fetched.fetch,
@@ -116,7 +116,7 @@ def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
         memory_bytes=task.subjob.spec.memory_bytes,
         scratch=task.environment.scratch,
         counters=task.counters,
-        progress=progress,
+        progress=task.progress,
     )
     return task.selection.of_groups(groups)
 

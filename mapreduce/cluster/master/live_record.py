@@ -31,6 +31,7 @@ def summed(run: Run) -> dict[str, Any]:
         "counters": run.counters(),
         "skipped": tuple(run.skipped()),
         "notes": run.notes(),
+        "profile": run.profile(),
         "output_bytes": sum(part.size_bytes for part in parts),
         "output_records": sum(part.records for part in parts),
         "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),

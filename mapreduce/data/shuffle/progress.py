@@ -19,7 +19,8 @@ class ReduceProgress:
     has got. Another thread may call `fraction` at any time."""
 
     def __init__(self, records: int = 0) -> None:
-        self._records = max(1, records)
+        self.records = records
+        """How many the task has in all."""
         self._read = 0.0
         self.reduced = 0
         self.values: Iterator[Any] = iter(())
@@ -34,7 +35,7 @@ class ReduceProgress:
     def fraction(self) -> float:
         """The progress from 0 to 1."""
         reduced = self.reduced - operator.length_hint(self.values)
-        return min(1.0, (READING * self._read + (1 - READING) * reduced) / self._records)
+        return min(1.0, (READING * self._read + (1 - READING) * reduced) / max(1, self.records))
 
     def reading(self, blocks: Iterable[Fetched]) -> Iterator[Fetched]:
         """Count the blocks that are read."""

@@ -201,5 +201,5 @@ def _as_status(record: Record) -> JobStatus:
 
 def _summary(record: Record) -> dict[str, Any]:
     seconds = (record["ended_at"] or time.time()) - record["started_at"]
-    lists = {key: record[key] for key in ("skipped", "notes")}
+    lists = {key: record[key] for key in ("skipped", "notes", "profile")}
     return summarise(record["name"], seconds, record["told"], record["counters"], **lists)

@@ -16,6 +16,7 @@ from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
+from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.isolation import pools, randomness
 from mapreduce.usercode.isolation.taskcode import TaskCode
 from mapreduce.usercode.isolation.working_folder import current_folder
@@ -67,7 +68,8 @@ def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) 
 
     def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
         with code.task(subjob, task_spec) as program:
-            result = code.with_cost(attempts.run(subjob, task_spec, program, environment))
+            meter = Meter(owns_process=False)
+            result = code.with_cost(attempts.run(subjob, task_spec, program, environment, meter))
         pending.append(events.AttemptSucceeded(task_spec.attempt, WORKER, result))
 
     driver.start = start

@@ -28,6 +28,7 @@ from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.child import collect_seldom, describe
 from mapreduce.tasks.loaded_code import CodeLoader
+from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.isolation.working_folder import current_folder, working_in
 
 if TYPE_CHECKING:
@@ -179,7 +180,8 @@ class _Attempt:
             folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
-            return loaded.code.with_cost(attempts.run(subjob, task_spec, program, environment))
+            result = attempts.run(subjob, task_spec, program, environment, Meter(owns_process=True))
+        return loaded.code.with_cost(result)
 
     def _new_split_points(self) -> dict[str, bytes]:
         """The split points that this task has computed, if it is the one that does."""

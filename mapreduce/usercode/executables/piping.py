@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from mapreduce.errors import ProgramFailed
-from mapreduce.processes import killing
+from mapreduce.processes import killing, peak_memory
 
 PIPE_BYTES = 512 << 10
 """The size of the pipes for input and output, if the system allows it (pipe(7): 64 MiB for all
@@ -131,10 +131,8 @@ class _Pipes:
     def ended(self) -> Ended:
         """Wait until the program exits. Reads its standard error to the end."""
         open_fds = self._selector.get_map()
-        while self._process.poll() is None:
-            if self._err not in open_fds:
-                self._process.wait()
-            elif self._selector.select(_POLL_S):
+        while not peak_memory.reap(self._process, wait=self._err not in open_fds):
+            if self._selector.select(_POLL_S):
                 self._read_error()
         while self._err in open_fds and self._selector.select(0):
             self._read_error()

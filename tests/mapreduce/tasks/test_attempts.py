@@ -17,6 +17,7 @@ from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import TaskResult, TaskSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import attempt_context, attempts
+from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.shipping import loading
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 from tests.mapreduce.task_specs import map_order
@@ -65,7 +66,7 @@ class Bench:
         bench = attempt_context.AttemptEnvironment(
             self.store, self.store, "store", scratch, side_files
         )
-        return attempts.run(self.phase, order, self.program, bench)
+        return attempts.run(self.phase, order, self.program, bench, Meter(owns_process=False))
 
     def reduce_order(self, result: TaskResult, number: int = 1) -> TaskSpec:
         attempt = AttemptId(TaskId("job.1", "reduce", 0), number)

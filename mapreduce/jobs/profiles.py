@@ -1,0 +1,68 @@
+"""The profile of a job: the lines of its code with the most time, summed over its tasks.
+
+`mapreduce.tasks.profiling` samples the tasks.
+"""
+
+import importlib.util
+from collections.abc import Iterable
+
+import msgspec
+from msgspec.structs import replace
+
+from mapreduce.errors import JobError
+
+LINES_KEPT = 30
+"""For each task, step and job."""
+NOT_INSTALLED = 'profiling needs vmprof: pip install "dynamo-mapreduce[profile]"'
+
+
+class HotLine(msgspec.Struct, frozen=True, kw_only=True):
+    """A line of the user's code, and the time in it and in the libraries that it calls. The entry
+    without a `file` has all other time: reading, shuffling, writing and waiting."""
+
+    file: str = ""
+    line: int = 0
+    function: str = ""
+    source: str = ""
+    """The text of the line, if it is known."""
+    seconds: float = 0.0
+
+    @property
+    def place(self) -> str:
+        """Such as "wc.py:12 in map"."""
+        if not self.file:
+            return "outside the job's code: reading, shuffle, writing"
+        return f"{self.file.rpartition('/')[2]}:{self.line} in {self.function}"
+
+    def __str__(self) -> str:
+        return f"{self.seconds:.2f} s  {self.place}  {self.source}".rstrip()
+
+
+def merged(lines: Iterable[HotLine]) -> tuple[HotLine, ...]:
+    """The `LINES_KEPT` lines with the most time in all, the hottest first.
+
+    >>> lines = [HotLine(file="wc.py", line=n, seconds=s) for n, s in ((7, 1), (9, 3), (7, 4))]
+    >>> [(one.line, one.seconds) for one in merged(lines)]
+    [(7, 5), (9, 3)]
+    """
+    seconds: dict[HotLine, float] = {}
+    for line in lines:
+        place = replace(line, seconds=0.0)
+        seconds[place] = seconds.get(place, 0) + line.seconds
+    hottest = sorted(seconds, key=seconds.__getitem__, reverse=True)[:LINES_KEPT]
+    return tuple(replace(place, seconds=round(seconds[place], 4)) for place in hottest)
+
+
+def is_installed() -> bool:
+    return importlib.util.find_spec("vmprof") is not None
+
+
+def check(code_kind: str) -> None:
+    """Raise `JobError` if a job with this kind of code can't be profiled."""
+    if code_kind == "executables":
+        raise JobError(
+            "profiling shows lines of Python, and this job runs programs: leave out --profile; "
+            "the summary has their processor time and memory"
+        )
+    if not is_installed():
+        raise JobError(NOT_INSTALLED)

@@ -1,0 +1,87 @@
+"""The peak resident memory of this process and of its children, over a part of its life.
+
+The kernel keeps one high-water mark for the whole life of a process, and one for all its children
+that have ended. A process that runs many tasks needs the peak of each.
+"""
+
+import contextlib
+import os
+import resource
+import subprocess
+import sys
+from pathlib import Path
+
+_STATUS = Path("/proc/self/status")
+_CLEAR_REFS = Path("/proc/self/clear_refs")
+_MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
+"""The unit of `ru_maxrss`."""
+
+_children_bytes = 0
+"""The highest peak of the children that `reap` has seen since the last `PeakMemory` began."""
+
+
+class PeakMemory:
+    """Measures from its creation on.
+
+    With `resets`, the mark of the process is set back, which only Linux can do (clear_refs in
+    proc(5)). Otherwise a peak below an earlier one is missed, and the present size counts instead.
+    """
+
+    def __init__(self, *, resets: bool) -> None:
+        global _children_bytes
+        _children_bytes = 0
+        self._earlier_bytes = 0 if resets and _reset() else _own_peak_bytes()
+        self._earlier_children_bytes = _maxrss_bytes(resource.RUSAGE_CHILDREN)
+
+    def read_bytes(self) -> int:
+        """The peak of the largest process so far."""
+        own, children = _own_peak_bytes(), _maxrss_bytes(resource.RUSAGE_CHILDREN)
+        return max(
+            own if own > self._earlier_bytes else _present_bytes(),
+            children if children > self._earlier_children_bytes else 0,
+            _children_bytes,
+        )
+
+
+def reap(process: "subprocess.Popen[bytes]", *, wait: bool) -> bool:
+    """Like `process.wait` or `process.poll`, but its peak counts even if an earlier child had a
+    higher one. Returns True if it has ended."""
+    global _children_bytes
+    try:
+        pid, status, usage = os.wait4(process.pid, 0 if wait else os.WNOHANG)
+    except ChildProcessError:  # user code may ignore SIGCHLD
+        return (process.wait() if wait else process.poll()) is not None
+    if pid:
+        process.returncode = os.waitstatus_to_exitcode(status)
+        _children_bytes = max(_children_bytes, usage.ru_maxrss * _MAXRSS_BYTES)
+    return bool(pid)
+
+
+def _reset() -> bool:
+    with contextlib.suppress(OSError), _CLEAR_REFS.open("wb", buffering=0) as file:
+        return bool(file.write(b"5"))
+    return False
+
+
+def _own_peak_bytes() -> int:
+    # On Linux `ru_maxrss` is at least the size of the parent that has started this process.
+    return _status_bytes(b"VmHWM:") or _maxrss_bytes(resource.RUSAGE_SELF)
+
+
+def _present_bytes() -> int:
+    if size_bytes := _status_bytes(b"VmRSS:"):
+        return size_bytes
+    import psutil  # late, so that tasks on Linux start sooner
+
+    return int(psutil.Process().memory_info().rss)
+
+
+def _status_bytes(field: bytes) -> int:
+    """A size in /proc/self/status, or 0 if there is none."""
+    with contextlib.suppress(OSError, ValueError), _STATUS.open("rb", buffering=0) as file:
+        return int(file.read(4096).partition(field)[2].partition(b"kB")[0]) << 10
+    return 0
+
+
+def _maxrss_bytes(who: int) -> int:
+    return resource.getrusage(who).ru_maxrss * _MAXRSS_BYTES

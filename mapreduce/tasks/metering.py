@@ -1,0 +1,89 @@
+"""Measures an attempt: what it uses, how long it waits, its largest key, its profile."""
+
+import contextlib
+import reprlib
+import resource
+import socket
+import time
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+from mapreduce.data.shuffle import ReduceProgress
+from mapreduce.jobs import profiles
+from mapreduce.jobs.notes import Note
+from mapreduce.jobs.profiles import HotLine
+from mapreduce.jobs.specs import LargestKey
+from mapreduce.processes.peak_memory import PeakMemory
+from mapreduce.scheduling.usage import Usage
+from mapreduce.tasks.attempt_context import AttemptContext
+from mapreduce.terminal import safe_name
+
+T = TypeVar("T")
+
+_short = reprlib.Repr()
+_short.maxstring = _short.maxother = 60
+
+
+class Meter:
+    """The measurements of one attempt. `owns_process` is False if the process is the user's, whose
+    own peak of memory must stay as it is."""
+
+    def __init__(self, *, owns_process: bool) -> None:
+        self.usage: Usage | None = None
+        """None if the attempt has not begun."""
+        self.waited_s = 0.0
+        """How long an early reduce has waited for maps."""
+        self.profile: tuple[HotLine, ...] = ()
+        self.notes: list[Note] = []
+        self._owns_process = owns_process
+
+    @contextlib.contextmanager
+    def measuring(self, task: AttemptContext) -> Iterator[None]:
+        """Measure the attempt in the `with` block."""
+        counters = task.counters
+        memory, cpu_before_s = PeakMemory(resets=self._owns_process), _cpu_s()
+        try:
+            with self._profiling(task) if task.subjob.spec.profile else contextlib.nullcontext():
+                yield
+        finally:
+            self.usage = Usage(
+                cpu_seconds=round(_cpu_s() - cpu_before_s, 4),
+                peak_memory_bytes=memory.read_bytes(),
+                records=counters["map_input_records"] + counters["reduce_input_records"],
+            )
+
+    def waiting(self, wait: Callable[[], T]) -> T:
+        """Call `wait`, and add its time to `waited_s`."""
+        began = time.perf_counter()
+        result = wait()
+        self.waited_s += time.perf_counter() - began
+        return result
+
+    @contextlib.contextmanager
+    def _profiling(self, task: AttemptContext) -> Iterator[None]:
+        if not profiles.is_installed():
+            text = (
+                f"the profile lacks the tasks on {socket.gethostname()}; {profiles.NOT_INSTALLED}"
+            )
+            self.notes.append(Note(topic="warning", text=text))
+            yield
+            return
+        from mapreduce.tasks.profiling import Profiler
+
+        profiler = Profiler(task.environment.scratch)
+        with profiler.sampling():
+            yield
+        self.profile = profiler.lines()
+
+
+def largest_key(progress: ReduceProgress) -> LargestKey | None:
+    """The key with the most values in a reduce task, if one had several."""
+    if progress.largest_size < 2:
+        return None
+    return LargestKey(safe_name(_short.repr(progress.largest_key)), progress.largest_size)
+
+
+def _cpu_s() -> float:
+    """The processor time of all threads of this process, and of its children that have ended."""
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.process_time() + children.ru_utime + children.ru_stime
