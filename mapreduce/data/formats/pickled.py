@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from mapreduce.api import Pair
 from mapreduce.data import codecs
-from mapreduce.data.formats import plain_pickles
+from mapreduce.data.formats import plain_pickles, value_pickles
 from mapreduce.data.formats.contract import (
     Batch,
     BlockEncoder,
@@ -97,7 +97,7 @@ class WritePickle(BlockFormat):
 
     def write(self, pairs: list[Pair]) -> bytes:
         try:
-            body = pickle.dumps(pairs, protocol=5)
+            body = value_pickles.dumps(pairs)
         except Exception as error:
             raise _unpicklable(pairs, error) from None
         return _framed(body)
