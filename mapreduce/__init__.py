@@ -4,7 +4,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from mapreduce.api import JOB_INPUTS, Input, Mapper, PartitionReducer, Reducer, Step
+    from mapreduce.api import JOB_INPUTS, Input, Items, Mapper, PartitionReducer, Reducer, Step
     from mapreduce.data.portable_hash import partition_of
     from mapreduce.job import Job
     from mapreduce.runners.cluster.client import Cluster
@@ -17,6 +17,7 @@ __all__ = [
     "Cluster",
     "Executable",
     "Input",
+    "Items",
     "Job",
     "LocalCluster",
     "Mapper",
@@ -29,6 +30,7 @@ __all__ = [
 
 _MODULES = {
     **dict.fromkeys(["Input", "Mapper", "PartitionReducer", "Reducer", "Step"], "api"),
+    "Items": "api",
     "JOB_INPUTS": "api",
     "Cluster": "runners.cluster.client",
     "Executable": "usercode.executables.streaming",

@@ -14,6 +14,7 @@ import msgspec
 from mapreduce.api import (
     Given,
     Input,
+    Items,
     Mapper,
     Reducer,
     Result,
@@ -24,16 +25,16 @@ from mapreduce.api import (
 )
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
-from mapreduce.errors import JobError
+from mapreduce.errors import InputMissing, JobError
 from mapreduce.jobs import checks, graph, options, variables
 from mapreduce.jobs import requirements as requirements_file
 from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
 from mapreduce.runners import bars
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.usercode import async_mappers, calling
+from mapreduce.usercode import async_mappers, calling, functions
 from mapreduce.usercode.executables import streaming
-from mapreduce.usercode.shipping import loading, pickling, sidefiles
+from mapreduce.usercode.shipping import items, loading, pickling, sidefiles
 
 Runner = Literal["local", "inline", "cluster", "spark"]
 
@@ -48,7 +49,7 @@ class Job:
     `combiner`, `reducers`, ...), or several `steps`, each of which reads the one before, or the
     inputs that it names. The last step writes the output. Further:
 
-    `inputs`            what it reads, if `run` is not told: paths, results or `Input`s
+    `inputs`            what it reads, if `run` is not told: paths, `Items`, results or `Input`s
     `input_format`      how inputs are read: see docs/formats.md
     `files`, `modules`  local files for `context.file(name)`, and Python modules to import
     `env`               environment variables of its tasks: a dict, or names of variables here
@@ -83,6 +84,7 @@ class Job:
         output_format: str = _DEFAULT.output_format,
         outputs: Mapping[str, str] | None = None,
         merged: bool = _DEFAULT.merged,
+        partition_by: str | Iterable[str] = _DEFAULT.partition_by,
         files: Iterable[str | Path] = (),
         modules: Iterable[str | Path] = (),
         env: variables.Declared = (),
@@ -117,6 +119,9 @@ class Job:
         self.requirements = requirements
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
+        self.partition_by = (
+            partition_by if isinstance(partition_by, str) else ",".join(partition_by)
+        )
         self.profile = profile
         self.max_attempts = max_attempts
         self.split_bytes = split_bytes
@@ -143,6 +148,7 @@ class Job:
         progress: Progress | bool | None = None,
     ) -> RunResult:
         """Run over `inputs`: files, folders or globs; with runner "cluster" paths in the store.
+        A list is read as `Items`, unless it has texts or other inputs: these are paths.
 
         Without an `output` folder the result holds the pairs as the objects that the reducer
         yielded; they are in a temporary place and go with the result. `processes` is for "local",
@@ -152,6 +158,7 @@ class Job:
         """
         if runner not in get_args(Runner):
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
+        lists, inputs = [one for one in inputs if isinstance(one, list)], inputs_in(inputs)
         if runner == "cluster":
             # Not before it is needed: it brings gevent and zerorpc.
             from mapreduce.runners.cluster.client import Cluster
@@ -171,7 +178,9 @@ class Job:
                 bars.progress_callback(progress) as tell,
             ):
                 result = _run_here(spec, code, self._program(inputs), runner, processes, tell)
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, InputMissing) and any(error.path in one for one in lists):
+                error.add_note("texts in a list are paths; to map the texts, write Items([...])")
             if kept is not None and kept.exists():
                 kept.rmdir()
             raise
@@ -186,7 +195,12 @@ class Job:
         `input_format` replaces the job's, and the formats of these inputs."""
         given = self._inputs(inputs)
         if input_format is not None:
-            given = tuple(dataclasses.replace(one, format=input_format) for one in given)
+            given = tuple(
+                one
+                if isinstance(one.path, Items)
+                else dataclasses.replace(one, format=input_format)
+                for one in given
+            )
         names = input_format or self.input_format, self.output_format
         return self._with_files(self._described(code, given, output, *names), given)
 
@@ -197,11 +211,13 @@ class Job:
         the output is pickled pairs, whatever the job's own format."""
         given = self._inputs(inputs)
         files = {Path(path).name.partition(".")[0] for path in self.modules}
+        needed = {name for one in items.paths_of(self.steps, given) for name in one.names}
         code, data = pickling.pickle_program(
-            self._program(inputs), same_machine=same_machine, sent_as_files=files
+            self._program(given), same_machine=same_machine, sent_as_files=files, needed=needed
         )
         names = self.input_format, "pickle" if as_objects else self.output_format
-        return self._with_files(self._described(code, given, output, *names), given), data
+        spec = self._with_files(self._described(code, given, output, *names), given)
+        return msgspec.structs.replace(spec, partition_by="") if as_objects else spec, data
 
     def _inputs(self, inputs: Iterable[Given]) -> tuple[Input, ...]:
         """The job's inputs in a run that is given `inputs`."""
@@ -221,9 +237,10 @@ class Job:
             *self.files,
             *streaming.files_of(self.steps, graph.mappers_of(self.steps, inputs)[1:]),
         ]
+        listed = items.side_files(items.paths_of(self.steps, inputs))
         return msgspec.structs.replace(
             spec,
-            files=sidefiles.given(sent),
+            files=sidefiles.joined(sidefiles.given(sent), listed),
             modules=sidefiles.given(self.modules),
             env=variables.resolved(self.env),
             requirements=requirements_file.read(self.requirements),
@@ -256,8 +273,13 @@ def _compiled(
 ) -> tuple[tuple[InputSpec, ...], tuple[StepSpec, ...]]:
     """All files that the steps read, and the specifications of the steps, which refer to them."""
     specs = [pickling.named(step) for step in steps]
-    edges = graph.edges_of(steps, inputs, lambda index: specs[index].label(index))
+
+    def label(index: int) -> str:
+        return specs[index].label(index)
+
+    edges = graph.edges_of(steps, inputs, label)
     mappers = graph.mappers_of(steps, inputs)
+    lists = items.paths_of(steps, inputs)
     files: dict[InputSpec, int] = {}
 
     for index, (step, own) in enumerate(zip(steps, edges)):
@@ -271,30 +293,40 @@ def _compiled(
         if edge.step is not None:
             _check_tables(mapper, INTERMEDIATE_FORMAT)
             return Read(step=edge.step, mapper=number)
-        path, name = _path_and_format(edge.input, input_format)
+        path, name = _path_and_format(edge.input, input_format, lists)
         _check_tables(mapper, name)
         file = InputSpec(path, streaming.input_format(mapper, name), number)
         return Read(input=files.setdefault(file, len(files)))
 
     reads = [tuple(read(step, edge) for edge in own) for step, own in zip(steps, edges)]
     if _is_graph(steps):
-        specs = [msgspec.structs.replace(spec, reads=own) for spec, own in zip(specs, reads)]
+        specs = [
+            msgspec.structs.replace(spec, reads=own, broadcast=graph.broadcast_to(steps, at, label))
+            for at, (spec, own) in enumerate(zip(specs, reads))
+        ]
     return tuple(files), tuple(specs)
 
 
 def _is_graph(steps: Sequence[Step]) -> bool:
     """False for a plain chain, whose specification need not say what each step reads."""
-    return any(step.inputs for step in steps)
+    return any(step.inputs or step.broadcast for step in steps)
 
 
-def _path_and_format(given: Input, input_format: str) -> tuple[str, str]:
+def _path_and_format(
+    given: Input, input_format: str, lists: Mapping[Items, str]
+) -> tuple[str, str]:
     result = given.path
+    if isinstance(result, Items):
+        return lists[result], INTERMEDIATE_FORMAT
     if not isinstance(result, Result):
         return str(given.path), given.format or input_format
     # Not the whole folder: named outputs are there too, in formats of their own.
-    name = result.parts[0] if len(result.parts) == 1 else "part-*"
+    is_partitioned = any("/" in name for name in result.parts)
+    name = result.parts[0] if len(result.parts) == 1 else "**/" * is_partitioned + "part-*"
     path = f"{glob.escape(result.output)}/{name}"
-    return path, given.format or formats.reading_back(result.output_format)
+    return path, given.format or formats.reading_back(
+        result.output_format, is_partitioned=is_partitioned
+    )
 
 
 def _check_tables(mapper: Any, input_format: str) -> None:
@@ -327,6 +359,8 @@ def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_reco
     for given, base in made:
         if isinstance(given, type):
             calling.check_class(given, base)
+        elif given is not None:
+            functions.factory(given, base)
     for step in steps:
         if is_partition_reducer(step.reducer):
             check_partition_reducer(step, skip_bad_records)

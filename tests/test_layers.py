@@ -156,6 +156,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     ),
     "mapreduce.tasks": (
         "mapreduce.terminal",
+        "mapreduce.canonical",
         "mapreduce.errors",
         "mapreduce.snapshots",
         "mapreduce.api",

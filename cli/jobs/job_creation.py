@@ -81,7 +81,7 @@ def described(
 def _local_files(spec: JobSpec, source: Path | None) -> Iterator[Path]:
     if source is not None:
         yield source.absolute()
-    for path in (Path(side.path) for side in spec.files + spec.modules):
+    for path in (Path(side.path) for side in spec.files + spec.modules if side.content is None):
         if path.is_dir():
             yield from (file for file in sorted(path.rglob("*.py")) if file.is_file())
         else:

@@ -98,7 +98,7 @@ def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
             sidefiles.given(given.get("modules", ())), source, Path(code.filename)
         )
         with importable_here(included):
-            module = loading.load_source(source, code.filename, "mapreduce_job")
+            module = loading.load_source(source, code.filename, loading.MODULE)
             return loading.job_in(module, code, given.get("params", {}))
     except DynamoError:
         raise

@@ -100,6 +100,17 @@ def _unit(declared: Declared) -> int:
     return MIB if declared.name.endswith("_bytes") else 1
 
 
+class _Count(click.IntRange):
+    """A number in a range, or `word` if that is not empty."""
+
+    def __init__(self, least: int, most: int | None, word: str) -> None:
+        super().__init__(least, most)
+        self._word = word
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        return value if self._word and value == self._word else super().convert(value, param, ctx)
+
+
 def _type(declared: Declared) -> Any:
     if declared.about.metavar == "SIZE":
         return sizes.memory_bytes
@@ -109,7 +120,7 @@ def _type(declared: Declared) -> Any:
     if declared.kind is float:
         return click.FloatRange(least, most if most <= SHOWN_LIMIT else None)
     least, most = -(-int(least) // _unit(declared)), int(most) // _unit(declared)
-    return click.IntRange(least, most if most <= SHOWN_LIMIT else None)
+    return _Count(least, most if most <= SHOWN_LIMIT else None, declared.about.word)
 
 
 def _metavar(declared: Declared) -> str | None:

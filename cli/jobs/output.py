@@ -54,8 +54,14 @@ def output(
         raise RequestError(f"{to} is a folder; name a file for the output")
     master = open_master(config)
     listing = master.output(name)
-    sizes = {file["path"].rpartition("/")[2]: file["size_bytes"] for file in listing["files"]}
+    start = len(listing["path"]) + 1
+    sizes = {file["path"][start:]: file["size_bytes"] for file in listing["files"]}
     chosen = _chosen(name, sizes, named)
+    if any("/" in part for part in chosen):
+        raise RequestError(
+            f"job {name} has columns in the names of its folders, which would be lost here: "
+            f"`dynamo get -r {listing['path']} -o DIR` downloads them"
+        )
     with open_store(config) as store:
         folder = outputs.open_output("store", listing["path"], store)
         blocks: Callable[[Progress], Iterator[bytes]] = partial(_plain, folder, chosen)

@@ -26,7 +26,7 @@ from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection, Record
 from mapreduce.cluster.master import replacement
-from mapreduce.data.locations import SUCCESS, is_url
+from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
@@ -41,7 +41,8 @@ trust_option = click.option(
 @click.argument("source", required=False, shell_complete=local_files)
 @click.option("--input", "inputs", multiple=True, metavar="/PATH",
               help="A file, folder or glob in the store, keys:PREFIX, or a URL.")  # fmt: skip
-@click.option("--output", required=True, metavar="/PATH", help="A new folder for the result.")
+@click.option("--output", required=True, metavar="/PATH",
+              help="A new folder for the result, or keys:PREFIX.")  # fmt: skip
 @click.option("--replace", is_flag=True,
               help="Replace the job NAME if there is one and it is not running. Its output "
                    "stays until the new job succeeds with the same --output.")  # fmt: skip
@@ -197,7 +198,7 @@ def _shown(given: Any) -> str:
     "--output",
     required=True,
     metavar="/PATH",
-    help="A new folder in the store, or a URL, for the result.",
+    help="A new folder in the store, a URL, or keys:PREFIX, for the result.",
 )
 @click.option("--name", help="The name of the job.  [default: that of SOURCE, without .py]")
 @click.option(
@@ -293,8 +294,8 @@ def _refuse(master: Connection, name: str) -> None:
 
 def _check_fetch(output: str, target: Path, replace: bool) -> None:
     """Check that the output can be downloaded into a new folder, or can replace an older output."""
-    if is_url(output):
-        raise RequestError(f"--fetch downloads from the store, but the output is at {output}")
+    if is_url(output) or output.startswith(KEYS):
+        raise RequestError(f"--fetch downloads files from the store, but the output is {output}")
     if not (replace and (target / SUCCESS).is_file()):
         FolderOutput(target).check_absent()
 

@@ -17,6 +17,7 @@ from mapreduce.api.classes import (
     method_of,
 )
 from mapreduce.api.context import Context, Pair
+from mapreduce.api.items import Items
 from mapreduce.api.steps import (
     COMBINERS,
     JOB_INPUTS,
@@ -44,6 +45,7 @@ __all__ = [
     "Count",
     "Given",
     "Input",
+    "Items",
     "JobInputs",
     "Listed",
     "Mapper",

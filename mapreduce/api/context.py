@@ -63,6 +63,9 @@ class Context:
     ending: ExitStack = field(default_factory=ExitStack, repr=False)
     """Resources to close when the task ends, also when it fails."""
     find_file: Callable[[str], Path] | None = field(default=None, repr=False)
+    find_broadcast: Callable[[int], Mapping[Any, list[Any]]] | None = field(
+        default=None, repr=False
+    )
     write_named: Callable[[str, Any, Any], None] | None = field(default=None, repr=False)
     emitted: list[Pair] = field(default_factory=list, repr=False)
     """Emitted pairs that the caller of the user's method has not collected yet."""
@@ -97,3 +100,14 @@ class Context:
         if self.find_file is None:
             raise JobError(f"the job has no side file {name!r}: add it with files=[...]")
         return self.find_file(name)
+
+    def broadcast(self, index: int = 0) -> Mapping[Any, list[Any]]:
+        """The output of one of the steps in `Step(broadcast=[...])`: key -> its values, in the
+        order of the output. Tasks in one process share the dict, so don't modify it or its values.
+
+        Its keys are `mapreduce.canonical.canonical(key)`: for texts, numbers and tuples of these,
+        the key itself.
+        """
+        if self.find_broadcast is None:
+            raise JobError("broadcast() works only in the process of a task")
+        return self.find_broadcast(index)

@@ -4,13 +4,15 @@ import enum
 import inspect
 import operator
 import os
-from collections.abc import Callable, Iterable
+import reprlib
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Protocol, TypeAlias, runtime_checkable
+from typing import Any, Literal, Protocol, TypeAlias, runtime_checkable
 
 import mapreduce.aggregates as aggregates
 from mapreduce.api.classes import Count, Listed, Max, Mean, Min, PartitionReducer, Sum
+from mapreduce.api.items import Items
 from mapreduce.errors import JobError, place_of
 from mapreduce.sizes import memory_bytes
 
@@ -19,15 +21,17 @@ from mapreduce.sizes import memory_bytes
 class Step:
     """One map and one reduce.
 
-    `inputs` are what it reads: earlier steps of its job, `JOB_INPUTS`, paths, results of other
-    jobs, or `Input`s of any of these. Without them it reads the step before, or as the first step
-    the job's inputs.
+    `inputs` are what it reads: earlier steps of its job, `JOB_INPUTS`, paths, `Items`, results
+    of other jobs, or `Input`s of any of these. Without them it reads the step before, or as the
+    first step the job's inputs. `broadcast` are earlier steps with a small output, all of which
+    each task can look up: see `Context.broadcast`.
 
-    `mapper` and `reducer` are classes, or functions that return objects with the methods of
-    `Mapper` and `Reducer`, or a `PartitionReducer`. The reducer may also be "sum", "count",
-    "min", "max", "mean" or "list" of the values. Without a mapper the reducer gets the records
-    unchanged; without a reducer the mapper's pairs are the output. Options of the shuffle:
+    `mapper` and `reducer` are classes like `Mapper`, and `Reducer` or `PartitionReducer`, or plain
+    functions (`mapreduce.usercode.functions`). The reducer may also be "sum", "count", "min",
+    "max", "mean" or "list" of the values. Without a mapper the reducer gets the records unchanged;
+    without a reducer the mapper's pairs are the output. Options of the shuffle:
 
+    `reducers`      the number of reduce tasks, or "auto": it follows from the size of the input
     `combiner`      a class like `Reducer`, or a function of two values such as `operator.add`,
                     which folds the values of a key, or "sum", "min" or "max"
     `partitioner`   a function (key, number of partitions) -> partition, or a class with such a
@@ -56,11 +60,11 @@ class Step:
     mapreduce.errors.JobError: a combiner without a reducer would change nothing; give it both
     """
 
-    mapper: Callable[[], Any] | None = None
-    reducer: Callable[[], Any] | str | None = None
+    mapper: Callable[..., Any] | None = None
+    reducer: Callable[..., Any] | str | None = None
     combiner: Callable[..., Any] | str | None = None
     partitioner: Callable[..., Any] | None = None
-    reducers: int = 1
+    reducers: int | Literal["auto"] = 1
     do_hash: Callable[[Any], int] | None = None
     sort_key: Callable[[Any], Any] | None = None
     group_key: Callable[[Any], Any] | None = None
@@ -70,18 +74,26 @@ class Step:
     concurrency: int = 0
     # A repr or a hash with the inputs would visit each path through the graph.
     inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
+    broadcast: "Sequence[Step]" = field(default=(), repr=False, hash=False)
     cpus: int = field(default=0, kw_only=True)
     memory: int | str = field(default=0, kw_only=True)
     gpus: int = field(default=0, kw_only=True)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "memory", memory_bytes(self.memory))
+        is_list = isinstance(self.broadcast, Sequence)
+        if not (is_list and all(isinstance(step, Step) for step in self.broadcast)):
+            raise JobError(
+                f"broadcast is a list of earlier Steps, not {reprlib.repr(self.broadcast)}; for "
+                "files, add a step that reads them: Step(inputs=PATH)"
+            )
+        object.__setattr__(self, "broadcast", tuple(self.broadcast))
         if self.inputs is not None:
             object.__setattr__(self, "inputs", inputs_in(self.inputs))
             if not self.inputs:
                 raise JobError("the inputs of a step are empty: name one, or leave `inputs` out")
-        if self.reducers < 0:
-            raise JobError(f"a step needs 0 or more reduce tasks, not {self.reducers}")
+        if self.reducers != "auto" and (isinstance(self.reducers, str) or self.reducers < 0):
+            raise JobError(f'a step needs 0 or more reduce tasks, or "auto", not {self.reducers!r}')
         reducer, combiner = _named(self.reducer, self.combiner)
         object.__setattr__(self, "reducer", reducer)
         object.__setattr__(self, "combiner", combiner)
@@ -216,7 +228,7 @@ class Result(Protocol):
     parts: tuple[str, ...]
 
 
-Origin: TypeAlias = str | Path | Result | Step | JobInputs
+Origin: TypeAlias = str | Path | Items | Result | Step | JobInputs
 """Where records come from."""
 
 
@@ -224,8 +236,8 @@ Origin: TypeAlias = str | Path | Result | Step | JobInputs
 class Input:
     """An input with its own format or mapper; use several of them for a join.
 
-    `path` names files, or is the result of another job. Among the inputs of a step it may also be
-    an earlier step or `JOB_INPUTS`.
+    `path` names files, or is `Items` or the result of another job. Among the inputs of a step it
+    may also be an earlier step or `JOB_INPUTS`.
 
     >>> Input("users.csv", format="csv:header=yes").path
     'users.csv'
@@ -234,20 +246,23 @@ class Input:
     path: Origin
     format: str | None = None
     """None: the job's `input_format`; for a result, the format that it was written in."""
-    mapper: Callable[[], Any] | None = None
+    mapper: Callable[..., Any] | None = None
     """None: the mapper of the step that reads it."""
 
     def __post_init__(self) -> None:
         _check_callable("mapper", self.mapper)
         if not _is_origin(self.path):
             raise JobError(
-                f"an input is a path, the result of a job, a Step or JOB_INPUTS, not {self.path!r}"
+                "an input is a path, Items(...), the result of a job, a Step or JOB_INPUTS, not "
+                f"{reprlib.repr(self.path)}"
             )
+        if isinstance(self.path, Items) and self.format is not None:
+            raise JobError(f"items have no format: leave out {self.format!r}")
         if isinstance(self.path, Step) and self.format is not None:
             raise JobError(f"the output of a step has no format: leave out {self.format!r}")
 
 
-Given: TypeAlias = Origin | Input
+Given: TypeAlias = Origin | Input | list[Any]
 """An input, as jobs and steps accept it."""
 
 
@@ -259,8 +274,18 @@ def inputs_in(given: Iterable[Given] | Given | None) -> tuple[Input, ...]:
     several: Iterable[Any] = (
         given if isinstance(given, Iterable) and not _is_origin(given) else [given]
     )
-    return tuple(one if isinstance(one, Input) else Input(one) for one in several)
+    listed = (one for each in several for one in _in_place_of_one(each))
+    return tuple(one if isinstance(one, Input) else Input(one) for one in listed)
+
+
+def _in_place_of_one(given: Any) -> list[Any]:
+    """A list stands for several inputs if it has any, else for its items. Texts are paths."""
+    if not isinstance(given, list):
+        return [given]
+    one_of_each_type = {type(one): one for one in given}.values()
+    has_inputs = any(isinstance(one, Input) or _is_origin(one) for one in one_of_each_type)
+    return given if has_inputs else [Items(given)]
 
 
 def _is_origin(given: object) -> bool:
-    return isinstance(given, (str, os.PathLike, Step, JobInputs, Result))
+    return isinstance(given, (str, os.PathLike, Items, Step, JobInputs, Result))

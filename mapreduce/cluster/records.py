@@ -18,7 +18,7 @@ from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.store import Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.data import inputs, outputs
-from mapreduce.data.locations import RUNS
+from mapreduce.data.locations import KEYS, RUNS
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import checks, store_keys
@@ -413,6 +413,11 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
 
     The record is deleted last, so that a removal that fails can be repeated.
     """
+    if with_output and record.output.startswith(KEYS):
+        raise JobError(
+            f"the output {record.output} may have other keys too, so it is not deleted with the "
+            "job: remove the job without its output, and the keys with `dynamo delete`"
+        )
     recover_output(store, record)
     if with_output and (record.state is JobState.SUCCEEDED or has_output(store, record)):
         outputs.open_output("store", record.output, store).retract()

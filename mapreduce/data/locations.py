@@ -4,6 +4,7 @@
 /books, /books/*.txt, books   a plain path: in the store if the job runs on a cluster, else local
 keys:PREFIX                   the plain keys of the store that begin with PREFIX
 range:COUNT                   numbers: see `mapreduce.data.inputs.numbers`
+items:COUNT:...               a list that is sent with the job: see there, too
 SCHEME://...                  an fsspec URL; also a chained one, SCHEME://...::SCHEME://...
 """
 
@@ -21,6 +22,7 @@ Files = Literal["store", "local"]
 STDIN = "-"
 KEYS = "keys:"
 RANGE = "range:"
+ITEMS = "items:"
 SUCCESS = "_SUCCESS"
 TEMPORARY = "_temporary"
 RUNS = "_runs"
@@ -63,7 +65,7 @@ def source_of(kind: Files, path: str) -> Source:
         return "local"
     if is_url(path):
         return "url"
-    if path.startswith(RANGE):
+    if path.startswith((RANGE, ITEMS)):
         return "range"
     if not path.startswith(KEYS):
         return kind

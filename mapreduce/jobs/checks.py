@@ -2,6 +2,8 @@
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
+from mapreduce.data.locations import KEYS
+from mapreduce.data.outputs import partitions
 from mapreduce.errors import JobError
 from mapreduce.jobs import options, profiles, store_keys, variables
 from mapreduce.jobs.plan import Plan
@@ -51,8 +53,21 @@ def _check_numbers(spec: JobSpec) -> None:
         )
 
 
+def _check_keys(spec: JobSpec) -> None:
+    plain = options.JobOptions()
+    for name in ("output_format", "outputs", "merged", "partition_by"):
+        if getattr(spec, name) != getattr(plain, name):
+            raise JobError(f"{name} is for files, but the output is {spec.output}: leave it out")
+
+
 def _check_outputs(spec: JobSpec) -> None:
     written = formats.writing(spec.output_format)
+    if spec.output.startswith(KEYS):
+        _check_keys(spec)
+    if spec.partition_by:
+        if spec.merged:
+            raise JobError("merged writes one file, and partition_by many: leave one out")
+        partitions.check(spec.partition_by, spec.output_format)
     if spec.merged and not written.mergeable:
         raise JobError(
             f"files of the format {spec.output_format!r} can't be concatenated: "

@@ -1,11 +1,11 @@
 """The requests of a run (`mapreduce.jobs.requests`) that all drivers carry out in the same way.
 Everything here blocks on files or on the store."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from dynamo.store import Store
 from mapreduce.data import inputs, outputs, sampling
-from mapreduce.jobs import provenance, store_keys
+from mapreduce.jobs import auto_reducers, provenance, store_keys
 from mapreduce.jobs.requests import Publish
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
@@ -36,17 +36,29 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
         combine_files=spec.combine_files or not reads_files,
     )
     run.check_sizes(subjob.step, splits)
-    if subjob.sampling:
-        splits = sampling.chosen(splits, spec.steps[subjob.step].reducers)
-    return Layout(splits, reduce_nodes(store, run, subjob))
+    partitions = _partitions(run, subjob, splits)
+    if subjob.sampling:  # one partition has no split points, so nothing is read for them
+        splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)
+    return layout_of(store, run, subjob, splits, partitions)
 
 
-def reduce_nodes(store: Store, run: Run, subjob: Subjob) -> tuple[tuple[str, ...], ...]:
-    """For each reduce task, the nodes that will store its pieces."""
+def _partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split]) -> int:
+    wanted = run.spec.steps[subjob.step].reducers
+    if wanted != "auto":
+        return wanted
+    samples = (need.result for need in subjob.needs if need.sampling and need.result)
+    return next((one.partitions for one in samples), 0) or auto_reducers.for_splits(splits)
+
+
+def layout_of(
+    store: Store, run: Run, subjob: Subjob, splits: Sequence[inputs.Split], partitions: int
+) -> Layout:
+    """The layout with the nodes that will store the pieces of each reduce task."""
+    reducers = 1 if subjob.sampling else partitions
     if run.files == "local":
-        return ((),) * subjob.reducers
-    keys = (store_keys.reducer_key(subjob.name, index) for index in range(subjob.reducers))
-    return tuple(map(store.locate, keys))
+        return Layout(splits, ((),) * reducers, partitions)
+    keys = (store_keys.reducer_key(subjob.name, index) for index in range(reducers))
+    return Layout(splits, tuple(map(store.locate, keys)), partitions)
 
 
 def publish(store: Store, run: Run, request: Publish) -> None:

@@ -45,6 +45,11 @@ def edges_of(steps: Sequence[Step], job_inputs: Sequence[Input], label: Label) -
     return edges
 
 
+def broadcast_to(steps: Sequence[Step], index: int, label: Label) -> tuple[int, ...]:
+    """The indexes of the steps that a step names in `broadcast`."""
+    return tuple(_index_of(sent, steps, index, label) for sent in steps[index].broadcast)
+
+
 def reads_job_inputs(steps: Sequence[Step]) -> bool:
     """True if a step reads the inputs that the job is given."""
     named = (given.path for step in steps for given in inputs_in(step.inputs))

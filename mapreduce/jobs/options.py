@@ -9,7 +9,7 @@ without it get its default.
 import functools
 import numbers
 import typing
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
@@ -46,6 +46,8 @@ class Option(NamedTuple):
     """The default for people, if its value does not say it."""
     is_code: bool = False
     """True: `Step` has a class or function there, and the specification has its name."""
+    word: str = ""
+    """A word that may stand in the place of a number."""
 
 
 def _code(topic: str, metavar: str, help: str, default_text: str = "") -> Option:
@@ -67,6 +69,10 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     merged: Annotated[bool, Option(
         FILES, "Write one output file instead of one per reducer.",
     )] = False
+    partition_by: Annotated[str, Option(
+        FILES, "Write rows into folders such as year=2024, by these fields of the values.",
+        metavar="NAME,...",
+    )] = ""
     params: Annotated[dict[str, str], Option(
         CODE, "Parameters: context.params[NAME], or arguments of the function `job`.",
         flag="--set", metavar="NAME=VALUE",
@@ -133,10 +139,10 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     mapper: Annotated[str, _code(
-        CODE, "CLASS|COMMAND", "Mapper class in SOURCE; without SOURCE a program.", "MyMapper",
+        CODE, "CLASS|COMMAND", "Class or function in SOURCE, or else a program.", "MyMapper",
     )] = ""
     reducer: Annotated[str | None, _code(
-        CODE, "CLASS|COMMAND", "Reducer class in SOURCE; without SOURCE a program.", "MyReducer",
+        CODE, "CLASS|COMMAND", "Class or function in SOURCE, or else a program.", "MyReducer",
     )] = None
     combiner: Annotated[str | None, _code(
         CODE, "NAME|COMMAND",
@@ -148,9 +154,9 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         default_text=str(CONCURRENCY),
     )] = 0
 
-    reducers: Annotated[int, Option(
-        SHUFFLE, "Number of reduce tasks and output files; 0: the output is that of the mappers.",
-        (0, REDUCERS_LIMIT),
+    reducers: Annotated[int | Literal["auto"], Option(
+        SHUFFLE, "Number of reduce tasks and output files; 0: the output is that of the mappers; "
+        "auto: by the size of the input.", (0, REDUCERS_LIMIT), word="auto",
     )] = 1
     partitioner: Annotated[str | None, _code(
         SHUFFLE, "NAME", "Partitioner class in SOURCE.", "MyPartitioner if defined",
@@ -243,7 +249,8 @@ def check(options: type[msgspec.Struct], values: object) -> None:
     """Raise `JobError` if an attribute of `values` is not in the range of its option."""
     for name, _, default, about in declared(options):
         value = getattr(values, name)
-        if about.range is not None and not (value is None and default is None):
+        is_word = bool(about.word) and value == about.word
+        if about.range is not None and not (is_word or (value is None and default is None)):
             check_range(name, value, *about.range)
 
 

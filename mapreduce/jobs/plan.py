@@ -26,8 +26,9 @@ class Plan(msgspec.Struct, frozen=True):
     spec: JobSpec
 
     def needs(self, step: int) -> tuple[int, ...]:
-        """The steps whose outputs `step` reads, each once."""
-        return tuple(dict.fromkeys(one for one in self.input_steps(step) if one is not None))
+        """The steps whose outputs `step` reads or gets by broadcast, each once."""
+        read = (one for one in self.input_steps(step) if one is not None)
+        return tuple(dict.fromkeys((*read, *self.spec.steps[step].broadcast)))
 
     def inputs(self, step: int, folder_of: Callable[[int], str]) -> tuple[InputSpec, ...]:
         """All that `step` reads. `folder_of` returns the folder with the output of a step."""
@@ -52,6 +53,12 @@ class Plan(msgspec.Struct, frozen=True):
         for step in steps:
             for read in self._reads(step):
                 self._check_read(step, read)
+            for sent in self.spec.steps[step].broadcast:
+                if not 0 <= sent < step:
+                    raise JobError(
+                        f"{self._label(step)} has step {sent + 1} in `broadcast`, which is not one "
+                        "of the steps before it"
+                    )
         needed = {need for step in steps for need in self.needs(step)}
         if unused := [step for step in steps[:-1] if step not in needed]:
             raise JobError(

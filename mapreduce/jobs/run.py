@@ -98,7 +98,7 @@ class Run:
 
     def _add_step(self, step: int, tables: TaskTables) -> None:
         needs = [self._steps[need] for need in self.plan.needs(step)]
-        if self.spec.steps[step].total_order and self.spec.steps[step].reducers > 1:
+        if self.spec.steps[step].total_order and self.spec.steps[step].reducers not in (0, 1):
             sampling = Subjob(self.id, self.spec, tables, step, needs, sampling=True)
             self.subjobs[sampling.name], needs = sampling, [sampling]
         subjob = Subjob(self.id, self.spec, tables, step, needs)
@@ -133,7 +133,7 @@ class Run:
         found: dict[int, Counter[str]] = {}
         for part in (part for split in splits for part in split.slices):
             found.setdefault(part.input, Counter())[part.path.rpartition("/")[2]] += part.size_bytes
-        for need in self.plan.needs(step):
+        for need in {writer for writer in writers if writer is not None}:
             result = self._steps[need].result
             assert result
             read = [sizes for index, sizes in found.items() if writers[index] == need]
@@ -174,6 +174,11 @@ class Run:
             output_format=self.plan.output_format(step),
             attached_bytes=0 if self.files == "local" else attached_bytes,
             first_slice=next(iter(splits[0].slices), None) if splits else None,
+            partitions=subjob.layout.partitions,
+            broadcast=tuple(
+                (self.folder(sent), self._steps[sent].digests if is_url(self._work) else {})
+                for sent in self.spec.steps[step].broadcast
+            ),
         )
 
     def task_spec(self, attempt: AttemptId, failures: int = 0) -> TaskSpec:
@@ -294,7 +299,8 @@ class Run:
         """The file names of the main output, in partition order."""
         if self.merged_name:
             return [self.merged_name]
-        return [part.name for part in self.last.parts() if outputs.is_main(part.name)]
+        names = [part.name for part in self.last.parts() if outputs.is_main(part.name)]
+        return sorted(names) if self.spec.partition_by else names
 
     @property
     def merged_name(self) -> str:

@@ -20,6 +20,8 @@ from mapreduce.scheduling.usage import Usage
 
 INTERMEDIATE_FORMAT = "pickle"
 """The file format of the data between two steps."""
+ITEMS_FILE = ".items-"
+"""How the names of the side files with `Items` begin."""
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,6 +58,8 @@ class StepSpec(StepOptions, frozen=True, kw_only=True):
 
     reads: tuple[Read, ...] | None = None
     """None: the step before; for the first step, all inputs of the job."""
+    broadcast: tuple[int, ...] = ()
+    """The indexes of the steps whose whole output each of its tasks can read."""
 
     def label(self, index: int) -> str:
         """The step for messages, if it has that index in its job.
@@ -78,6 +82,8 @@ class SideFile(msgspec.Struct, frozen=True, kw_only=True):
     """For a package that is not zipped yet: send only its code, no other files in its folder."""
     digest: str = ""
     """In the store: the SHA-256 of the file that was sent. All users can write there."""
+    content: bytes | None = None
+    """For a file that exists only in memory yet: see `mapreduce.usercode.shipping.modules`."""
 
 
 class JobSpec(JobOptions, frozen=True, kw_only=True):
@@ -132,6 +138,16 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """If all pieces of a map task together have at most this size, its result has them."""
     first_slice: Slice | None = None
     """The beginning of the step's input. A Parquet output can take its column types from there."""
+    partitions: int = 0
+    """See `Layout.partitions`."""
+    broadcast: tuple[tuple[str, dict[str, bytes]], ...] = ()
+    """For each of `StepSpec.broadcast` its folder, and if that is a URL its files' digests."""
+
+    @property
+    def reducers(self) -> int:
+        """The number of reduce tasks of the step."""
+        wanted = self.step_spec.reducers
+        return self.partitions if wanted == "auto" else wanted
 
     @property
     def step_spec(self) -> StepSpec:

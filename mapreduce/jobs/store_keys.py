@@ -14,6 +14,7 @@
                                      the digests of a pickled file: see `mapreduce.jobs.provenance`
     job:RUN.backup:FILE              the output that the run replaces, during its commit: see
                                      `mapreduce.data.outputs.store_backup`
+    job:RUN.keys                     marks the commit of an output keys:PREFIX as complete
     job:SUBJOB:begun:TERM            stored when the subjob begins: see
                                      `mapreduce.cluster.master.saved_subjobs`
     job:SUBJOB:result                its `SubjobResult` as msgpack, once it has finished

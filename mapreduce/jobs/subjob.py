@@ -43,6 +43,8 @@ class Layout(msgspec.Struct, frozen=True):
 
     splits: Sequence[Split] = ()
     reduce_nodes: tuple[tuple[str, ...], ...] = ()
+    partitions: int = 0
+    """The number of reducers of the step, as decided when it, or its sampling, was planned."""
 
 
 class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -58,6 +60,8 @@ class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
     """The parts of named outputs, which are published with the job's output."""
     sizes: dict[str, int] = {}
     """The files that it has written for later steps: name -> size in bytes."""
+    partitions: int = 0
+    """That of its layout."""
 
 
 class Subjob:
@@ -77,7 +81,6 @@ class Subjob:
         self.step = step
         self.sampling = sampling
         self.needs = needs
-        self.reducers = 1 if sampling else spec.steps[step].reducers
         self.layout = Layout()
         self.is_begun = False
         """True from the moment at which it is planned or loaded."""
@@ -98,6 +101,11 @@ class Subjob:
 
     def __repr__(self) -> str:
         return self.name
+
+    @property
+    def reducers(self) -> int:
+        """The number of its reduce tasks, once it is planned."""
+        return len(self.layout.reduce_nodes)
 
     @property
     def is_running(self) -> bool:
@@ -223,6 +231,7 @@ class Subjob:
             profile=self.profile(),
             named_parts=tuple(part for part in parts if not is_main(part.name)),
             sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
+            partitions=self.layout.partitions,
         )
 
     def finish(self, result: SubjobResult) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, overload
 
 from mapreduce.api import Pair
+from mapreduce.data.formats import hive
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.profiles import HotLine
@@ -93,8 +94,10 @@ class RunResult:
         return frame
 
     def __iter__(self) -> Iterator[Pair]:
+        partition_columns = hive.types_in(self.parts)
         for name in self.parts:
-            yield from self._decoder.pairs(name, self._read_part(name))
+            pairs = self._decoder.pairs(name, self._read_part(name))
+            yield from hive.added(pairs, name, partition_columns) if partition_columns else pairs
 
     def __len__(self) -> int:
         if self._records is None:

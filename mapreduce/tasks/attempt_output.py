@@ -1,17 +1,21 @@
 """The output of one attempt: its part of the main output, and parts of the job's named outputs."""
 
+import contextlib
 import functools
 import itertools
 from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from dynamo.errors import DynamoError
 from mapreduce.api import Pair
 from mapreduce.data import formats, outputs
 from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import StepEncoder, WritePickle
-from mapreduce.data.outputs import Output, Part, PartWriter
+from mapreduce.data.locations import KEYS
+from mapreduce.data.outputs import Output, Part, PartWriter, partitions
 from mapreduce.data.shuffle import LinePairs, Lines, Results
 from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.jobs.specs import SubjobSpec
@@ -28,13 +32,21 @@ class AttemptOutput:
     """
 
     def __init__(
-        self, subjob: SubjobSpec, attempt: AttemptId, folder: Output, named: Output
+        self,
+        subjob: SubjobSpec,
+        attempt: AttemptId,
+        folder: Output,
+        named: Output,
+        scratch: Path | None = None,
     ) -> None:
         self._subjob = subjob
         self._attempt = attempt
         self._folder = folder
         self._named = named
         self._streams: dict[str, _PartStream] = {}
+        self._scratch = scratch
+        self._closed: list[Part] = []
+        """The finished parts of a partitioned output."""
 
     def write(
         self, pairs: Iterable[Pair], make_encoder: Callable[[], formats.Encoder] | None = None
@@ -45,6 +57,19 @@ class AttemptOutput:
         name = outputs.part_name(self._attempt.task.index, written.extension)
         if not self._subjob.is_last_step:
             make_encoder = StepEncoder
+        elif self._subjob.output.startswith(KEYS):
+            from mapreduce.data.outputs import keys
+
+            # As plain pairs, because lines would bypass the encoder.
+            pairs = itertools.chain(pairs)
+            make_encoder = functools.partial(keys.encoder, self._subjob.output)
+        elif columns := self._subjob.spec.partition_by:
+            for folder, rows in partitions.divided(pairs, columns, written, self._scratch):
+                stream = self._open(self._folder, "", f"{folder}/{name}", written, make_encoder)
+                stream.add_all(rows)
+                self._closed.append(stream.close())
+                del self._streams[""]
+            return
         stream = self._open(self._folder, "", name, written, make_encoder)
         if isinstance(pairs, LinePairs) and pairs.form.separator == written.line_separator:
             for lines in pairs.lines():
@@ -62,7 +87,7 @@ class AttemptOutput:
 
     def close(self) -> tuple[Part, ...]:
         """Finish all parts."""
-        return tuple(stream.close() for stream in self._streams.values())
+        return (*self._closed, *(stream.close() for stream in self._streams.values()))
 
     def __enter__(self) -> "AttemptOutput":
         return self
@@ -71,6 +96,9 @@ class AttemptOutput:
         if error is not None:
             for stream in self._streams.values():
                 stream.abort()
+            with contextlib.suppress(DynamoError, OSError):  # the run's cleanup finds the rest
+                for part in self._closed:
+                    self._folder.discard(part)
 
     def _open_named(self, name: str) -> "_PartStream | None":
         """Open a part of a named output. Returns None while sampling, which writes no output."""

@@ -15,21 +15,29 @@ from typing import Any
 
 import msgspec
 
-from mapreduce.api import Pair, check_partition_reducer, is_partition_reducer
+from mapreduce.api import Pair, Reducer, check_partition_reducer, is_partition_reducer
 from mapreduce.data import outputs, shuffle
 from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
 from mapreduce.jobs.progress import ProgressReporter
-from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
+from mapreduce.jobs.specs import ITEMS_FILE, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.scheduling.usage import Usage
-from mapreduce.tasks import input_types, mapping, metering, shuffle_io, table_types, totalorder
+from mapreduce.tasks import (
+    broadcast,
+    input_types,
+    mapping,
+    metering,
+    shuffle_io,
+    table_types,
+    totalorder,
+)
 from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.metering import Meter
 from mapreduce.tasks.record_selection import Selection
-from mapreduce.usercode import calling
+from mapreduce.usercode import calling, functions
 from mapreduce.usercode.executables.streaming import ExecutableTask
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.task_context import RunningContext
@@ -101,11 +109,12 @@ def opened(
         str(task_spec.attempt),
         run=subjob.run,
         step=subjob.step + 1,
-        reducers=subjob.step_spec.reducers,
+        reducers=subjob.reducers,
         params=subjob.spec.params,
-        file_names=[side.name for side in subjob.spec.files],
+        file_names=[one.name for one in subjob.spec.files if not one.name.startswith(ITEMS_FILE)],
         scratch=environment.scratch,
         find_file=environment.side_files.find,
+        find_broadcast=functools.partial(broadcast.table, subjob, environment),
         write_named=output.emit,
     )
     selection = Selection(task_spec)
@@ -164,7 +173,9 @@ def _output(
         folder, named = (
             outputs.open_output(files, path, environment.store, subjob.run) for path in paths
         )
-        yield stack.enter_context(AttemptOutput(subjob, task_spec.attempt, folder, named))
+        yield stack.enter_context(
+            AttemptOutput(subjob, task_spec.attempt, folder, named, environment.scratch)
+        )
 
 
 def _run_task(task: AttemptContext) -> TaskResult:
@@ -205,12 +216,12 @@ def stored(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
     if task.step.reducer is None:
         task.output.write(pairs, input_types.encoder_factory(task))
         return ()
-    partitioner = shuffle_io.partitioner_of(task.step)
-    if task.step.total_order and task.step.reducers > 1:
+    partitioner = shuffle_io.partitioner_of(task.step, task.subjob.reducers)
+    if task.step.total_order and task.subjob.reducers > 1:
         partitioner = totalorder.range_partitioner(task)
     combiner = task.step.combiner
     assert not isinstance(combiner, str)  # a `Step` replaces names by classes
-    partitioning = shuffle.Partitioning(task.step.reducers, partitioner, task.step.group_key)
+    partitioning = shuffle.Partitioning(task.subjob.reducers, partitioner, task.step.group_key)
     return table_types.stored(
         task, pairs, lambda pairs: shuffle_io.store_map_output(task, pairs, partitioning, combiner)
     )
@@ -219,7 +230,7 @@ def stored(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
 def reduced(task: AttemptContext) -> Iterator[Pair]:
     """All pairs that the reducer returns for the partition."""
     assert task.step.reducer is not None and not isinstance(task.step.reducer, str)
-    reducer = calling.instantiate(task.step.reducer, task.context)
+    reducer = calling.instantiate(functions.factory(task.step.reducer, Reducer), task.context)
     gather: shuffle_io.Gather = shuffle.grouped
     if is_partition_reducer(reducer):
         check_partition_reducer(task.step, task.subjob.spec.skip_bad_records)

@@ -5,14 +5,15 @@ from typing import Any
 
 from mapreduce.api import Mapper, Pair
 from mapreduce.data import inputs, sampling
-from mapreduce.data.formats import Batch, table_reader
-from mapreduce.data.inputs import Reader, Split
+from mapreduce.data.formats import Batch, ReadFormat, table_reader
+from mapreduce.data.inputs import Reader, Slice, Split
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
+from mapreduce.data.locations import ITEMS
 from mapreduce.jobs.progress import ProgressReader
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT
 from mapreduce.tasks import pickled_input
 from mapreduce.tasks.attempt_context import AttemptContext
-from mapreduce.usercode import async_mappers, calling
+from mapreduce.usercode import async_mappers, calling, functions
 from mapreduce.usercode.executables.streaming import ExecutableTask
 
 
@@ -28,7 +29,7 @@ def mapper_of(task: AttemptContext) -> Any:
     """A mapper for the split's input. Without one in the job, it returns the records unchanged."""
     own = task.input.mapper
     make = task.program.mappers[own] if own else task.step.mapper
-    return calling.instantiate(make or Mapper, task.context)
+    return calling.instantiate(functions.factory(make or Mapper, Mapper), task.context)
 
 
 def call_mapper(
@@ -63,13 +64,21 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
     for part in split.slices:
         name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
         if name != last_name:  # a split may have thousands of small files
-            read_format, last_name = inputs.reading(part, name), name
+            read_format, last_name = _reading(task, part, name), name
             read_file = table_reader(read_format) if as_tables else read_format.read
         for file, its_reader in inputs.files_of(part, reader, read_format, task.environment.folder):
             task.context.input = file.path
             for batch in read_file(file, its_reader):
                 progress.begin(batch)
                 yield batch
+
+
+def _reading(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
+    if part.source == "range" and part.path.startswith(ITEMS):
+        from mapreduce.usercode.shipping.items import ReadItems
+
+        return ReadItems(task.environment.side_files.find, task.subjob.run)
+    return inputs.reading(part, name)
 
 
 def _records(task: AttemptContext, *, as_tables: bool) -> Iterator[Batch]:

@@ -121,10 +121,10 @@ def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
     return task.selection.of_groups(groups)
 
 
-def partitioner_of(step: Step) -> Callable[[Any, int], int] | None:
+def partitioner_of(step: Step, reducers: int) -> Callable[[Any, int], int] | None:
     """The user's partitioner as a function. The user may have given a class or a `do_hash`."""
     if step.do_hash is not None:
-        return shuffle.HashPartitioner(step.do_hash, step.reducers)
+        return shuffle.HashPartitioner(step.do_hash, reducers)
     partitioner: Any = step.partitioner
     partition: Callable[[Any, int], int] | None = partitioner
     if isinstance(partitioner, type) or hasattr(partitioner, "partition"):

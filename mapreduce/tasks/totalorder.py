@@ -45,7 +45,7 @@ def sample_keys(task: AttemptContext) -> tuple[Piece, ...]:
     sample = None
     for times in LARGER_PLACES:
         number = task.task_spec.attempt.task.index
-        places = sampling.places(split, task.step.reducers, number, times)
+        places = sampling.places(split, task.subjob.reducers, number, times)
         if places is split:
             break
         sample = _Sample(task, split.share, places)
@@ -69,7 +69,7 @@ class _Sample:
         self._task = task
         self._part = part
         self._share = share
-        self._wanted = math.ceil(sampling.KEYS * task.step.reducers * share)
+        self._wanted = math.ceil(sampling.KEYS * task.subjob.reducers * share)
         self._records = Reservoir(FILTERED * self._wanted, task.subjob.spec.memory_bytes // 4)
         self._mapper = mapping.mapper_of(task)
         self._maps_tables = calling.maps_tables(self._mapper)
@@ -79,7 +79,7 @@ class _Sample:
     def is_even(self, places: int) -> bool:
         """False if the sample has too few records, because they are long or compressed in frames,
         or if some places have far more records than others."""
-        most = self._records.seen / (LARGEST * self._task.step.reducers * self._share)
+        most = self._records.seen / (LARGEST * self._task.subjob.reducers * self._share)
         is_everywhere = self._records.batches >= places and self._records.largest <= most
         return is_everywhere and self._records.seen >= self._wanted
 
@@ -130,7 +130,7 @@ def store_split_points(task: AttemptContext) -> tuple[HeavyKey, ...]:
     for key, values in shuffle_io.reduce_groups(task):
         keys.append(key)
         weights.append(sum(values))
-    partitions = task.step.reducers
+    partitions = task.subjob.reducers
     split_points = borders.borders(keys, weights, partitions)
     at = store_keys.split_points(task.subjob.run, task.subjob.step)
     task.environment.pieces.put(at, pickle.dumps(split_points, protocol=5))

@@ -41,6 +41,8 @@ class RunningContext(Context):
             self.write_named = _locked(self.write_named)
         if self.find_file is not None:
             self.find_file = _locked(self.find_file)
+        if self.find_broadcast is not None:
+            self.find_broadcast = _locked(self.find_broadcast)
         _contexts[id(self)] = self
 
     def count(self, name: str, by: int = 1) -> None:

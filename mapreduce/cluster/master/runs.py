@@ -13,7 +13,7 @@ from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.master import journal, saved_subjobs
 from mapreduce.data import outputs
-from mapreduce.data.locations import is_url
+from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs.store import sweep as sweep_store
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobFailed
@@ -223,5 +223,6 @@ def _sweep_parts(store: Store, run: Run) -> None:
     assert run.end
     if run.keep_parts or (run.end.state is JobState.FAILED and len(run.subjobs) > 1):
         return
-    visible = () if is_url(run.spec.output) else run.visible
+    has_no_chunks = is_url(run.spec.output) or run.spec.output.startswith(KEYS)
+    visible = () if has_no_chunks else run.visible
     sweep_store(store, run.id, visible if run.end.state is JobState.SUCCEEDED else None)

@@ -15,16 +15,18 @@ from mapreduce.jobs.subjob import Subjob, SubjobResult
 
 
 class RunFlags(msgspec.Struct, frozen=True):
-    """What was found out about a run at its start."""
+    """What was found out about a run, and about one of its subjobs, at their start."""
 
     replaces_output: bool = False
+    partitions: int = 0
 
 
 def layout_items(run: Run, subjob: Subjob, term: int) -> dict[str, bytes]:
     """What is stored when a subjob begins. The last key says that it has."""
     parts = journal.packed(map(msgspec.msgpack.encode, subjob.layout.splits))
     items = {store_keys.plan(subjob.name, term, n): part for n, part in enumerate(parts)}
-    begun = msgspec.msgpack.encode((len(parts), RunFlags(run.replaces_output)))
+    flags = RunFlags(run.replaces_output, subjob.layout.partitions)
+    begun = msgspec.msgpack.encode((len(parts), flags))
     return items | {store_keys.subjob_state(subjob.name, term): begun}
 
 

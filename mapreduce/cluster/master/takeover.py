@@ -23,7 +23,6 @@ from mapreduce.cluster.master.threads import Threads
 from mapreduce.jobs import effects, store_keys
 from mapreduce.jobs.requests import Decision, StoredRun, StoredSubjob
 from mapreduce.jobs.run import Run
-from mapreduce.jobs.subjob import Layout
 from mapreduce.scheduling.status import WorkerStatus
 
 WORKERS_CHECK_S = 2.0
@@ -45,7 +44,9 @@ def load(
             flags, keys = start
             if name not in results:
                 splits = saved_subjobs.read_splits(store, keys)
-                layout = Layout(splits, effects.reduce_nodes(store, run, subjob))
+                wanted = run.spec.steps[subjob.step].reducers
+                partitions = flags.partitions if wanted == "auto" else wanted
+                layout = effects.layout_of(store, run, subjob, splits, partitions)
                 begun[name] = StoredSubjob(layout, journal.read(store, name))
         elif not subjob.needs:
             raise CorruptData(f"the start of {name} is not in the store")

@@ -11,6 +11,7 @@ b'be\\t2\\nor\\t1\\n'
 [('be', '2'), ('or', '1')]
 """
 
+import dataclasses
 import functools
 import importlib
 import itertools
@@ -118,7 +119,7 @@ def writing(name: str) -> WriteFormat:
     return parse("output", name, OUTPUT_FORMATS)
 
 
-def reading_back(output_format: str) -> str:
+def reading_back(output_format: str, *, is_partitioned: bool = False) -> str:
     """The name of the input format that reads files of an output format as the pairs that were
     written. If they were written without keys (keys=no), the keys are those of the input format.
     Raises JobError if the output can't be read back.
@@ -126,7 +127,10 @@ def reading_back(output_format: str) -> str:
     >>> reading_back("csv:header=word,count:compress=gzip")
     'csv:header=yes:pairs=yes'
     """
-    return name_of(writing(output_format).reads_back(), INPUT_FORMATS)
+    read_format: Any = writing(output_format).reads_back()
+    if is_partitioned:
+        read_format = dataclasses.replace(read_format, hive=True)
+    return name_of(read_format, INPUT_FORMATS)
 
 
 def encode(

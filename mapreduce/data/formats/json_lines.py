@@ -69,6 +69,7 @@ class ReadJsonLines(LineFormat):
     """(position, value)."""
 
     pairs: bool = False
+    hive: bool = False
     max_depth: int = 256
     """The most arrays and objects inside each other. Python can't pickle about twice as many."""
 

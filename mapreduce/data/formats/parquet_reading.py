@@ -120,11 +120,9 @@ class _Selection(NamedTuple):
 
     def of(self, batch: Any) -> Any:
         """The selected columns, for a batch of the stored ones."""
-        import pyarrow
+        from mapreduce.data.formats.tables import with_constants  # it needs pyarrow
 
-        for name, (value, kind) in self.in_path.items():
-            column = pyarrow.repeat(pyarrow.scalar(value, kind), batch.num_rows)
-            batch = batch.append_column(name, column)
+        batch = with_constants(batch, self.in_path)
         return batch if self.names is None else batch.select(self.names)
 
 

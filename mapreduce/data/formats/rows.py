@@ -63,10 +63,13 @@ class ReadRows(LineFormat):
     key_fields: int = 1
     trim: bool = False
     escapes: bool = False
+    hive: bool = False
 
     def __post_init__(self) -> None:
         super().__post_init__()
         check_key_fields(self.key_fields)
+        if self.hive and (self.pairs or not self.header):
+            raise ValueError("hive=yes adds columns by name: it needs header=yes, and no pairs=yes")
         if self.header < 0:
             raise ValueError(f"the lines of a file are numbered from 1, not {self.header}")
 

@@ -1,7 +1,7 @@
 """Tables of Apache Arrow: the input of mappers with `map_table`, and the pairs that they return."""
 
 import csv
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby, islice
 from typing import Any
 
@@ -161,3 +161,12 @@ def _table_of_frame(frame: Any) -> Any:
             f"the {type(frame).__name__} can't be converted to a pyarrow.Table: {error}; return "
             "pairs instead"
         ) from None
+
+
+def with_constants(table: Any, columns: Mapping[str, tuple[Any, str]]) -> Any:
+    """A table or record batch with those of the `columns` that it lacks: name -> value and type."""
+    for name, (value, kind) in columns.items():
+        if name not in table.schema.names:
+            column = pyarrow.repeat(pyarrow.scalar(value, kind), table.num_rows)
+            table = table.append_column(name, column)
+    return table

@@ -4,12 +4,18 @@
     range:COUNT:each=N    N numbers for each task
 
 A record is (number, number). The positions in slices are numbers instead of bytes.
+
+`Items` are planned as the range of their indexes. `mapreduce.usercode.shipping.items` reads them.
+
+    items:COUNT:each=N:DIGEST-K    the K-th list of the job with this content
 """
 
 import functools
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
+from mapreduce.api import Items
 from mapreduce.data.formats import Batch, ReadFormat
 from mapreduce.data.inputs.sources import SPLITS_LIMIT, Extent, InputFile
 from mapreduce.data.slices import Reader, Slice
@@ -17,21 +23,32 @@ from mapreduce.errors import JobError
 
 BATCH_NUMBERS = 4096
 _RANGE = re.compile(r"range:(?P<count>\d{1,18})(:each=(?P<each>0*[1-9]\d{0,17}))?")
+_ITEMS = re.compile(r"items:(?P<count>\d+):each=(?P<each>[1-9]\d*):(?P<digest>[0-9a-f]+)-\d+")
+
+
+class Numbers(NamedTuple):
+    """A range: its size, the numbers for each task, and the digest of its items if it has any."""
+
+    size: int
+    each: int
+    digest: str = ""
 
 
 class RangeSource:
     """Divides a range into tasks. There is nothing to read."""
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
-        count, each = parsed(path)
+        count, each, digest = parsed(path)
         if -(-count // each) > SPLITS_LIMIT:
+            more = -(-count // 1000)
+            example = f"Items(..., per_task={more})" if digest else f"range:{count}:each={more}"
             raise JobError(
                 f"{path} would be {-(-count // each):,} map tasks, and {SPLITS_LIMIT:,} is the "
-                f"most: give each more numbers, as in range:{count}:each={-(-count // 1000)}"
+                f"most: give each more numbers, as in {example}"
             )
         starts = range(0, count, each)
         extents = tuple(Extent(start, min(start + each, count)) for start in starts)
-        return [InputFile(path, "", "", extents)]
+        return [InputFile(path, "items" if digest else "", digest, extents)]
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         """Nothing to look up."""
@@ -41,19 +58,25 @@ class RangeSource:
         return iter(())
 
 
-def parsed(path: str) -> tuple[int, int]:
-    """The size of a range, and the number of its items for each task. Raises `JobError`.
+def path_of(items: Items, number: int) -> str:
+    return f"items:{items.count}:each={items.per_task}:{items.digest}-{number}"
 
-    >>> parsed("range:10000"), parsed("range:10000:each=100")
-    ((10000, 1), (10000, 100))
+
+def parsed(path: str) -> Numbers:
+    """The range that a path names. Raises `JobError`.
+
+    >>> parsed("range:10000").each, parsed("range:10000:each=100")
+    (1, Numbers(size=10000, each=100, digest=''))
     """
+    if match := _ITEMS.fullmatch(path):
+        return Numbers(int(match["count"]), int(match["each"]), match["digest"])
     match = _RANGE.fullmatch(path)
     if match is None:
         raise JobError(
             f"{path!r} is not a range of numbers: write range:10000 for the numbers 0 to 9999, "
             "each in its own task, or range:10000:each=100 for 100 numbers in each task"
         )
-    return int(match["count"]), int(match["each"] or 1)
+    return Numbers(int(match["count"]), int(match["each"] or 1))
 
 
 class ReadRange(ReadFormat):

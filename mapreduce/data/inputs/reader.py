@@ -7,7 +7,7 @@ import msgspec
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import Archive, archive_of, codec_of, decompress, decompressed
-from mapreduce.data.formats import ReadFormat
+from mapreduce.data.formats import ReadFormat, hive
 from mapreduce.data.formats.ranges import BlocksReader
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
@@ -30,7 +30,9 @@ def reading(part: Slice, name: str) -> ReadFormat:
         from mapreduce.data.inputs.numbers import ReadRange
 
         return ReadRange()
-    return formats.reading(name)
+    read_format = formats.reading(name)
+    adds_columns = getattr(read_format, "hive", False) and not name.startswith("parquet")
+    return hive.WithColumns(read_format) if adds_columns else read_format
 
 
 def files_of(

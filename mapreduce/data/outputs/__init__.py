@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from dynamo.store import Store
-from mapreduce.data.locations import Files, is_url
+from mapreduce.data.locations import KEYS, Files, is_url
 from mapreduce.data.outputs.contract import Output, PartWriter
 from mapreduce.data.outputs.parts import (
     Part,
@@ -15,6 +15,7 @@ from mapreduce.data.outputs.parts import (
     named_part_name,
     part_name,
 )
+from mapreduce.errors import JobError
 
 __all__ = [
     "Output",
@@ -34,9 +35,15 @@ _FILE = "file://"
 
 
 def open_output(kind: Files, path: str, store: Store, run: str = "") -> Output:
-    """The output folder at `path`, which is an fsspec URL or a plain path; `kind` says where plain
-    paths are. `run` is the run that writes the output."""
+    """The output folder at `path`, which is an fsspec URL, keys:PREFIX or a plain path; `kind`
+    says where plain paths are. `run` is the run that writes the output."""
     # Imported at first use, because importing fsspec takes longer than a small task.
+    if path.startswith(KEYS):
+        if kind == "local":
+            raise JobError(f"the output {path!r} names keys of the store: run the job on a cluster")
+        from mapreduce.data.outputs.keys import KeysOutput
+
+        return KeysOutput(store, path, run)
     if path.startswith(_FILE):
         kind, path = "local", path.removeprefix(_FILE)
     elif is_url(path):

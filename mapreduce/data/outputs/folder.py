@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-from mapreduce.data.outputs.tree import TreeOutput
+from mapreduce.data.outputs.tree import TreeOutput, partitions_around
 from mapreduce.errors import JobError
 
 _BLOCK_BYTES = 1 << 20
@@ -60,10 +60,18 @@ class FolderOutput(TreeOutput):
         return (self._folder / name).exists()
 
     def move(self, name: str, to: str) -> None:
+        (self._folder / to).parent.mkdir(parents=True, exist_ok=True)
         (self._folder / name).replace(self._folder / to)
+        self._remove_empty_partitions(name)
 
     def remove(self, name: str) -> None:
         (self._folder / name).unlink(missing_ok=True)
+        self._remove_empty_partitions(name)
+
+    def _remove_empty_partitions(self, name: str) -> None:
+        with contextlib.suppress(OSError):
+            for folder in partitions_around(name):
+                (self._folder / folder).rmdir()
 
     def remove_folder(self, name: str) -> None:
         shutil.rmtree(self._folder / name, ignore_errors=True)
@@ -73,5 +81,11 @@ class FolderOutput(TreeOutput):
     def files(self) -> dict[str, int]:
         if not self._folder.is_dir():
             return {}
-        paths = sorted(path for path in self._folder.iterdir() if path.is_file())
-        return {path.name: path.stat().st_size for path in paths}
+        return dict(sorted(self._files_in("")))
+
+    def _files_in(self, folder: str) -> Iterator[tuple[str, int]]:
+        for path in (self._folder / folder).iterdir():
+            if path.is_file():
+                yield folder + path.name, path.stat().st_size
+            elif "=" in path.name and path.is_dir():
+                yield from self._files_in(f"{folder}{path.name}/")

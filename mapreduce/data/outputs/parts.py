@@ -1,6 +1,7 @@
 """Parts of an output, and the names of files in an output folder.
 
     part-00003.csv          output of task 3
+    y=2024/part-00003.csv   the same for one folder of an output with `partition_by`
     errors-m-00003.jsonl    output of map task 3 to the named output "errors"; r for a reduce task
     errors-2-m-00003.jsonl  the same in the job's second step
     merged.csv              replaces all parts of the main output: their concatenation
@@ -18,7 +19,7 @@ import msgspec
 from mapreduce.data.locations import SUCCESS
 from mapreduce.errors import JobError
 
-_MAIN = re.compile(r"part-\d{5,}(\.\S+)?")
+_MAIN = re.compile(r"([^/=]+=[^/]*/)*part-\d{5,}(\.\S+)?")
 _NAMED = re.compile(r"([A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}(\.\S+)?")
 _MERGED = re.compile(r"merged(\.\S+)?")
 _OUTPUT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_]{0,99}")

@@ -44,7 +44,8 @@ class TreeOutput(Output):
 
     @abstractmethod
     def move(self, name: str, to: str) -> None:
-        """Rename a file. An existing file with the new name is replaced."""
+        """Rename a file. An existing file with the new name is replaced. Folders are created, and
+        partition folders that become empty are deleted, as by `remove`."""
 
     @abstractmethod
     def remove_folder(self, name: str) -> None:
@@ -189,6 +190,16 @@ class TreePartWriter:
             self._file.close()
         with contextlib.suppress(Exception):
             self._tree.remove(_written(self._part))
+
+
+def partitions_around(name: str) -> Iterator[str]:
+    """The partition folders that contain a file, from the innermost.
+
+    >>> list(partitions_around("_backup/year=2024/town=Rome/part-00000"))
+    ['_backup/year=2024/town=Rome', '_backup/year=2024']
+    """
+    while "=" in (name := name.rpartition("/")[0]).rpartition("/")[2]:
+        yield name
 
 
 def _backup(run: str) -> str:

@@ -12,7 +12,7 @@ from typing import Any, BinaryIO, cast
 
 from mapreduce.data import remote
 from mapreduce.data.locations import TEMPORARY
-from mapreduce.data.outputs.tree import TreeOutput
+from mapreduce.data.outputs.tree import TreeOutput, partitions_around
 from mapreduce.errors import JobError
 
 _BLOCK_BYTES = 4 << 20
@@ -73,7 +73,9 @@ class UrlOutput(TreeOutput):
     def move(self, name: str, to: str) -> None:
         with remote.job_errors(self._url, "written to"):
             if not self._has_buckets:
+                self._fs.makedirs(self._path(to).rpartition("/")[0], exist_ok=True)
                 self._fs.mv(self._path(name), self._path(to))
+                self._remove_empty_partitions(name)
                 return
             # `mv` makes more requests, and ignores a file that can't be deleted.
             self._fs.cp_file(self._path(name), self._path(to))
@@ -82,6 +84,13 @@ class UrlOutput(TreeOutput):
     def remove(self, name: str) -> None:
         with contextlib.suppress(FileNotFoundError), remote.job_errors(self._url, "written to"):
             self._fs.rm_file(self._path(name))
+        self._remove_empty_partitions(name)
+
+    def _remove_empty_partitions(self, name: str) -> None:
+        with contextlib.suppress(Exception):
+            for folder in () if self._has_buckets else partitions_around(name):
+                if not self._list(folder):
+                    self._fs.rmdir(self._path(folder))
 
     def remove_folder(self, name: str) -> None:
         self._fs.invalidate_cache()
@@ -94,20 +103,25 @@ class UrlOutput(TreeOutput):
 
     def files(self) -> dict[str, int]:
         with remote.job_errors(self._url, "looked up"):
-            return {
-                entry["name"].rstrip("/").rpartition("/")[2]: entry["size"]
-                for entry in sorted(self._list(), key=lambda entry: str(entry["name"]))
-                if entry["type"] == "file"
-            }
+            return dict(sorted(self._files_in("")))
 
-    def _list(self) -> list[dict[str, Any]]:
-        """The entries directly in the folder; empty if the folder does not exist."""
+    def _files_in(self, folder: str) -> Iterator[tuple[str, int]]:
+        for entry in self._list(folder):
+            name = entry["name"].rstrip("/").rpartition("/")[2]
+            if entry["type"] == "file":
+                yield folder + name, entry["size"]
+            elif "=" in name:
+                yield from self._files_in(f"{folder}{name}/")
+
+    def _list(self, folder: str = "") -> list[dict[str, Any]]:
+        """The entries directly in the output, or in a folder of it; empty if there is none."""
+        path = self._path(folder).rstrip("/")
         self._fs.invalidate_cache()
         try:
-            entries = self._fs.ls(self._root, detail=True)
+            entries = self._fs.ls(path, detail=True)
         except (FileNotFoundError, NotADirectoryError):
             return []
-        return [entry for entry in entries if entry["name"].rstrip("/") != self._root]
+        return [entry for entry in entries if entry["name"].rstrip("/") != path]
 
     def _path(self, name: str) -> str:
         return f"{self._root}/{name}"

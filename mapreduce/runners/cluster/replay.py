@@ -20,7 +20,7 @@ from mapreduce.cluster.master import saved_subjobs
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
+from mapreduce.jobs import auto_reducers, store_keys
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.run import step_folder
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
@@ -98,15 +98,18 @@ class _Replay(NamedTuple):
     @property
     def subjob(self) -> SubjobSpec:
         step, plan = self.task.step, Plan(self.spec)
+        folder_of = functools.partial(step_folder, records.work_folder(self.run))
         return SubjobSpec(
             name=store_keys.subjob(self.run, step),
             spec=self.spec,
             run=self.run,
             step=step,
-            inputs=plan.inputs(step, functools.partial(step_folder, records.work_folder(self.run))),
+            inputs=plan.inputs(step, folder_of),
             input_steps=plan.input_steps(step),
             output=self.spec.output,
             output_format=self.spec.output_format,
+            partitions=_reducers(self.spec, step, self.splits),
+            broadcast=tuple((folder_of(sent), {}) for sent in self.spec.steps[step].broadcast),
         )
 
     @contextlib.contextmanager
@@ -118,6 +121,11 @@ class _Replay(NamedTuple):
             task = attempts.opened(self.subjob, task_spec, program, self.environment, output)
             with attempts.explained(task):
                 yield task
+
+
+def _reducers(spec: JobSpec, step: int, splits: list[Split]) -> int:
+    wanted = spec.steps[step].reducers
+    return auto_reducers.for_splits(splits) if wanted == "auto" else wanted
 
 
 def _plan(store: Store, record: Record, spec: JobSpec, task: TaskName) -> list[Split]:
@@ -132,7 +140,7 @@ def _plan(store: Store, record: Record, spec: JobSpec, task: TaskName) -> list[S
             f"step {task.step + 1} of job {record['name']!r} has not been planned in its latest "
             f"run, {record['run']}: there is nothing to replay"
         )
-    count = len(splits) if task.kind == "map" else spec.steps[task.step].reducers
+    count = len(splits) if task.kind == "map" else _reducers(spec, task.step, splits)
     if task.number >= count:
         raise JobError(
             f"step {task.step + 1} of job {record['name']!r} has {count} {task.kind} tasks, "

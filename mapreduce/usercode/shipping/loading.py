@@ -21,25 +21,32 @@ from mapreduce.usercode.shipping.source_check import NAMED
 
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 """The version of Python. Only the version that has pickled code can load it."""
+MODULE = "mapreduce_job"
+"""The name of the module that a source file becomes where the job is described."""
 
 
 class Program(NamedTuple):
     """All the code of a job. `InputSpec.mapper` is an index into `mappers`."""
 
-    mappers: tuple[Callable[[], Any] | None, ...]
+    mappers: tuple[Callable[..., Any] | None, ...]
     steps: tuple[Step, ...]
 
 
 def program_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> Program:
     """The code of a `Job`. Its steps lose their inputs, which tasks know from the specification,
     and of which results can't be pickled."""
-    bare = (dataclasses.replace(step, inputs=None) if step.inputs else step for step in steps)
+    bare = (
+        dataclasses.replace(step, inputs=None, broadcast=())
+        if step.inputs or step.broadcast
+        else step
+        for step in steps
+    )
     return Program(mappers_of(steps, job_inputs), tuple(bare))
 
 
 def module_name(run: str) -> str:
     """The name of the module that a run's source file becomes. A dot would mean a package."""
-    return f"mapreduce_job_{run.replace('.', '_')}"
+    return f"{MODULE}_{run.replace('.', '_')}"
 
 
 def is_source_module(name: str) -> bool:

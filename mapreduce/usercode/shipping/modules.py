@@ -41,9 +41,17 @@ def _is_large(package: Path) -> bool:
 
 
 def zipped(spec: JobSpec, folder: Path) -> JobSpec:
-    """Zip the modules of a job into `folder`."""
+    """Zip the modules of a job into `folder`, and write its side files from memory there."""
     modules = tuple(_zipped(module, folder) for module in spec.modules)
-    return msgspec.structs.replace(spec, modules=modules)
+    files = tuple(_written(side, folder) for side in spec.files)
+    return msgspec.structs.replace(spec, modules=modules, files=files)
+
+
+def _written(side: SideFile, folder: Path) -> SideFile:
+    if side.content is None:
+        return side
+    (folder / side.name).write_bytes(side.content)
+    return SideFile(name=side.name, path=str(folder / side.name))
 
 
 @contextlib.contextmanager

@@ -34,7 +34,11 @@ _Names = set[tuple[str, str]]
 
 
 def pickle_program(
-    program: Program, *, same_machine: bool = False, sent_as_files: Collection[str] = ()
+    program: Program,
+    *,
+    same_machine: bool = False,
+    sent_as_files: Collection[str] = (),
+    needed: Collection[tuple[str, str]] = (),
 ) -> tuple[Code, bytes]:
     """Pickle the code of a running program. Returns its description and the pickle.
 
@@ -45,7 +49,8 @@ def pickle_program(
 
     The pickle contains everything that the job's code uses from these modules. It also contains
     their other classes, so that objects of these can be keys and values. Modules that functions
-    import when they are called are imported now.
+    import when they are called are imported now. `needed` are further names that tasks use, each
+    with its module.
     """
     module = next(filter(None, map(_module_of, _code_in(program))), None)
     filename = getattr(module, "__file__", None) or "<interactive>"
@@ -53,9 +58,10 @@ def pickle_program(
     data = b""
     while True:
         own = _own_modules(same_machine, sent_as_files)
+        own_needed = {name for name in needed if sys.modules.get(name[0]) in own}
         try:
             with _by_value(own):
-                data, pickler = _pickled(program, own, late)
+                data, pickler = _pickled(program, own, late | own_needed)
         except (TypeError, pickle.PicklingError, AttributeError) as error:
             if late:  # an import inside a function may never run; if it does, its error says more
                 break

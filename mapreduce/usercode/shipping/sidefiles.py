@@ -15,6 +15,7 @@ import zipfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 import msgspec
 
@@ -62,7 +63,7 @@ def joined(*some: Iterable[SideFile]) -> tuple[SideFile, ...]:
 def check_files(spec: JobSpec) -> None:
     """Raise `JobError` if a side file is a folder. Only modules may be folders."""
     for side in spec.files:
-        if not Path(side.path).is_file():
+        if side.content is None and not Path(side.path).is_file():
             raise JobError(f"the side file {side.path!r} is a folder; name the files in it")
 
 
@@ -114,6 +115,8 @@ class SideFiles:
         self._kind = kind
         self._store = store
         self._folder = scratch / f"files-{run}"
+        self.tables: dict[int, dict[Any, list[Any]]] = {}
+        """Step -> its output, as `mapreduce.tasks.broadcast` has loaded it."""
 
     def find(self, name: str) -> Path:
         """The local path of the side file `name`. Raises `JobError` if the job has no such file."""

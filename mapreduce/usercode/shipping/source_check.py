@@ -22,6 +22,8 @@ DEFAULTS = {
     "do_hash": "do_hash",
 }
 """The default names of the classes and functions in a source file."""
+FUNCTIONS = {"mapper": "mapper", "reducer": "reducer", "combiner": "combiner"}
+"""The default names in a file that has a `mapper` instead of `MyMapper`."""
 _REMEDIES = {
     "MyMapper": "name the mapper with --mapper CLASS, or define a whole job: job = Job(...)",
     "MyReducer": "name the reducer with --reducer CLASS, or run only the mapper with --reducers 0",
@@ -173,11 +175,13 @@ def _check_has(name: str | bool | None, names: Sequence[str], filename: str) -> 
 
 def _with_defaults(step: StepSpec, names: Sequence[str], filename: str) -> StepSpec:
     defaults = {field: name for field, name in DEFAULTS.items() if name in names}
-    chosen: dict[str, Any] = {"mapper": step.mapper or DEFAULTS["mapper"]}
+    if not step.mapper and "mapper" not in defaults and "mapper" in names:
+        defaults = {field: name for field, name in FUNCTIONS.items() if name in names} | defaults
+    chosen: dict[str, Any] = {"mapper": step.mapper or defaults.get("mapper", DEFAULTS["mapper"])}
     if step.reducers == 0:
         chosen |= dict.fromkeys(("reducer", "combiner", *_PARTITIONING))
     else:
-        chosen["reducer"] = step.reducer or DEFAULTS["reducer"]
+        chosen["reducer"] = step.reducer or defaults.get("reducer", DEFAULTS["reducer"])
         chosen["combiner"] = step.combiner or defaults.get("combiner")
         if not (step.total_order or step.partitioner or step.do_hash):
             partitioning = {name: defaults[name] for name in _PARTITIONING if name in defaults}

@@ -1,0 +1,79 @@
+"""`Items`: Python objects as the input of a job, and the side file that brings them to the tasks.
+
+file   = *offset *block
+offset = where a block begins (8 bytes, big-endian), one for each block
+block  = a pickled list: the items of one map task
+"""
+
+import hashlib
+import io
+import itertools
+import pickle
+import reprlib
+from collections.abc import Iterable
+from types import FunctionType
+from typing import Any, BinaryIO
+
+from mapreduce.errors import JobError
+
+TASKS = 32
+"""By default the items are divided among at most so many map tasks."""
+OFFSET_BYTES = 8
+
+
+class Items:
+    """An input whose records are (index, item). The items are pickled at once, so later changes
+    to them have no effect. `per_task` is the number of items for each map task.
+
+    >>> Items(["to be", "or not"]), Items(range(1000), per_task=100)
+    (<Items: 2, 1 per task>, <Items: 1,000, 100 per task>)
+    """
+
+    def __init__(self, items: Iterable[Any], per_task: int | None = None) -> None:
+        if isinstance(items, str | bytes) or not isinstance(items, Iterable):
+            raise JobError(f"Items takes a list or another iterable, not {reprlib.repr(items)}")
+        if per_task is not None and not (isinstance(per_task, int) and per_task >= 1):
+            raise JobError(f"per_task must be a whole number from 1, not {per_task!r}")
+        listed = list(items)
+        self.count = len(listed)
+        self.per_task = per_task or max(1, -(-self.count // TASKS))
+        self.names: set[tuple[str, str]] = set()
+        """The classes and functions that the items need, each as its module and its name there."""
+        starts = range(0, self.count, self.per_task)
+        blocks = [self._pickled(listed[start : start + self.per_task]) for start in starts]
+        offsets = itertools.accumulate(map(len, blocks[:-1]), initial=OFFSET_BYTES * len(blocks))
+        self.content = b"".join([*(offset.to_bytes(OFFSET_BYTES) for offset in offsets), *blocks])
+        self.digest = hashlib.sha256(self.content).hexdigest()[:32]
+
+    def __repr__(self) -> str:
+        return f"<Items: {self.count:,}, {self.per_task:,} per task>"
+
+    def _pickled(self, block: list[Any]) -> bytes:
+        file = io.BytesIO()
+        try:
+            _Pickler(file, self.names).dump(block)
+        except Exception as error:  # an object's own methods may raise anything
+            raise JobError(
+                f"the items can't be pickled: {error}; use plain data, or objects of classes that "
+                "are defined at the top level of a module"
+            ) from error
+        return file.getvalue()
+
+
+def seek_block(file: BinaryIO, index: int) -> None:
+    """Move to the beginning of a block in a file with `Items.content`."""
+    file.seek(index * OFFSET_BYTES)
+    file.seek(int.from_bytes(file.read(OFFSET_BYTES)))
+
+
+class _Pickler(pickle.Pickler):
+    """Adds the classes and functions that it meets to `names`."""
+
+    def __init__(self, file: BinaryIO, names: set[tuple[str, str]]) -> None:
+        super().__init__(file, protocol=5)
+        self._names = names
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, type | FunctionType):
+            self._names.add((value.__module__, value.__qualname__.partition(".")[0]))
+        return NotImplemented

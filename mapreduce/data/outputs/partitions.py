@@ -1,0 +1,126 @@
+"""Divides the rows of a task among the folders of an output with `partition_by`.
+
+A row is the value of a pair, a dict. Its partition columns move to the names of its folders
+(`mapreduce.data.formats.hive`). Rows wait in a temporary file, so a task writes one part at a time
+and one for each folder, in whatever order they come.
+"""
+
+import pickle
+import re
+import tempfile
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import IO, Any
+
+from mapreduce.api import Pair
+from mapreduce.data import formats
+from mapreduce.data.formats import hive
+from mapreduce.data.formats.contract import BLOCK_BYTES, shown
+from mapreduce.errors import BadPair, JobError, NotAPair, is_pair
+
+FOLDERS_LIMIT = 10_000
+"""The most folders of one task. The master keeps a record of each part."""
+_COLUMN = re.compile(r"[^\W_][\w -]*")
+"""Readers skip folders that begin with _ or a dot."""
+_FORMATS = ("parquet", "jsonlines", "csv", "tsv")
+
+
+def check(partition_by: str, output_format: str) -> None:
+    """Raise `JobError` unless files of this format can be partitioned by these columns."""
+    columns, written = partition_by.split(","), formats.writing(output_format)
+    if len(set(columns)) < len(columns) or not all(map(_COLUMN.fullmatch, columns)):
+        raise JobError(
+            f"partition_by names different columns, such as year,town, not {partition_by!r}; a "
+            "name begins with a letter or digit, and may also have _, - and spaces"
+        )
+    has_names = getattr(written, "header", None) != ""
+    if output_format.partition(":")[0] not in _FORMATS or vars(written)["keys"] or not has_names:
+        raise JobError(
+            "partition_by writes the values, which are dicts, as rows: choose the output format "
+            "parquet:keys=no, jsonlines:keys=no, or csv or tsv with keys=no:header=NAME,NAME, "
+            f"not {output_format}"
+        )
+    named = (getattr(written, "header", "") or getattr(written, "columns", "")).split(",")
+    if both := [name for name in columns if name in named]:
+        raise JobError(
+            f"the column {both[0]} is in the names of the folders, not in the files: leave it out "
+            f"of the output format {output_format}"
+        )
+
+
+def divided(
+    pairs: Iterable[Pair], partition_by: str, written: formats.WriteFormat, scratch: Path | None
+) -> Iterator[tuple[str, Iterator[Pair]]]:
+    """The folders in order, each with its pairs as the format takes them. Read these before the
+    next folder. `scratch` is a folder for the temporary file."""
+    columns = partition_by.split(",")
+    header = [name for name in getattr(written, "header", "").split(",") if name]
+    with tempfile.TemporaryFile(dir=scratch) as file:
+        waiting = _Waiting(file)
+        for pair in pairs:
+            folder, row = _placed(pair, columns)
+            waiting.add(folder, _fields(row, header) if header else row)
+        waiting.flush()
+        for folder in sorted(waiting.offsets):
+            yield folder, waiting.pairs(folder)
+
+
+def _placed(pair: Any, columns: Sequence[str]) -> tuple[str, dict[str, Any]]:
+    """The folder of a pair, and its row without the partition columns."""
+    if not is_pair(pair):
+        raise NotAPair(pair)
+    if not isinstance(pair[1], dict):
+        raise BadPair(f"partition_by needs dicts as values, but the pair is {shown(pair)}")
+    row = dict(pair[1])
+    try:
+        return "/".join([hive.folder(name, row.pop(name)) for name in columns]), row
+    except KeyError as missing:
+        raise BadPair(f"the row {shown(pair[1])} lacks the partition column {missing}") from None
+    except ValueError as error:
+        raise BadPair(f"the row {shown(pair[1])} has no folder: {error}") from None
+
+
+def _fields(row: dict[str, Any], header: Sequence[str]) -> list[Any]:
+    fields = [row.pop(name, None) for name in header]
+    if row:
+        raise BadPair(f"the header {','.join(header)} lacks the column {next(iter(row))!r}")
+    return fields
+
+
+class _Waiting:
+    """Rows by folder. Each is pickled at once, as user code may change its objects afterwards."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._rows: defaultdict[str, list[bytes]] = defaultdict(list)
+        self._size_bytes = 0
+        self.offsets: defaultdict[str, list[int]] = defaultdict(list)
+        """Folder -> where its lists of rows begin in the file."""
+
+    def add(self, folder: str, row: Any) -> None:
+        try:
+            pickled = pickle.dumps(row, protocol=5)
+        except Exception as error:  # an object's own methods may raise anything
+            raise BadPair(f"the row {shown(row)} can't be written: {error}") from None
+        self._rows[folder].append(pickled)
+        self._size_bytes += len(pickled)
+        if self._size_bytes >= BLOCK_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        for folder, rows in self._rows.items():
+            self.offsets[folder].append(self._file.tell())
+            pickle.dump(rows, self._file, protocol=5)
+        self._rows.clear()
+        self._size_bytes = 0
+        if len(self.offsets) > FOLDERS_LIMIT:
+            raise JobError(
+                f"partition_by gives one task more than {FOLDERS_LIMIT:,} folders: choose columns "
+                "with fewer values, such as the month instead of the time"
+            )
+
+    def pairs(self, folder: str) -> Iterator[Pair]:
+        for offset in self.offsets[folder]:
+            self._file.seek(offset)
+            yield from ((None, pickle.loads(row)) for row in pickle.load(self._file))
