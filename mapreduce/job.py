@@ -1,6 +1,7 @@
 """`Job`: steps, inputs and outputs as a value, and three ways to run it. The top of the house: it
 knows the runners, and no task process imports them."""
 
+import copy
 import dataclasses
 import glob
 import os
@@ -100,6 +101,9 @@ class Job:
         time_limit_s: float = _DEFAULT.time_limit_s,
         memory_limit_bytes: int = _DEFAULT.memory_limit_bytes,
         skip_bad_records: int = _DEFAULT.skip_bad_records,
+        reuse: bool = _DEFAULT.reuse,
+        reuse_despite_changes: bool = _DEFAULT.reuse_despite_changes,
+        reuse_check: bool = _DEFAULT.reuse_check,
         priority: float = _DEFAULT.priority,
         max_running: int = _DEFAULT.max_running,
         slow_start: float = _DEFAULT.slow_start,
@@ -132,6 +136,9 @@ class Job:
         self.time_limit_s = time_limit_s
         self.memory_limit_bytes = memory_limit_bytes
         self.skip_bad_records = skip_bad_records
+        self.reuse = reuse
+        self.reuse_despite_changes = reuse_despite_changes
+        self.reuse_check = reuse_check
         self.priority = priority
         self.max_running = max_running
         self.slow_start = slow_start
@@ -146,6 +153,7 @@ class Job:
         processes: int | None = None,
         cluster: str | os.PathLike[str] = "cluster.ini",
         progress: Progress | bool | None = None,
+        reuse: bool | None = None,
     ) -> RunResult:
         """Run over `inputs`: files, folders or globs; with runner "cluster" paths in the store.
         A list is read as `Items`, unless it has texts or other inputs: these are paths.
@@ -153,9 +161,12 @@ class Job:
         Without an `output` folder the result holds the pairs as the objects that the reducer
         yielded; they are in a temporary place and go with the result. `processes` is for "local",
         `cluster` names the configuration for "cluster". `progress` is a function that hears how far
-        the job is, or True for progress bars. Raises `JobFailed`, or for "inline" what user code
-        raises.
+        the job is, or True for progress bars. `reuse` replaces the job's own option for this run.
+        Raises `JobFailed`, or for "inline" what user code raises.
         """
+        if reuse is not None:
+            self = copy.copy(self)
+            self.reuse = reuse
         if runner not in get_args(Runner):
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
         lists, inputs = [one for one in inputs if isinstance(one, list)], inputs_in(inputs)

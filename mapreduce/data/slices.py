@@ -28,6 +28,8 @@ class InputSpec(msgspec.Struct, frozen=True):
     path: str
     format: str = "text"
     mapper: int = 0
+    is_copy: bool = False
+    """True if the path was made for this run, as for a pipe: for reuse only the content counts."""
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):

@@ -3,7 +3,8 @@
 The stored form (`mapreduce.jobs.specs`), the checks (`mapreduce.jobs.checks`) and the command line
 (`dynamo.cli.jobs.job_options`) follow from these classes. For a new option add a field here, and a
 parameter of the same name to `mapreduce.Job`, or a field to `mapreduce.Step`. Jobs that were stored
-without it get its default.
+without it get its default. An option counts in the fingerprints of tasks unless
+`mapreduce.jobs.reuse.ingredients` lists it as harmless.
 """
 
 import functools
@@ -28,7 +29,8 @@ TASKS = "Size of tasks"
 NEEDS = "What tasks need"
 FAILURES = "Limits and failures"
 SHARING = "Beside other jobs"
-TOPICS = CODE, FILES, SHUFFLE, TASKS, NEEDS, FAILURES, SHARING, PROGRAMS
+REUSE = "Reuse of finished work"
+TOPICS = CODE, FILES, SHUFFLE, TASKS, NEEDS, FAILURES, REUSE, SHARING, PROGRAMS
 """The headings in the help of commands, in order."""
 
 
@@ -113,6 +115,17 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         FAILURES, "Records that each task may skip because the job's code fails on them.",
         (0, 10**9),
     )] = 0
+
+    reuse: Annotated[bool, Option(
+        REUSE, "Skip tasks that have finished before with the same input, code and options, and "
+        "keep new results for later runs.",
+    )] = False
+    reuse_despite_changes: Annotated[bool, Option(
+        REUSE, "Like --reuse, and also keep the tasks that the last run finished with other code.",
+    )] = False
+    reuse_check: Annotated[bool, Option(
+        REUSE, "Like --reuse, but run a sample of those tasks again, and fail if a result differs.",
+    )] = False
 
     priority: Annotated[float, Option(
         SHARING, "The job's share of the slots: with 2 it gets twice as many as one with 1.",

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from mapreduce.data.outputs import Part
 from mapreduce.jobs.journal_entries import Entry
 from mapreduce.jobs.procedures import Request
+from mapreduce.jobs.reuse.requests import WholeSubjob
 from mapreduce.jobs.run import End
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.jobs.subjob import Layout, Subjob, SubjobResult
@@ -141,6 +142,8 @@ class StoredRun(NamedTuple):
     decisions: Mapping[str, Decision]
     is_retracted: bool = False
     replaces_output: bool = False
+    whole: Mapping[str, WholeSubjob] | None = None
+    """See `mapreduce.jobs.reuse.requests.SaveWhole`; None if no leader has stored it."""
 
 
 class Load(Request[StoredRun]):

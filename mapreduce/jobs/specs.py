@@ -11,6 +11,7 @@ from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece, with_updates
 from mapreduce.data.slices import Slice
+from mapreduce.jobs.code_prints import StepPrints
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
 from mapreduce.jobs.profiles import HotLine
@@ -113,6 +114,11 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
         systems, which would get these calls twice."""
         return not step.concurrency if self.backups is None else self.backups
 
+    @property
+    def reuses(self) -> bool:
+        """True if any of its options asks for reuse."""
+        return self.reuse or self.reuse_despite_changes or self.reuse_check
+
 
 class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """What all attempts of a subjob need to know. A worker receives it once, before the first."""
@@ -191,6 +197,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_default
     """The indexes of records to skip, in reading order."""
     digests: dict[str, bytes] = {}
     """Those of the split's files, by path, if they are data between steps at a URL."""
+    fingerprinting: bool = False
+    """True: read no input, and only return the fingerprints of the job's code."""
 
     def with_update(self, update: MapOutputUpdate) -> "TaskSpec":
         """A copy that includes the pieces of `update`, which may replace earlier ones."""
@@ -263,6 +271,10 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """Set by the task that computes the split points of a total order; heaviest first."""
     shuffle_core: str = ""
     """What the task's process has for the shuffle: "compiled" or "python"."""
+    code_prints: tuple[StepPrints, ...] = ()
+    """For each step, from a task that was `fingerprinting`."""
+    reused_as: str = ""
+    """The fingerprint under which the result was in the cache; "" if the task has run."""
 
     @property
     def busy_seconds(self) -> float:

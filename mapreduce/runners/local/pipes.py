@@ -40,7 +40,9 @@ def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
             with copy_bar(f"reading {path}", shown=progress) as moved:
                 files[path] = str(_copy(path, Path(folder, str(number)), moved))
         inputs = tuple(
-            msgspec.structs.replace(item, path=files.get(item.path, item.path))
+            msgspec.structs.replace(item, path=files[item.path], is_copy=True)
+            if item.path in files
+            else item
             for item in spec.inputs
         )
         yield msgspec.structs.replace(spec, inputs=inputs)
