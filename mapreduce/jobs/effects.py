@@ -34,6 +34,8 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
         least_split_bytes=spec.least_split_bytes,
         task_per_file=spec.task_per_file and reads_files,
         combine_files=spec.combine_files or not reads_files,
+        # An async mapper can't run more calls at a time than its task has records.
+        least_numbers=spec.steps[subjob.step].concurrency if spec.combine_files else 0,
     )
     run.check_sizes(subjob.step, splits)
     partitions = _partitions(run, subjob, splits)

@@ -44,6 +44,7 @@ def plan(
     least_split_bytes: int = 0,
     task_per_file: bool = False,
     combine_files: bool = True,
+    least_numbers: int = 0,
 ) -> list[Split]:
     """The splits of all `inputs`, at least one. Raises `InputMissing` before anything is read.
 
@@ -51,7 +52,8 @@ def plan(
     mapper is read once. A split has at most `split_bytes`, plus rests of less than
     `least_split_bytes`; with None the size follows from that of the input. With `task_per_file`
     each file is one split, even an empty one. Small files are combined unless `combine_files` is
-    False; then an empty file is a split, too.
+    False; then an empty file is a split, too. A split of a range has at least `least_numbers`, if
+    so many are left.
     """
     sizes = _checked(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
@@ -74,7 +76,7 @@ def plan(
         zip((name for name, _ in named), slices, strict=True),
         lambda one: one[0] if keeps_apart else one[1].input,
     )
-    splits = [split for _, group in groups for split in _splits(group, sizes)]
+    splits = [split for _, group in groups for split in _splits(group, sizes, least_numbers)]
     if len(splits) > SPLITS_LIMIT:
         option = "task_per_file" if task_per_file else "combine_files=False"
         raise _too_many_files(len(splits), option) if keeps_apart else _too_many(len(splits), sizes)
@@ -171,12 +173,14 @@ def _slice(found: _Found, start: int, stop: int) -> Slice:
     )
 
 
-def _splits(named: Iterable[tuple[str, Slice]], sizes: Sizes) -> Iterator[Split]:
-    """The splits of adjacent slices, each with its file's name. Ranges of numbers stay as the user
-    has cut them."""
+def _splits(
+    named: Iterable[tuple[str, Slice]], sizes: Sizes, least_numbers: int
+) -> Iterator[Split]:
+    """The splits of adjacent slices, each with its file's name."""
     names, slices = zip(*named, strict=True)
     if slices[0].source == "range":
-        groups = [range(at, at + 1) for at in range(len(slices))]
+        count = max(1, -(-least_numbers // max(1, slices[0].size_bytes)))
+        groups = [range(at, at + count) for at in range(0, len(slices), count)]
     else:
         ranks = [rank_of(name, part.start) for name, part in zip(names, slices)]
         groups = combine([part.size_bytes for part in slices], ranks, sizes)

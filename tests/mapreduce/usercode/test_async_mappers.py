@@ -42,6 +42,21 @@ def test_170_records_make_170_calls_of_which_some_run_together(runner, concurren
     assert service.most_at_once == (concurrency or CONCURRENCY)
 
 
+@pytest.mark.parametrize(
+    ("path", "options", "tasks"),
+    [
+        ("range:170", {}, 4),
+        ("range:170:each=20", {}, 3),
+        ("range:170:each=85", {}, 2),
+        ("range:170:each=20", {"combine_files": False}, 9),
+    ],
+)
+def test_tasks_over_a_range_get_enough_numbers_for_their_concurrency(path, options, tasks):
+    result = Job("range", mapper=Picky, concurrency=50, **options).run(path, runner="inline")
+    assert [number for number, _ in result] == list(range(170))
+    assert result.summary["steps"][0]["map"]["tasks"] == tasks
+
+
 def test_a_client_from_per_process_serves_all_tasks(words):
     with serving() as service:
         job = Job("ask", mapper=AsksInOneSession, split_bytes=200, params={"url": service.url})
@@ -205,7 +220,7 @@ class Picky(Mapper):
         if word in ("word20", "word21"):
             raise ValueError(word)
         self.context.count("good")
-        yield word, word.upper()
+        yield word, str(word).upper()
 
 
 def test_the_traceback_begins_in_the_mapper(words):
