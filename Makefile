@@ -14,7 +14,7 @@ READY := $(VENV)/installed
 DEVELOPERS := $(VENV)/installed-dev
 CORE := $(VENV)/built-core
 CORE_SOURCES := setup.py $(wildcard mapreduce/data/shuffle/pairs/core/*.pyx mapreduce/data/shuffle/pairs/core/*.pxi)
-SPARK := $(VENV)/installed-spark
+LARGE := $(VENV)/installed-large
 # "compat" is a plain line in a .pth file; the finder of other editable installs costs each process 14 ms.
 INSTALL := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt \
 	--config-settings editable_mode=compat --editable
@@ -41,9 +41,9 @@ $(DEVELOPERS): $(READY) | $(CORE)
 	@$(INSTALL) '.[dev]'
 	@touch $@
 
-$(SPARK): $(DEVELOPERS)
-	@echo 'Installing PySpark, which is large:'
-	@$(INSTALL) '.[spark]'
+$(LARGE): $(DEVELOPERS)
+	@echo 'Installing PySpark and ONNX Runtime, which are large:'
+	@$(INSTALL) '.[spark,embeddings]'
 	@touch $@
 
 core: $(READY) $(CORE)  ## Compile the core of the shuffle again if its sources changed, and say whether it is used
@@ -64,10 +64,10 @@ test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs, with
 		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
 		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/data/shuffle/test_core.py
 
-test-rest: $(SPARK)  ## The tests that `make test` leaves out
+test-rest: $(LARGE)  ## The tests that `make test` leaves out
 	$(PYTEST) -m 'slow or faults or systems'
 
-test-all: $(SPARK)  ## Every test
+test-all: $(LARGE)  ## Every test
 	$(PYTEST) -m ''
 
 lint: $(DEVELOPERS)  ## ruff: rules and layout

@@ -179,7 +179,7 @@ def _splits(
     """The splits of adjacent slices, each with its file's name."""
     names, slices = zip(*named, strict=True)
     if slices[0].source == "range":
-        count = max(1, -(-least_numbers // max(1, slices[0].size_bytes)))
+        count = max(1, -(-least_numbers // max(1, slices[0].stop - slices[0].start)))
         groups = [range(at, at + count) for at in range(0, len(slices), count)]
     else:
         ranks = [rank_of(name, part.start) for name, part in zip(names, slices)]
