@@ -19,9 +19,9 @@ from starlette.staticfiles import StaticFiles
 
 from dynamo import keyfiles
 from dynamo.cli.cluster import scoreboard
-from dynamo.cli.ui import browsing, cluster_page, job_page, timeline
+from dynamo.cli.ui import browsing, cluster_page, job_page, step_graph, timeline
 from dynamo.cli.ui.questions import Answer, Questions, together
-from dynamo.cli.views import explanation, job_view, node_view, show
+from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 
@@ -52,6 +52,7 @@ class Pages:
             "size": show.size,
             "duration": show.duration,
             "moment": show.moment,
+            "usage_cells": usage_view.cells,
             "segment": lambda text: quote(text, safe=""),
         }
 
@@ -115,14 +116,15 @@ class Pages:
         )
 
     def job(self, request: Request) -> Response:
-        """One job: its stages, attempts, errors, counters and logs."""
+        """One job: its steps, attempts, profile, errors, counters and logs."""
         name, task = request.path_params["name"], request.query_params.get("task", "")
         answer = self._ask.job(name)
         record = answer.value
         if record is None:
             status = 404 if answer.error else 200
             return self._page(request, "no_job.html", status, name=name, answer=answer)
-        tasks, logs, result = together(
+        spec, tasks, logs, result = together(
+            lambda: self._ask.spec(record),
             lambda: self._ask.tasks(record),
             lambda: self._ask.logs(record, task),
             lambda: self._ask.result(record) if record["state"] == "succeeded" else Answer([]),
@@ -134,6 +136,9 @@ class Pages:
             record=record,
             job=job_page.describe(record),
             counters=job_page.counters(record),
+            graph=spec.value and step_graph.of_job(record, spec.value),
+            usages=job_view.usages(record["told"], record["steps"]),
+            profile=usage_view.profile_rows(record["profile"]),
             tasks=tasks,
             timeline=timeline.of_run(record, tasks.value or ()),
             logs=logs,

@@ -29,6 +29,7 @@ from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.cluster.logs import Log
 
@@ -184,6 +185,15 @@ class Questions:
 
     def job(self, name: str) -> Answer[Record]:
         return self._answer(("job", name), lambda: self.master.job_status(name))
+
+    def spec(self, record: Record) -> Answer[JobSpec]:
+        """What a job is. It changes only with its revision."""
+        key = store_keys.spec(record["name"], record["revision"])
+        return self._answer(
+            ("spec", key, record["created_at"]),
+            lambda: msgspec.msgpack.decode(self.store.get(key).value or b"", type=JobSpec),
+            math.inf,
+        )
 
     def changed(self, name: str) -> None:
         """A job was changed: the next page shows it."""

@@ -5,7 +5,9 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from dynamo.cli.views import show
+from msgspec.structs import asdict
+
+from dynamo.cli.views import show, usage_view
 from dynamo.cli.views.job_view import Record
 from dynamo.cli.views.node_view import in_natural_order
 from mapreduce.cluster.history import PastAttempt, PastTask
@@ -121,6 +123,8 @@ def _row(
         width = min(WIDTH - x, max(LEAST_WIDTH, WIDTH * (until - began) / total_s))
         taken = show.duration(max(0.0, until - began))
         text = f"{name} on {worker}: {state}, {taken}" + ", a backup" * attempt.backup
+        if attempt.usage:
+            text += f"; {usage_view.text(asdict(attempt.usage))}"
         y = LANE_HEIGHT * lane + 1
         bars.append(Bar(name, kind, state, round(x, 1), y, round(width, 1), text))
     return Row(worker, len(free_at), bars)

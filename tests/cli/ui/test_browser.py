@@ -108,6 +108,7 @@ def test_a_job_is_watched_from_start_to_end(config: ClusterConfig) -> None:
         expect(state).to_have_text("running")
         expect(page.locator(".log")).to_contain_text("<b>the first line is</b> to be")
         expect(page.locator(".timeline rect.running")).to_have_count(1)
+        expect(page.locator(".graph .box .word")).to_have_text("running")
         press(page, "Pause")
         expect(state).to_have_text("paused")
         press(page, "Resume")
@@ -120,6 +121,9 @@ def test_a_job_is_watched_from_start_to_end(config: ClusterConfig) -> None:
         expect(state).to_have_text("succeeded")  # without loading the page again
         expect(page.locator(".headline")).to_have_text(re.compile("Done in .*: 1 record"))
         expect(page.locator(".preview td")).to_have_text(["to be", "1"])
+        expect(page.locator(".graph .box")).to_contain_text(["/line", "MyMapper"])
+        expect(page.locator(".graph .box .word")).to_have_text("succeeded")
+        expect(page.locator("th", has_text="Peak memory")).to_have_count(2)
         for width in WIDTHS:
             for address in PAGES:
                 page.set_viewport_size({"width": width, "height": 800})

@@ -22,9 +22,13 @@ from dynamo.protocol.messages import GetRingReply
 from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.records import JobRecord, StageRecord, TaskRecord
+from mapreduce.jobs.notes import Note
+from mapreduce.jobs.profiles import HotLine
+from mapreduce.jobs.specs import JobSpec, StepSpec
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.asking import Reply, ask
+from tests.mapreduce.specs import job_spec
 
 MARKUP = "<img src=x onerror=alert(1)>\"'"
 TOKEN = "the token of this session"
@@ -70,6 +74,10 @@ class Cluster:
 
     def job(self, name: str) -> Answer[Any]:
         return self.found
+
+    def spec(self, record: dict[str, Any]) -> Answer[JobSpec]:
+        steps = (StepSpec(mapper=record["output"]),)
+        return Answer(job_spec(inputs=record["inputs"], steps=steps))
 
     def tasks(self, record: dict[str, Any]) -> Answer[list[PastTask]]:
         attempt = PastAttempt(
@@ -154,6 +162,8 @@ def test_what_users_wrote_is_text(config: ClusterConfig) -> None:
         owner=MARKUP,
         tasks=(running,),
         counters={MARKUP: 1},
+        notes=(Note(topic=MARKUP, text=MARKUP, step=1),),
+        profile=(HotLine(file=MARKUP, function=MARKUP, source=MARKUP, seconds=1.0),),
     )
     cluster = Cluster(config, hostile)
     cluster.log = f"{MARKUP}</pre>{MARKUP}"

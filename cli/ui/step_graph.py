@@ -1,0 +1,129 @@
+"""The steps of a job as a graph: a box for each input and each step, with its state."""
+
+import re
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
+
+from dynamo.cli.ui import graph_layout
+from dynamo.cli.views import job_view, show
+from dynamo.cli.views.job_view import Record
+from mapreduce.jobs.plan import Plan
+from mapreduce.jobs.specs import JobSpec, StepSpec
+from mapreduce.runners.bars import STAGES
+
+STEPS_LIMIT = 100
+"""A job with more has no graph."""
+LINE_HEIGHT = 18
+LINE_CHARACTERS = 29
+NAME_LINES = 4
+
+
+class Box(NamedTuple):
+    """`state` is "input", "waiting", "reused", or the state of a job. `percent` of its tasks are
+    done. `text` has all of it, unshortened."""
+
+    title: str
+    state: str
+    text: str
+    names: Sequence[str] = ()
+    details: Sequence[str] = ()
+    percent: float = 0.0
+    x: int = 0
+    y: int = 0
+
+    @property
+    def height(self) -> int:
+        lines = 1 + len(self.names) + len(self.details)
+        return LINE_HEIGHT * lines + (12 if self.state == "input" else 24)
+
+
+class Graph(NamedTuple):
+    boxes: Sequence[Box]
+    edges: Sequence[str]
+    width: int
+    height: int
+
+
+def of_job(record: Record, spec: JobSpec) -> Graph | None:
+    """None for a job of too many steps."""
+    if len(spec.steps) > STEPS_LIMIT:
+        return None
+    plan = Plan(spec)
+    boxes: dict[Hashable, Box] = {}
+    reads: dict[Hashable, Sequence[Hashable]] = {}
+    for index, step in enumerate(spec.steps):
+        inputs = zip(plan.inputs(index, str), plan.input_steps(index))
+        paths = tuple(dict.fromkeys(one.path for one, writer in inputs if writer is None))
+        if paths:
+            boxes[paths], reads[paths] = _input(paths), ()
+        boxes[index] = _step(record, index + 1, step)
+        reads[index] = (*plan.needs(index), *([paths] if paths else []))
+    drawing = graph_layout.draw(reads, {node: box.height for node, box in boxes.items()})
+    corners = drawing.corners
+    placed = [box._replace(x=corners[node][0], y=corners[node][1]) for node, box in boxes.items()]
+    return Graph(placed, drawing.edges, drawing.width, drawing.height)
+
+
+def _input(paths: Sequence[str]) -> Box:
+    first = paths[0]
+    title = first if len(first) <= LINE_CHARACTERS else f"…{first[1 - LINE_CHARACTERS :]}"
+    more = [f"and {len(paths) - 1:,} more"] if len(paths) > 1 else []
+    return Box(title, "input", "\n".join([*paths[:10], *["…"] * (len(paths) > 10)]), details=more)
+
+
+def _step(record: Record, number: int, step: StepSpec) -> Box:
+    told = record["told"][number - 1 : number]
+    stages = [one[stage] for one in told for stage in STAGES]
+    done, total, underway = _tasks(record, number, sum(stage["tasks"] for stage in stages))
+    reused = sum(stage.get("reused", 0) for stage in stages)
+    state = "reused" if 0 < total == reused else _state(record, number, done, total)
+    details = [f"{done:,} of {show.number_of(total, 'task')}"] if total else []
+    if reused:
+        saved = show.duration(sum(stage.get("saved_seconds", 0.0) for stage in stages))
+        details.append(f"{reused:,} reused, {saved} saved")
+    names = [name for name in (step.mapper, step.reducer) if name]
+    notes = [note["text"] for note in record["notes"] if note["step"] == number]
+    text = "\n".join([f"step {number}: {state}", *names, *details, *notes])
+    percent = 100 * (done + underway) / total if total else 100.0 * (state == "succeeded")
+    return Box(f"step {number}", state, text, _lines(names), details, round(percent, 1))
+
+
+def _tasks(record: Record, number: int, told: int) -> tuple[int, int, float]:
+    """How many tasks of a step are done, how many it has, and the progress of the running ones."""
+    begun = {one["step"]: one for one in (record, *record["parallel"])}
+    if number not in begun:
+        return told, told, 0.0
+    done, total, underway = (
+        sum(begun[number][stage][count] for stage in STAGES)
+        for count in ("done", "total", "underway")
+    )
+    # The step's own tasks follow those of its sampling, and are not known yet.
+    return (0, total, 0.0) if begun[number]["sampling"] else (done, total, underway)
+
+
+def _state(record: Record, number: int, done: int, total: int) -> str:
+    job_state = job_view.state(record)
+    named = re.match(r"(?:the result of )?step (\d+)", record["error"])
+    if job_state == "failed" and named and int(named[1]) == number:
+        return "failed"
+    is_last = number == record["steps"]
+    if job_state == "succeeded" or (0 < total == done and not is_last):
+        return "succeeded"
+    if not total:
+        return "waiting"
+    return "killed" if job_state == "failed" and named else job_state
+
+
+def _lines(names: Sequence[str]) -> list[str]:
+    """A line for each class, and for each operation of a pipeline.
+
+    >>> _lines(["flat_map(str.split) > count_by(str.lower)", "sum"])
+    ['flat_map(str.split)', 'count_by(str.lower)', 'sum']
+    """
+    lines = [part for name in names for part in name.split(" > ")]
+    if len(lines) > NAME_LINES:
+        lines[NAME_LINES - 2 : -1] = [f"… {len(lines) - NAME_LINES + 1} more"]
+    return [
+        line if len(line) <= LINE_CHARACTERS else f"{line[: LINE_CHARACTERS - 1]}…"
+        for line in lines
+    ]

@@ -1,0 +1,102 @@
+"""The graph of a job's steps: its states, and a layout without overlaps."""
+
+import itertools
+import random
+import re
+
+import pytest
+
+from dynamo.cli.ui import graph_layout, step_graph
+from mapreduce.cluster.records import StageRecord, StepRecord
+from mapreduce.jobs.notes import Note
+from mapreduce.jobs.specs import Read, StepSpec
+from mapreduce.scheduling.events import JobState
+from tests.cli.ui.test_pages import record
+from tests.mapreduce.specs import job_spec
+
+DIAMOND = job_spec(
+    inputs=("/logs",),
+    steps=(
+        StepSpec(mapper="map(parse) > filter(is_page)", reads=(Read(input=0),)),
+        StepSpec(reads=(Read(step=0),)),
+        StepSpec(reads=(Read(step=0),)),
+        StepSpec(reads=(Read(step=1), Read(step=2))),
+    ),
+)
+HALF = StageRecord(total=4, done=2, running=1)
+
+
+def told(maps: int, **others: object) -> dict[str, object]:
+    return {"map": {"tasks": maps, **others}, "reduce": {"tasks": 0}}
+
+
+def steps_of(state: JobState, **fields: object) -> list[step_graph.Box]:
+    in_the_middle = {
+        "steps": 4,
+        "step": 2,
+        "map": HALF,
+        "parallel": (StepRecord(3, False, HALF, StageRecord()),),
+        "told": (told(3), told(4), told(4)),
+    }
+    graph = step_graph.of_job(record(state, **{**in_the_middle, **fields}), DIAMOND)
+    assert graph
+    assert len(graph.edges) == 5
+    assert graph.boxes[0].title == "/logs"
+    return list(graph.boxes[1:])
+
+
+@pytest.mark.parametrize(
+    ("state", "fields", "states"),
+    [
+        (JobState.NEW, {"step": 1, "map": StageRecord(), "parallel": (), "told": ()}, "wwww"),
+        (JobState.RUNNING, {}, "srrw"),
+        (JobState.RUNNING, {"paused": True}, "sppw"),
+        (JobState.KILLED, {}, "skkw"),
+        (JobState.FAILED, {"error": "step 3: map-00001 failed"}, "skfw"),
+        (
+            JobState.FAILED,
+            {"error": "map-00001 failed", "parallel": (), "told": (told(3),)},
+            "sfww",
+        ),
+        (JobState.SUCCEEDED, {}, "ssss"),
+    ],
+)
+def test_each_step_has_its_own_state(state: JobState, fields: dict, states: str) -> None:
+    assert "".join(box.state[0] for box in steps_of(state, **fields)) == states
+
+
+def test_a_step_shows_its_operations_and_its_progress() -> None:
+    first, second, *_ = steps_of(JobState.RUNNING)
+    assert first.names == ["map(parse)", "filter(is_page)"]
+    assert (second.details, second.percent) == (["2 of 4 tasks"], 50.0)
+
+
+def test_reuse_is_shown_with_the_saved_time_and_the_reason_to_run() -> None:
+    first, second, *_ = steps_of(
+        JobState.RUNNING,
+        told=(told(3, reused=3, saved_seconds=75.0), told(4, reused=1, saved_seconds=2.0)),
+        notes=(Note(topic="reuse", text="tokenize in text.py changed", step=2),),
+    )
+    assert (first.state, first.details[1]) == ("reused", "3 reused, 1 min 15 s saved")
+    assert (second.state, second.details[1]) == ("running", "1 reused, 2.00 s saved")
+    assert "tokenize in text.py changed" in second.text
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_edges_lead_right_and_nothing_covers_a_node(seed: int) -> None:
+    chance = random.Random(seed)
+    nodes = range(chance.randrange(2, 15))
+    reads: dict[int, list[int]] = {node: [] for node in nodes}
+    for node in nodes[:-1]:
+        for reader in {chance.choice(nodes[node + 1 :]) for _ in range(2)}:
+            reads[reader].append(node)
+    heights = {node: chance.randrange(30, 120) for node in nodes}
+    drawing = graph_layout.draw(reads, heights)
+    spans = [(x, y, y + heights[node]) for node, (x, y) in drawing.corners.items()]
+    assert all(top >= 0 and bottom <= drawing.height for _, top, bottom in spans)
+    for (x, top, bottom), (other_x, other_top, other_bottom) in itertools.combinations(spans, 2):
+        assert x != other_x or bottom < other_top or other_bottom < top
+    assert all(drawing.corners[one][0] < drawing.corners[n][0] for n in nodes for one in reads[n])
+    crossings = re.findall(r"(\d+) (\d+)h", " ".join(drawing.edges))
+    for x, y in crossings:
+        assert not any(left == int(x) and top <= int(y) <= bottom for left, top, bottom in spans)
