@@ -1,8 +1,8 @@
 """From command-line arguments to the job specification that a runner takes.
 
 A source file has classes with fixed names (`MyMapper`, `MyReducer`, ...), which are found without
-running the file, or a complete job: a `Job` named `job`, or a function `job` that returns one. In
-the second case the file is run, on the user's own machine.
+running the file, or a complete job: a `Job` or a `Dataset` named `job`, or a function `job` that
+returns one. In the second case the file is run, on the user's own machine.
 """
 
 import re
@@ -42,6 +42,9 @@ def describe(
     if source_check.JOB in defined and "mapper" not in given:
         code_spec = Code(filename=str(source), job=source_check.JOB)
         job = _complete_job(code, code_spec, given)
+        if loading.is_pipeline(job):
+            code_spec = msgspec.structs.replace(code_spec, pipeline=_for_pipeline(given, output))
+            job = loading.compiled(job, code_spec)
         spec = job.spec(code_spec, inputs, output, given.get("input_format"))
     else:
         spec = _one_step(code, source, inputs, output, given)
@@ -87,7 +90,7 @@ def _read(source: Path) -> tuple[bytes, list[str]]:
 
 
 def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
-    """The `Job` that a source file defines. A traceback of the file's own errors begins in it."""
+    """The `Job` or `Dataset` in a source file. A traceback of its own errors begins there."""
     if own := [option for option in ("own_inputs", *names(StepOptions)) if option in given]:
         raise RequestError(
             f"{code.filename} defines a complete job, which sets {flag_of(own[0])} itself: "
@@ -108,6 +111,13 @@ def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
         assert error.__traceback__ is not None
         traceback = child.describe(error.with_traceback(error.__traceback__.tb_next))
         raise SourceError(f"{code.filename} failed when it was run:\n{traceback}") from None
+
+
+def _for_pipeline(given: dict[str, Any], output: str) -> dict[str, str]:
+    """Move the options on which the steps of a `Dataset` depend to the arguments of `to_job`."""
+    renamed = {"output_format": "format"}
+    chosen = [name for name in ("input_format", "output_format", "partition_by") if name in given]
+    return {"output": output} | {renamed.get(name, name): given.pop(name) for name in chosen}
 
 
 def _one_step(

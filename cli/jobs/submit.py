@@ -61,11 +61,11 @@ def new_job(
 
     The job is checked now; `mapreduce run_job NAME` starts it, and `mapreduce submit` does both.
 
-    SOURCE defines the classes MyMapper, MyReducer, ..., or a complete job: `job = Job(...)`, or a
-    function `job` that returns one and takes the parameters given with --set, such as `def
-    job(rounds: int = 10)`. A mapper program reads lines and writes lines `key TAB value`; a reducer
-    program reads these sorted by key. Files named in the programs' command lines are sent with the
-    job.
+    SOURCE defines the classes MyMapper, MyReducer, ..., or a complete job: `job = Job(...)`, a
+    pipeline `job = Dataset.read().map(...)`, or a function `job` that returns either and takes the
+    parameters given with --set, such as `def job(rounds: int = 10)`. A mapper program reads lines
+    and writes lines `key TAB value`; a reducer program reads these sorted by key. Files named in
+    the programs' command lines are sent with the job.
 
     \b
     Examples:
@@ -224,7 +224,7 @@ def submit(
     config: ClusterConfig,
     **options: Any,
 ) -> None:
-    """Run the classes in the Python file SOURCE on the cluster, over local files or files in the
+    """Run the job in the Python file SOURCE on the cluster, over local files or files in the
     store; or without SOURCE the programs --mapper and --reducer. Wait for the end of the job.
 
     INPUT is a local file, folder or glob, a path in the store, which begins with /, keys:PREFIX, or

@@ -99,7 +99,7 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
         return Program((steps[0].mapper,), steps)
     module = load_source(data, spec.code.filename, module_name(run))
     if spec.code.job is not None:
-        job = job_in(module, spec.code, _accepted_params(module, spec))
+        job = compiled(job_in(module, spec.code, _accepted_params(module, spec)), spec.code)
         return program_of(job.steps, job.inputs)
     steps = tuple(_step(module, spec.code, step) for step in spec.steps)
     others = (_named(module, spec.code, name) for name in spec.code.mappers)
@@ -107,22 +107,37 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
 
 
 def job_in(module: ModuleType, code: Code, params: Mapping[str, str]) -> Any:
-    """The `Job` that a source file defines, or that a function in it returns for the parameters."""
+    """The `Job` or `Dataset` that a source file defines, or that a function in it returns for the
+    parameters."""
     value = _named(module, code, code.job)
-    job = value if hasattr(value, "steps") else _call(value, code, params)
-    if not hasattr(job, "steps"):
+    job = value if _is_job(value) else _call(value, code, params)
+    if not _is_job(job):
         raise SourceError(
-            f"{code.filename}: {code.job} is {type(job).__name__}; it has to be a mapreduce.Job, "
-            "or a function that returns one"
+            f"{code.filename}: {code.job} is {type(job).__name__}; it has to be a mapreduce.Job "
+            "or a Dataset without an action such as write(), or a function that returns one"
         )
     return job
+
+
+def compiled(job: Any, code: Code) -> Any:
+    """The `Job` for what `job_in` has found."""
+    return job.to_job(**code.pipeline) if is_pipeline(job) else job
+
+
+def is_pipeline(value: Any) -> bool:
+    """True for a `Dataset`. Like `Job`, that class is in a layer above."""
+    return hasattr(value, "to_job")
+
+
+def _is_job(value: Any) -> bool:
+    return hasattr(value, "steps") or is_pipeline(value)
 
 
 def _accepted_params(module: ModuleType, spec: JobSpec) -> Mapping[str, str]:
     """The job's parameters that the function which creates the job accepts. The job may have more,
     which that function has set."""
     value = _named(module, spec.code, spec.code.job)
-    if hasattr(value, "steps"):
+    if _is_job(value):
         return {}
     parameters = inspect.signature(value).parameters
     if any(one.kind is one.VAR_KEYWORD for one in parameters.values()):
@@ -240,6 +255,6 @@ def _step(module: ModuleType, code: Code, step: StepSpec) -> Step:
 def _named(module: ModuleType, code: Code, name: str | None) -> Any:
     """The class, function or job with this name in the user's module."""
     value = getattr(module, name or "", None)
-    if value is None or not (callable(value) or hasattr(value, "steps")):
+    if value is None or not (callable(value) or _is_job(value)):
         raise SourceError(f"{code.filename} has no class {name} after it has run")
     return value

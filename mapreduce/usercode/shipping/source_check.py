@@ -25,7 +25,8 @@ DEFAULTS = {
 FUNCTIONS = {"mapper": "mapper", "reducer": "reducer", "combiner": "combiner"}
 """The default names in a file that has a `mapper` instead of `MyMapper`."""
 _REMEDIES = {
-    "MyMapper": "name the mapper with --mapper CLASS, or define a whole job: job = Job(...)",
+    "MyMapper": "name the mapper with --mapper CLASS, or define a whole job: job = Job(...), or "
+    "job = Dataset.read()...",
     "MyReducer": "name the reducer with --reducer CLASS, or run only the mapper with --reducers 0",
 }
 """Remedies if a source file lacks a class that every job has by default."""

@@ -7,9 +7,11 @@ import pytest
 
 from examples import hadoop_wordcount
 from mapreduce import Executable, Job
+from mapreduce.errors import JobError
 from tests.mapreduce.battery.jobs import BATTERY
 from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
+from tests.mapreduce.battery.test_lists import check_sales
 from tests.spark import needs_spark, stop_java
 
 pytestmark = [pytest.mark.slow, needs_spark]
@@ -48,3 +50,12 @@ def test_programs_and_hadoops_classes_run_on_spark(job: Job, tmp_path: Path) -> 
     assert result.parts
     for part in result.parts:
         assert (tmp_path / "out" / part).read_bytes() == (tmp_path / "expected" / part).read_bytes()
+
+
+def test_lists_broadcasts_and_partition_folders_work_on_spark(tmp_path: Path) -> None:
+    check_sales(output=tmp_path / "out", runner="spark")
+
+
+def test_spark_refuses_keys_as_output() -> None:
+    with pytest.raises(JobError, match="run the job on a cluster"):
+        Job("copy").run([1], output="keys:n:", runner="spark")

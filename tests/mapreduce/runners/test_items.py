@@ -1,10 +1,11 @@
 """Lists as input, plain functions, and the automatic number of reducers."""
 
+import asyncio
 import functools
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -142,6 +143,21 @@ class Words(Mapper):
 def test_functions_are_mappers_reducers_or_factories(mapper: Any, reducer: Any) -> None:
     job = Job("wc", mapper=mapper, reducer=reducer)
     assert list(job.run(Items(LINES), runner="inline")) == COUNTS
+
+
+async def awaited(number: int) -> list[Pair]:
+    return [(number, await asyncio.sleep(0, -number))]
+
+
+async def yielded(number: int) -> AsyncIterator[Pair]:
+    yield number, await asyncio.sleep(0, -number)
+
+
+@pytest.mark.parametrize("mapper", [awaited, yielded])
+def test_a_task_of_an_async_function_gets_items_for_all_its_calls(mapper: Any) -> None:
+    result = Job("calls", mapper=mapper, concurrency=50).run(list(range(170)), runner="inline")
+    assert list(result) == [(number, -number) for number in range(170)]
+    assert map_tasks(result) == 4
 
 
 def test_a_function_with_too_many_parameters_is_refused() -> None:

@@ -1,0 +1,110 @@
+"""One job with lists, functions, a broadcast, automatic reducers and partition folders, in all
+runners; and keys as the output of a cluster."""
+
+import dataclasses
+import json
+from pathlib import Path
+
+import pytest
+
+from dynamo import config, files
+from mapreduce import Cluster, Items, Job, Mapper, Step
+from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.errors import JobError
+from mapreduce.runners.cluster.replay import replay
+from mapreduce.scheduling.tasknames import parse_task
+from tests.mapreduce.runners.cluster.test_cluster import INI
+from tests.running import running
+from tests.waiting import wait_until
+
+
+@dataclasses.dataclass
+class Sale:
+    number: int
+    shop: int
+
+
+class WithTown(Mapper):
+    def map(self, key, sale):
+        [town] = self.context.broadcast()[sale.shop]
+        yield sale.number, town.ljust(30_000)
+
+
+def sales_job():
+    towns = Step(inputs=Items(["Rome", "San Remo"]))
+    sales = Items([Sale(number, number % 2) for number in range(50)], per_task=20)
+    joined = Step(inputs=sales, mapper=WithTown, broadcast=[towns])
+    rows = Step(
+        reducer=lambda number, towns: [(None, {"number": number, "town": next(towns).strip()})],
+        reducers="auto",
+        total_order=True,
+    )
+    steps = [towns, joined, rows]
+    return Job("sales", steps=steps, output_format="jsonlines:keys=no", partition_by="town")
+
+
+def check_sales(**how):
+    result = sales_job().run(**how)
+    folders = ["town=Rome", "town=San%20Remo"]
+    assert list(result.parts) == [f"{one}/part-0000{n}.jsonl" for one in folders for n in (0, 1)]
+    assert [row for _, row in result] == [
+        {"number": number, "town": town}
+        for first, town in enumerate(["Rome", "San Remo"])
+        for number in range(first, 50, 2)
+    ]
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_on_this_machine(runner, tmp_path: Path, monkeypatch):
+    (tmp_path / "scratch").mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "scratch"))
+    check_sales(output=tmp_path / "out", runner=runner)
+    assert not list((tmp_path / "scratch").iterdir())
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    path = tmp_path_factory.mktemp("cluster") / "cluster.ini"
+    path.write_text(INI.format(*free_ports(2)))
+    with running(config.load(path)), Cluster(path) as cluster:
+        yield cluster
+
+
+@pytest.mark.slow
+def test_on_a_cluster_only_the_output_stays(cluster):
+    check_sales(output="/sales", runner="cluster", cluster=cluster.config.path)
+    wait_until(
+        lambda: all(path.startswith("/sales/") for path in cluster.store.list("/")), "the cleanup"
+    )
+
+
+@pytest.mark.slow
+def test_a_task_over_items_is_replayed(cluster):
+    handle = cluster.submit(Job("again", reducer=sum, reducers="auto"), [5, 6])
+    handle.wait()
+    pairs = replay(cluster.store, handle.record(), parse_task("reduce-00000"))
+    assert list(pairs) == [(0, 5), (1, 6)]
+    handle.remove(output=True)
+    assert not list(cluster.store.list("/_jobs/"))
+
+
+@pytest.mark.slow
+def test_pairs_are_served_by_get(cluster):
+    cluster.store.multi_put({"square:2": b"old", "square:other": b"stays"})
+    job = Job("squares", mapper=lambda number: [(number, {"is": number**2})])
+    handle = cluster.submit(job, Items(range(3000), 1000), output="keys:square:")
+    result = handle.results()
+    assert len(result) == 3000
+    found = cluster.store.multi_get([f"square:{number}" for number in range(3000)])
+    assert {key: [*map(json.loads, one.values)] for key, one in found.items()} == {
+        f"square:{number}": [{"is": number**2}] for number in range(3000)
+    }
+    assert cluster.store.get("square:other").value == b"stays"
+    with pytest.raises(JobError, match="keys of the store, not files"):
+        list(result)
+    with pytest.raises(JobError, match="not deleted with the job"):
+        handle.remove(output=True)
+    run = handle.record()["run"]
+    handle.remove()
+    wait_until(lambda: not list(files.chunks_of(cluster.store, run)), "the sweep")
+    assert not list(cluster.store.list(f"job:{run}"))
