@@ -68,7 +68,8 @@ class KeysOutput(StoreOutput):
         """Everyone who may create a job may write all keys that are not reserved."""
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
-        """Put the pairs in their order, so that the last one of a key stays."""
+        """Put the pairs in their order, so that the last one of a key stays. A master that was
+        paused may still put the one batch that it had begun."""
         try:
             for batch in (one for part in parts for one in _batches(self.read_part(part))):
                 if self._is_done():

@@ -66,11 +66,11 @@ def test_only_winners_write_and_no_part_is_left(leaders, store, tmp_path):
             worker.report(term, Outcome(attempt=attempt, result=result))
 
         part_of(store, run, [("unreported", 0)])
-        report(first, ("a", 1), ("both", "first"))
+        report(first, ("a", 1))
         report(AttemptId(first.task, 2), ("a", "loser"), ("loser", 0))
         assert not written(store)
         store.closed_for = "n:"
-        report(second, ("both", "second"))
+        report(second, ("b", 2))
         yield_until(lambda: store.waiting, "the first master's commit")
         if leaders == 2:
             masters.lead()
@@ -78,7 +78,7 @@ def test_only_winners_write_and_no_part_is_left(leaders, store, tmp_path):
         store.open()
         yield_until(lambda: set(map(state, masters.terms)) == {JobState.SUCCEEDED}, "the end")
         yield_until(lambda: not list(files.chunks_of(store, run)), "the sweep")
-    assert written(store) == {"n:a": (b"1",), "n:both": (b"second",)}
+    assert written(store) == {"n:a": (b"1",), "n:b": (b"2",)}
 
 
 def test_a_killed_job_writes_no_key(store, tmp_path):
@@ -91,6 +91,13 @@ def test_a_killed_job_writes_no_key(store, tmp_path):
         term.requests.kill_job("wc")
         yield_until(lambda: not list(files.chunks_of(store, run)), "the sweep")
     assert not written(store)
+
+
+def test_the_last_value_of_a_key_stays():
+    store = MemoryStore()
+    parts = [part_of(store, "r", [("a", 1)]), part_of(store, "r", [("a", 2)], [("a", 3), ("a", 4)])]
+    keys.KeysOutput(store, OUTPUT, "r").commit(parts, {})
+    assert written(store) == {"n:a": (b"4",)}
 
 
 def test_a_repeated_commit_leaves_later_changes_alone():
