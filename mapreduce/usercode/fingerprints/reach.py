@@ -14,7 +14,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
-from types import FunctionType, ModuleType
+from types import BuiltinFunctionType, FunctionType, ModuleType
 from typing import Any
 
 from mapreduce.usercode.fingerprints.bytecode import uses
@@ -22,7 +22,7 @@ from mapreduce.usercode.fingerprints.libraries import file_digest
 from mapreduce.usercode.fingerprints.toplevel import top_level
 from mapreduce.usercode.fingerprints.values import CODE, Digests
 from mapreduce.usercode.shipping.imports import imported_by, location_of_name, with_packages
-from mapreduce.usercode.shipping.loading import is_source_module
+from mapreduce.usercode.shipping.loading import MODULE
 from mapreduce.usercode.shipping.ownership import is_own, is_own_file
 
 Namespace = dict[str, Any]
@@ -64,8 +64,7 @@ class Reach:
         """Those that it reads from a context."""
         self.texts: set[str] = set()
         """Its constants that could be names."""
-        self.builtins: set[str] = set()
-        """The built-in functions that it uses."""
+        self.calls_hash = False
         self.paths: list[str] = []
         """The files of the user's modules that were read."""
         self.files: dict[int, Namespace] = {}
@@ -142,7 +141,7 @@ class Reach:
     def _refer(self, code: Any) -> str:
         """The text that stands for a function, a class or a module inside a value."""
         if code is hash:
-            self.builtins.add("hash")
+            self.calls_hash = True
             return "hash"
         if isinstance(code, ModuleType):
             label = self._module(code)
@@ -211,8 +210,10 @@ class Reach:
         self.attributes |= used.attributes
         self.of_context |= used.of_context
         self.texts |= used.texts
-        self.builtins.update(name for name in used.globals if name not in space)
+        self.calls_hash |= "hash" in used.globals and function.__name__ != "__hash__"
         names = {*used.globals, *(used.attributes - _ONLY_AS_GLOBALS)}
+        aliases = (space[name] for name in used.globals if name in space)
+        names |= {one.__name__ for one in aliases if _is_function_of_python(one)}
         if computed := names & _IMPORTS:
             raise Undigestible(
                 f"`{function.__qualname__}` in {_place(space)} calls {min(computed)}(), so the "
@@ -271,6 +272,11 @@ def _is_of_library(code: Any) -> bool:
     return getattr(found, "__func__", found) is code and not is_replaced
 
 
+def _is_function_of_python(value: Any) -> bool:
+    is_function = type(value) in (FunctionType, BuiltinFunctionType)
+    return is_function and value.__module__ in sys.stdlib_module_names
+
+
 def _space_of(kind: type) -> Namespace:
     """The module of a class. If both came in a pickle, only its methods know that module."""
     spaces = (one.__globals__ for one in vars(kind).values() if isinstance(one, FunctionType))
@@ -284,7 +290,7 @@ def _place(space: Namespace) -> str:
     name = str(space.get("__name__"))
     if name == "__main__":
         return "the main program"
-    if is_source_module(name):
+    if name == MODULE:
         return Path(space.get("__file__", "job.py")).name
     return name.replace(".", "/") + ("/__init__.py" if "__path__" in space else ".py")
 

@@ -16,7 +16,7 @@ from mapreduce.jobs.code_prints import CodePrint, StepPrints
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.usercode.executables.streaming import Executable
-from mapreduce.usercode.fingerprints import libraries, sent
+from mapreduce.usercode.fingerprints import libraries, sent, settings
 from mapreduce.usercode.fingerprints.reach import Reach, Undigestible
 from mapreduce.usercode.isolation import randomness
 from mapreduce.usercode.shipping import loading
@@ -108,7 +108,7 @@ class _Job:
                 **self._files.ingredients(executables, opens_files="file" in reach.attributes),
                 **sent.module_files(with_code=reads_pickles),
                 **libraries.ingredients(reach.libraries | self._files.imports(executables)),
-                "the seed of hash()": _hash_seed(reach),
+                **settings.ingredients(reach, has_executables=bool(executables)),
             }
         except (Undigestible, OSError, SyntaxError) as error:
             return CodePrint(never=str(error))
@@ -126,8 +126,8 @@ class _Job:
         for name, code in roles.items():
             if code is not None and code is not False:
                 reach.add(f"the {name}", code)
-        if (source := self._source()) is not None:
-            reach.add_file(source)
+        if self._spec.code.kind == "source":  # it has run, even if all code comes from modules
+            reach.add_file(vars(sys.modules[loading.MODULE]))
         reach.complete()
         if reads_pickles := reads_pickles or not _PICKLE_MODULES.isdisjoint(reach.libraries):
             reach.add("the classes that pickles may contain", list(_data_classes(reach)))
@@ -135,23 +135,9 @@ class _Job:
         self._reached.update(str(space.get("__name__")) for space in reach.files.values())
         return reads_pickles
 
-    def _source(self) -> dict[str, Any] | None:
-        """The module of the job's source file. It has run even if all code comes from others."""
-        modules = (one for name, one in sys.modules.items() if loading.is_source_module(name))
-        own = [one for one in modules if one.__file__ == self._spec.code.filename]
-        return vars(own[-1]) if own and self._spec.code.kind == "source" else None
-
 
 def _all_code(program: Program) -> list[Any]:
     return [*program.mappers, *(getattr(step, name) for step in program.steps for name in NAMED)]
-
-
-def _hash_seed(reach: Reach) -> str:
-    """Task processes all have one seed. With the runner "inline" each program has its own, which
-    counts if the code calls `hash`: a key must not go to two partitions."""
-    if "hash" in reach.builtins or "__hash__" in reach.attributes:
-        return str(hash("seed"))
-    return "any" if sys.flags.hash_randomization else "that of task processes"
 
 
 def _data_classes(reach: Reach) -> Iterator[type]:

@@ -7,13 +7,15 @@ An assignment or a definition shows in the value of its name. A statement such a
 import ast
 import functools
 import hashlib
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Iterable, Iterator, Set
 from typing import NamedTuple
 
 from mapreduce.usercode.shipping.imports import named_by
-from mapreduce.usercode.shipping.source_check import parsed
+from mapreduce.usercode.shipping.source_check import JOB, parsed
 
 _NEVER_IN_TASKS = ("__name__ == '__main__'", "TYPE_CHECKING", "typing.TYPE_CHECKING")
+_SETS = re.compile(r"\b(set(?!_index)\w+|seed|manual_seed|field_size_limit)$")
 
 
 class TopLevel(NamedTuple):
@@ -39,7 +41,10 @@ def top_level(source: bytes, package: str = "") -> TopLevel:
     """
     tree = parsed(source)
     statements = [(top, one) for top in tree.body for one in _executed([top])]
-    effects = [(top, one) for top, one in statements if _has_effect(one)]
+    setters = _setters(tree)
+    effects = [(top, one) for top, one in statements if _has_effect(one) or _calls(one, setters)]
+    # The function `job` is called when the file is loaded.
+    effects += ((one, one) for _, one in statements if JOB in setters and _defines(one) == JOB)
     around = (node for top, one in effects for node in ast.walk(_around(top, one)))
     names = (getattr(node, "id", None) or getattr(node, "attr", None) for node in around)
     return TopLevel(
@@ -78,6 +83,30 @@ def _has_effect(statement: ast.stmt) -> bool:
         case ast.AugAssign(target=target) | ast.AnnAssign(target=target):
             return not _is_name(target)
     return False
+
+
+def _setters(tree: ast.Module) -> set[str]:
+    """The functions at the top level that change a module, as `os.environ["TZ"] = zone` does."""
+    aliases = (node for node in ast.walk(tree) if isinstance(node, ast.alias))
+    imported = {(alias.asname or alias.name).partition(".")[0] for alias in aliases}
+    return {
+        name
+        for function in tree.body
+        if (name := _defines(function))
+        for one in _executed(ast.iter_child_nodes(function))
+        if _has_effect(one) and re.split(r"\W", ast.unparse(one))[0] in imported
+    }
+
+
+def _defines(statement: ast.stmt) -> str:
+    return statement.name if isinstance(statement, ast.FunctionDef) else ""
+
+
+def _calls(statement: ast.stmt, setters: Set[str]) -> bool:
+    """True for an assignment that calls one of these, or a function such as `numpy.seterr`."""
+    nodes = ast.walk(statement) if isinstance(statement, ast.Assign | ast.AnnAssign) else ()
+    called = (ast.unparse(node.func) for node in nodes if isinstance(node, ast.Call))
+    return any(name in setters or _SETS.search(name) for name in called)
 
 
 def _is_name(target: ast.expr) -> bool:

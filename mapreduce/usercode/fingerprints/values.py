@@ -30,8 +30,8 @@ _MANY = 32
 """Containers with this many items are first tried in one piece, which is 20 times as fast."""
 _ATOMS = {type(None), bool, int, float, complex, str, bytes}
 _SCALARS = {*_ATOMS, decimal.Decimal, datetime.date, datetime.timedelta}
-_OF_THIS_RUN = re.compile(r"mapreduce_job_[\w-]+|^/.*/\.modules(?=/)")
-"""The module of a source file, and the folder of sent modules: their names change with each run."""
+_OF_THIS_RUN = re.compile(r"^/.*/\.modules(?=/)")
+"""The folder of sent modules, which is another in each run."""
 _CODE_PARTS = (
     *("co_name", "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars"),
     *("co_flags", "co_argcount", "co_posonlyargcount", "co_kwonlyargcount", "co_exceptiontable"),

@@ -31,7 +31,7 @@ def code_importable(spec: JobSpec, code: bytes, run: str, scratch: Path) -> Iter
         temporary = tempfile.TemporaryDirectory(dir=scratch, ignore_cleanup_errors=True)
         folder = stack.enter_context(temporary)
         Path(folder, _JOB_FILE).write_bytes(msgspec.msgpack.encode((spec, code, run)))
-        loader = Path(folder, f"{loading.module_name(run)}.py")
+        loader = Path(folder, f"{loading.MODULE}.py")
         loader.write_text(_LOADER)
         sys.path.append(folder)
         stack.callback(sys.path_importer_cache.pop, folder, None)

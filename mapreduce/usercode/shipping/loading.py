@@ -22,7 +22,8 @@ from mapreduce.usercode.shipping.source_check import NAMED
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 """The version of Python. Only the version that has pickled code can load it."""
 MODULE = "mapreduce_job"
-"""The name of the module that a source file becomes where the job is described."""
+"""The module that a job's source file becomes. Pickles of its objects have this name, and a later
+run may reuse them."""
 
 
 class Program(NamedTuple):
@@ -45,13 +46,8 @@ def program_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> Program:
 
 
 def module_name(run: str) -> str:
-    """The name of the module that a run's source file becomes. A dot would mean a package."""
+    """The name of `MODULE` in the pickles of a run that an earlier version has begun."""
     return f"{MODULE}_{run.replace('.', '_')}"
-
-
-def is_source_module(name: str) -> bool:
-    """True for the name of a module that a source file has become."""
-    return name.startswith(module_name(""))
 
 
 def load_source(source: bytes, filename: str, name: str) -> ModuleType:
@@ -97,7 +93,8 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
     if spec.code.kind == "executables":
         steps = tuple(streaming.step(spec.code.lines, step) for step in spec.steps)
         return Program((steps[0].mapper,), steps)
-    module = load_source(data, spec.code.filename, module_name(run))
+    module = load_source(data, spec.code.filename, MODULE)
+    sys.modules[module_name(run)] = module
     if spec.code.job is not None:
         job = compiled(job_in(module, spec.code, _accepted_params(module, spec)), spec.code)
         return program_of(job.steps, job.inputs)

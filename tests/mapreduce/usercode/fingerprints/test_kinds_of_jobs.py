@@ -1,0 +1,268 @@
+"""Fingerprints of pickled jobs, Hadoop's classes, several steps and executables; and versions."""
+
+import decimal
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from mapreduce.jobs.code_prints import CodePrint, StepPrints
+from mapreduce.usercode.fingerprints import libraries
+from mapreduce.usercode.fingerprints.values import Digests
+from tests.mapreduce.usercode.fingerprints.taking import of_source, write
+
+PROGRAM = """
+import dataclasses, enum, sys, msgspec, mapreduce, text
+from tests.mapreduce.usercode.fingerprints.taking import of_job
+STOP = {"a", "the", "of", "and", ("to", "be"), None}
+class Kind(enum.Enum):
+    WORD = 1
+@dataclasses.dataclass(frozen=True)
+class Word:
+    text: str
+    kind: Kind = Kind.WORD
+RARE = {Word("whale"), Word("ship"), Word("sea")}
+class Words(mapreduce.Mapper):
+    def map(self, key, value):
+        return [(Word(w) in RARE, 1) for w in text.tokenize(value) if w not in STOP | {"x", "y"}]
+class Sum(mapreduce.Reducer):
+    def reduce(self, key, values):
+        yield key, sum(values)
+job = mapreduce.Job("job", mapper=Words, reducer=Sum)
+sent = [job.pickled("in", output="o", as_objects=False, same_machine=one) for one in (True, False)]
+print(msgspec.json.encode([of_job(*one)[0] for one in sent]).decode())
+"""
+
+
+def in_a_program(folder: Path, program: str, case: str, seed: int) -> list[StepPrints]:
+    write(folder, {"main.py": program, "text.py": f"def tokenize(x): return x.{case}().split()"})
+    variables = {"PYTHONHASHSEED": str(seed), "PYTHONPATH": str(Path(__file__).parents[4])}
+    printed = subprocess.check_output(
+        [sys.executable, "main.py"], cwd=folder, env={**os.environ, **variables}
+    )
+    return msgspec.json.decode(printed, type=list[StepPrints])
+
+
+@pytest.mark.slow
+def test_pickled_code_differs_only_by_its_edits_in_other_processes(tmp_path: Path) -> None:
+    old = in_a_program(tmp_path / "old", PROGRAM, "lower", seed=1)
+    edited = "\n\n" + PROGRAM.replace("sum(values)", "max(values)")
+    new = in_a_program(tmp_path / "new", edited, "upper", seed=2)
+    for before, after in zip(old, new, strict=True):
+        assert after.maps[0].changes(before.maps[0]) == ["`tokenize` in text.py changed"]
+        assert after.reduce.changes(before.reduce) == ["`Sum.reduce` in the main program changed"]
+
+
+def changes(
+    folder: Path, files: Mapping[str, str], old: str, new: str, /, **options: Any
+) -> list[list[str]]:
+    """For each mapper and reducer of each step, what changes if `old` is replaced by `new`."""
+
+    def sides(files: Mapping[str, str]) -> list[CodePrint]:
+        steps = of_source(folder, files, **options)
+        return [side for step in steps for side in (*step.maps.values(), step.reduce)]
+
+    before = sides(files)
+    assert not any(side.never for side in before)
+    after = sides({name: text.replace(old, new) for name, text in files.items()})
+    return [side.changes(earlier) for side, earlier in zip(after, before, strict=True)]
+
+
+STEPS = """
+from mapreduce import Input, Job, Mapper, Reducer, Step
+def mapper(text):
+    class One(Mapper):
+        def map(self, key, value): yield key, text
+    return One
+class Last(Reducer):
+    def reduce(self, key, values): yield key, "reduced"
+first = Step(mapper=mapper("first"), reducer="count", sort_key=lambda key: "sorted")
+inputs = [first, Input("other", mapper=mapper("joined"))]
+job = Job("job", steps=[first, Step(inputs=inputs, reducer=Last, do_hash=lambda key: 77)])
+"""
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "changed"),
+    [
+        ('"first"', '"1st"', [0]),
+        ('"count"', '"list"', [0, 1]),  # map tasks count in part
+        ('"sorted"', '"ranked"', [0, 1]),
+        ('"joined"', '"added"', [3]),
+        ("77", "78", [2, 3]),
+        ('"reduced"', '"folded"', [4]),
+        ("Last", "Renamed", [4]),
+        ('Job("job",', 'Job("job", priority=2, time_limit_s=9,', []),
+    ],
+)
+def test_an_edit_changes_only_the_sides_that_run_it(
+    tmp_path: Path, old: str, new: str, changed: list[int]
+) -> None:
+    found = changes(tmp_path, {"job.py": STEPS}, old, new)
+    assert [index for index, side in enumerate(found) if side] == changed
+
+
+def test_the_mapper_and_the_reducer_of_hadoop_are_apart(tmp_path: Path) -> None:
+    example = (Path(__file__).parents[4] / "examples/hadoop_wordcount.py").read_text()
+    maps, reduce = changes(tmp_path, {"job.py": example}, "sum(", "max(")
+    assert maps and reduce, "the reducer is the combiner too"
+    alone = "\n".join(line for line in example.splitlines() if "set_combiner_class" not in line)
+    maps, reduce = changes(tmp_path, {"job.py": alone}, "sum(", "max(")
+    assert not maps and reduce
+
+
+PLAIN = "from mapreduce import Mapper as MyMapper, Reducer as MyReducer\n"
+
+
+def test_a_side_file_counts_by_its_content(tmp_path: Path) -> None:
+    files = {"job.py": PLAIN, "stop.txt": "the"}
+    found = changes(tmp_path, files, "the", "and", files=["stop.txt"])
+    assert found == [["the side file stop.txt changed"]] * 2
+
+
+def test_classes_count_that_only_a_pickled_input_has(tmp_path: Path) -> None:
+    files = {"job.py": PLAIN + "class Point:\n def size(self): return 77"}
+    assert changes(tmp_path, files, "77", "78") == [[], []]
+    [maps, _] = changes(tmp_path, files, "77", "78", input_format="pickle")
+    assert maps == ["`Point.size` in job.py changed"]
+
+
+SCRIPTS = {
+    "map.py": "#!/usr/bin/env python3\n# For fold.sh.\nimport words\nprint('mapped')",
+    "words.py": "WORDS = 'listed'",
+    "fold.sh": "#!/bin/sh\nour-tool folded",
+    "bin/our-tool": "#!/bin/sh\necho installed",
+}
+
+
+@pytest.mark.parametrize(
+    ("old", "maps", "reduce"),
+    [
+        ("mapped", ["the side file map.py changed"], []),
+        ("For", [], []),
+        ("listed", ["the side file words.py changed"], ["the side file words.py changed"]),
+        ("folded", [], ["the side file fold.sh changed"]),
+        ("installed", [], ["the program our-tool changed"]),
+    ],
+)
+def test_executables_count_with_their_scripts_and_programs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: str, maps: list[str], reduce: list[str]
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=os.pathsep)
+    options = {"mapper": "./map.py", "reducer": "./fold.sh", "files": ["words.py"]}
+    assert changes(tmp_path, SCRIPTS, old, "edited", **options) == [maps, reduce]
+
+
+def test_a_command_counts_and_may_read_its_task(tmp_path: Path) -> None:
+    commands = ("cut -f 1", "printenv mapreduce_task_partition")
+    cut, printenv = (of_source(tmp_path, {}, mapper=one, reducer="cat")[0] for one in commands)
+    assert "the mapper changed" in printenv.maps[0].changes(cut.maps[0])
+    assert (cut.maps[0].sees_task, printenv.maps[0].sees_task) == (False, True)
+
+
+# Versions and settings ---------------------------------------------------------------------------
+
+USES_A_LIBRARY = {"job.py": PLAIN + "class MyMapper(MyMapper):\n def setup(self): import stemming"}
+
+
+def install(site: Path, name: str, version: str, *needs: str) -> None:
+    lines = [f"Name: {name}", f"Version: {version}", *(f"Requires-Dist: {one}" for one in needs)]
+    write(site, {f"{name}.py": "1 / 0", f"{name}.dist-info/METADATA": "\n".join(lines)})
+    write(site, {f"{name}.dist-info/RECORD": f"{name}.py,sha256=first,5"})
+
+
+@pytest.fixture
+def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    folder = tmp_path / "site-packages"
+    install(folder, "stemming", "1.0", "suffixes>=1", 'plots; extra == "all"')
+    install(folder, "suffixes", "1.0")
+    install(folder, "plots", "1.0")
+    monkeypatch.syspath_prepend(folder)
+    return folder
+
+
+@pytest.mark.parametrize(("name", "counts"), [("stemming", 1), ("suffixes", 1), ("plots", 0)])
+def test_a_library_counts_with_those_that_it_needs(site: Path, name: str, counts: int) -> None:
+    [old] = of_source(site.parent / "job", USES_A_LIBRARY)
+    metadata = site / f"{name}.dist-info/METADATA"
+    metadata.write_text(metadata.read_text().replace("1.0", "1.1"))
+    [new] = of_source(site.parent / "job", USES_A_LIBRARY)
+    assert new.maps[0].changes(old.maps[0]) == [f"the library {name} changed"] * counts
+    assert new.reduce == old.reduce
+
+
+def test_a_library_from_a_repository_counts_by_its_files(site: Path) -> None:
+    write(site, {"stemming.dist-info/direct_url.json": json.dumps({"url": "file:///stemming"})})
+    [old] = of_source(site.parent / "job", USES_A_LIBRARY)
+    write(site, {"stemming.dist-info/RECORD": "stemming.py,sha256=second,5"})
+    [new] = of_source(site.parent / "job", USES_A_LIBRARY)
+    assert new.maps[0].changes(old.maps[0]) == ["the library stemming changed"]
+
+
+@pytest.mark.parametrize(
+    ("place", "cause"), [("checkout", "`N` in stemming.py"), ("site-packages", "the library")]
+)
+def test_a_module_without_an_installer_counts_by_its_code(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str, cause: str
+) -> None:
+    monkeypatch.syspath_prepend(tmp_path / place)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    job = USES_A_LIBRARY["job.py"] + "; stemming.N"
+    files = {"job/job.py": job, f"{place}/stemming.py": "N = 77"}
+    taken = []
+    for number in ("77", "78"):
+        write(tmp_path, {name: text.replace("77", number) for name, text in files.items()})
+        taken.append(of_source(tmp_path / "job", {"job.py": job})[0].maps[0])
+    [change] = taken[1].changes(taken[0])
+    assert change.startswith(cause)
+
+
+@pytest.fixture
+def patch() -> Iterator[pytest.MonkeyPatch]:
+    with pytest.MonkeyPatch.context() as patch:
+        yield patch
+    libraries._own_version.cache_clear()
+    time.tzset()
+
+
+def test_versions_and_settings_count(tmp_path: Path, patch: pytest.MonkeyPatch) -> None:
+    def maps() -> CodePrint:
+        libraries._own_version.cache_clear()
+        return of_source(tmp_path, {"job.py": PLAIN})[0].maps[0]
+
+    write(tmp_path, {"checkout/__init__.py": "", "checkout/tasks.py": "N = 1"})
+    patch.setattr("dynamo.__file__", str(tmp_path / "checkout/__init__.py"))
+    old = maps()
+    write(tmp_path, {"checkout/tasks.py": "N = 2"})
+    patch.setattr("platform.python_version", lambda: "3.99.0")
+    patch.setattr("locale.getencoding", lambda: "latin-1")
+    patch.setenv("TZ", "XYZ-7")
+    with decimal.localcontext(prec=3):
+        new = maps()
+    names = ("the version of Python", "the version of dynamo-mapreduce")
+    settings = ("the time zone", "the locale", "the context of decimal")
+    assert new.changes(old) == [f"{name} changed" for name in (*names, *settings)]
+    assert "the library pyarrow" in new.ingredients
+
+
+@pytest.mark.parametrize("source", ["do_hash = hash", "do_hash = lambda key: hash(key)"])
+def test_the_seed_of_hash_counts_where_it_is_called(tmp_path: Path, source: str) -> None:
+    [step] = of_source(tmp_path, {"job.py": PLAIN + source})
+    assert step.maps[0].ingredients["the seed of hash()"] == str(hash("seed"))
+    assert step.reduce.ingredients["the seed of hash()"] != str(hash("seed"))
+
+
+def test_large_plain_values_are_not_walked_item_by_item(monkeypatch: pytest.MonkeyPatch) -> None:
+    numpy = pytest.importorskip("numpy")
+    table = {f"word {number}": (number, [0.5]) for number in range(10_000)}
+    calls, add = [], Digests._add
+    monkeypatch.setattr(Digests, "_add", lambda *both: calls.append(add(*both)))
+    Digests(repr).of("", [table, set(table), numpy.ones(10_000), list(numpy.ones(1000))])
+    assert len(calls) < 100
