@@ -4,13 +4,17 @@ import ast
 import contextlib
 import functools
 import os
+import pickle
 import re
 import shutil
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
+from typing import Any
 
-from mapreduce.jobs.specs import SideFile
+from mapreduce.api.items import NUMBER_BYTES
+from mapreduce.data.inputs import numbers
+from mapreduce.jobs.specs import ITEMS_FILE, SideFile
 from mapreduce.usercode.executables.streaming import Executable
 from mapreduce.usercode.fingerprints.libraries import file_digest
 from mapreduce.usercode.fingerprints.toplevel import top_level
@@ -31,7 +35,7 @@ class SentFiles:
         find: Callable[[str], Path],
         executables: Iterable[Executable],
     ) -> None:
-        self._files = {file.name: file for file in files}
+        self._files = {one.name: one for one in files if not one.name.startswith(ITEMS_FILE)}
         self._find = find
         self._scripts = self._named(" ".join(one.__name__ for one in executables))
         """The files that a command names. They count only for the tasks that may use them."""
@@ -64,6 +68,21 @@ class SentFiles:
                 nodes = ast.walk(parsed(self._script(name).encode()))
                 modules |= {one.partition(".")[0] for node in nodes for one in named_by(node, "")}
         return modules - {Path(name).stem for name in self._files}
+
+    def code_in_items(self, path: str) -> list[Any]:
+        """The classes and functions that the `Items` with this path have by name."""
+        found: dict[tuple[str, str], Any] = {}
+
+        class Unpickler(pickle.Unpickler):
+            def find_class(self, module: str, name: str) -> Any:
+                return found.setdefault((module, name), super().find_class(module, name))
+
+        with self._find(ITEMS_FILE + numbers.parsed(path).digest).open("rb") as file:
+            file.seek(NUMBER_BYTES)
+            file.seek(int.from_bytes(file.read(NUMBER_BYTES)))
+            while file.peek(1):
+                Unpickler(file).load()
+        return [found[name] for name in sorted(found)]
 
     def _named(self, text: str) -> set[str]:
         return {Path(word).name for word in _WORD.findall(text)} & self._files.keys()

@@ -73,13 +73,14 @@ class _Job:
     def step(self, index: int) -> StepPrints:
         step, plan = self._program.steps[index], Plan(self._spec)
         inputs = list(zip(plan.inputs(index, str), plan.input_steps(index)))
-        unpickling = {
-            one.mapper for one, step in inputs if step is None and one.format.startswith("pickle")
-        }
-        maps = {
-            number: self._print(index, self._map_roles(step, number), number in unpickling)
-            for number in sorted({one.mapper for one, _ in inputs})
-        }
+        maps = {}
+        for number in sorted({one.mapper for one, _ in inputs}):
+            given = [one for one, writer in inputs if one.mapper == number and writer is None]
+            reads_pickles = any(one.format.startswith("pickle") for one in given)
+            items = (one.path for one in given if one.path.startswith("items:"))
+            in_items = [code for path in items for code in self._files.code_in_items(path)]
+            roles = {**self._map_roles(step, number), "code in the items": in_items or None}
+            maps[number] = self._print(index, roles, reads_pickles)
         if step.reducer is None:
             return StepPrints(maps)
         roles = {name: getattr(step, name) for name in NAMED if name not in _ONLY_IN_MAPS}
@@ -118,7 +119,7 @@ class _Job:
         if "job" in reach.of_context or "get_job_name" in reach.attributes or "job_name" in text:
             ingredients["the job's name"] = self._spec.name
         sees_task = bool(_TASK & reach.attributes or _TASK_PROPERTY.search(text))
-        local = (file.path for file in self._spec.files if not file.digest)
+        local = (file.path for file in self._spec.files if file.path and not file.digest)
         return CodePrint(ingredients, sees_task=sees_task, files=(*reach.paths, *local))
 
     def _follow(self, reach: Reach, roles: Roles, reads_pickles: bool) -> bool:

@@ -49,4 +49,5 @@ def of_source(folder: Path, files: Mapping[str, str], /, **options: Any) -> tupl
     write(folder, files)
     source = Path("job.py") if "job.py" in files else None
     with contextlib.chdir(folder):
-        return of_job(*describe("job", source, ("in",), "out", **options))
+        inputs = () if "inputs=Items" in files.get("job.py", "") else ("in",)
+        return of_job(*describe("job", source, inputs, "out", **options))

@@ -134,6 +134,17 @@ def test_classes_count_that_only_a_pickled_input_has(tmp_path: Path) -> None:
     assert maps == ["`Point.size` in job.py changed"]
 
 
+def test_functions_among_the_items_count_and_other_items_do_not(tmp_path: Path) -> None:
+    source = """
+        from mapreduce import Items, Job, Mapper, Reducer
+        def score(): return 77
+        job = Job("job", inputs=Items([1, 2, 88, score]), mapper=Mapper, reducer=Reducer)
+    """
+    files = {"job.py": source}
+    assert changes(tmp_path, files, "77", "78") == [["`score` in job.py changed"], []]
+    assert changes(tmp_path, files, "88", "89") == [[], []], "they are the input's version"
+
+
 SCRIPTS = {
     "map.py": "#!/usr/bin/env python3\n# For fold.sh.\nimport words\nprint('mapped')",
     "words.py": "WORDS = 'listed'",
