@@ -1,12 +1,13 @@
 """Spark writes the bytes of a plain sequential evaluation, like the other runners."""
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from examples import hadoop_wordcount
-from mapreduce import Executable, Job
+from mapreduce import Executable, Job, Mapper
 from mapreduce.errors import JobError
 from tests.mapreduce.battery.jobs import BATTERY
 from tests.mapreduce.battery.jobs.common import Case
@@ -59,3 +60,15 @@ def test_lists_broadcasts_and_partition_folders_work_on_spark(tmp_path: Path) ->
 def test_spark_refuses_keys_as_output() -> None:
     with pytest.raises(JobError, match="run the job on a cluster"):
         Job("copy").run([1], output="keys:n:", runner="spark")
+
+
+def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:
+    class Sleeps(Mapper):
+        def setup(self) -> None:
+            time.sleep(0.2)
+
+    (tmp_path / "given").write_bytes(TEXT)
+    job = Job("profiled", mapper=Sleeps, reducers=0, profile=True)
+    result = job.run(tmp_path / "given", runner="spark")
+    assert "time.sleep(0.2)" in [line.source for line in result.profile]
+    assert result.summary["steps"][0]["map"]["usage"]["records"] == TEXT.count(b"\n")

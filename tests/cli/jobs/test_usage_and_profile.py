@@ -1,0 +1,65 @@
+"""What attempts have used, and the profile, in the commands: on this machine and on a cluster."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.cli.conftest import TEXT, Call
+from tests.waiting import wait_until
+
+JOB = """
+import time
+from mapreduce import Mapper, Reducer
+
+class MyMapper(Mapper):
+    def setup(self):
+        time.sleep(0.2)
+        if self.context.task.endswith(".1") and self.context.params:
+            raise ValueError(len(b"x" * (150 << 20)))
+
+class MyReducer(Reducer): ...
+"""
+HOT_LINE = "job.py:7 in setup  time.sleep(0.2)"
+
+
+@pytest.fixture
+def source(tmp_path: Path) -> Path:
+    (tmp_path / "job.py").write_text(JOB)
+    return tmp_path / "job.py"
+
+
+def test_run_prints_the_usage_and_the_hottest_line(mapreduce: Call, source: Path) -> None:
+    source.with_name("in").write_text(TEXT)
+    ran = mapreduce("run", source, source.with_name("in"), "-o", source.with_name("o"), "--profile")
+    assert HOT_LINE in ran.output
+    assert "of processor time, peak memory" in ran.output
+
+
+def test_programs_are_not_profiled(mapreduce: Call, source: Path) -> None:
+    text = source.rename(source.with_name("in"))
+    ran = mapreduce("run", "--mapper", "cat", text, "-o", source.with_name("o"), "--profile")
+    assert ran.exit_code
+    assert "leave out --profile" in ran.output
+    assert not source.with_name("o").exists()
+
+
+@pytest.mark.slow
+def test_a_cluster_keeps_them_also_for_a_failed_attempt(mapreduce: Call, source: Path) -> None:
+    paths = "--input", "/texts/hamlet", "--output", "/out/used"
+    assert not mapreduce("new_job", "used", source, *paths, "--profile", "--set", "a=b").exit_code
+    assert HOT_LINE in mapreduce("run_job", "used", "--wait").output
+
+    record = json.loads(mapreduce("status", "used", "--json").stdout)
+    assert "time.sleep(0.2)" in [line["source"] for line in record["profile"]]
+    assert record["told"][0]["map"]["usage"]["records"] == TEXT.count("\n")
+    assert all(task["usage"]["peak_memory_bytes"] for task in record["slowest"])
+
+    def past() -> list[dict]:
+        return json.loads(mapreduce("history", "used", "--json").stdout)["tasks"]
+
+    wait_until(past, "the history of the run")
+    failed, won = (one["usage"]["peak_memory_bytes"] for one in past()[0]["attempts"])
+    assert failed > 150 << 20 > won
+    assert "MiB" in mapreduce("history", "used").output
+    assert not mapreduce("rm", "used", "--output").exit_code
