@@ -1,8 +1,10 @@
-"""How many CPUs this process may use. In a container or a batch job, the machine has more.
+"""The CPUs and the memory that this process may use. A container or a batch job has only a part of
+its machine.
 
 Sources: sched_getaffinity(2), cgroups(7), and proc(5) for the format of mountinfo.
 """
 
+import contextlib
 import math
 import os
 from collections.abc import Iterator
@@ -10,6 +12,7 @@ from pathlib import Path
 
 _QUOTA_FILES = {"cgroup": ("cpu.cfs_quota_us", "cpu.cfs_period_us"), "cgroup2": ("cpu.max",)}
 """Type of file system -> the files that contain the quota and its period, in microseconds."""
+_MEMORY_FILES = {"cgroup": "memory.limit_in_bytes", "cgroup2": "memory.max"}
 
 
 def usable_cpus() -> int:
@@ -17,6 +20,16 @@ def usable_cpus() -> int:
     has_affinity = hasattr(os, "sched_getaffinity")  # macOS has none
     allowed = len(os.sched_getaffinity(0)) if has_affinity else os.cpu_count() or 1
     return math.ceil(min(allowed, cgroup_quota(Path("/proc/self"))))
+
+
+def usable_memory_bytes(process: Path = Path("/proc/self")) -> int:
+    """The machine's memory, or the lowest limit of a process's cgroups if that is less."""
+    sizes = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
+    with contextlib.suppress(OSError):  # not Linux
+        for kind, folder in _folders(process, "memory"):
+            with contextlib.suppress(OSError, ValueError):  # no such controller, or "max"
+                sizes.append(int((folder / _MEMORY_FILES[kind]).read_text()))
+    return min(sizes)
 
 
 def cgroup_quota(process: Path) -> float:
@@ -30,9 +43,9 @@ def cgroup_quota(process: Path) -> float:
         return math.inf
 
 
-def _folders(process: Path) -> Iterator[tuple[str, Path]]:
-    """The type and the folder of each cgroup that may limit the CPU time of a process."""
-    groups = dict(_groups(process))
+def _folders(process: Path, controller: str = "cpu") -> Iterator[tuple[str, Path]]:
+    """The type and the folder of each cgroup that may limit a process."""
+    groups = dict(_groups(process, controller))
     for line in (process / "mountinfo").read_text(errors="replace").splitlines():
         mount, _, file_system = line.partition(" - ")
         kind = file_system.partition(" ")[0]
@@ -43,12 +56,12 @@ def _folders(process: Path) -> Iterator[tuple[str, Path]]:
                     yield kind, mount_point / group.relative_to(root)
 
 
-def _groups(process: Path) -> Iterator[tuple[str, Path]]:
+def _groups(process: Path, controller: str) -> Iterator[tuple[str, Path]]:
     for line in (process / "cgroup").read_text(errors="replace").splitlines():
         _, controllers, group = line.split(":", 2)
         if not controllers:
             yield "cgroup2", Path(group)
-        elif "cpu" in controllers.split(","):
+        elif controller in controllers.split(","):
             yield "cgroup", Path(group)
 
 

@@ -244,8 +244,10 @@ class Job:
     def _with_files(self, spec: JobSpec, inputs: Sequence[Input]) -> JobSpec:
         # Not before the job is run: a source file that makes it is loaded where it is not described
         # too, and there these files may be missing.
+        required = requirements_file.read(self.requirements)
         sent = [
             *self.files,
+            *requirements_file.wheels(required),
             *streaming.files_of(self.steps, graph.mappers_of(self.steps, inputs)[1:]),
         ]
         listed = items.side_files(items.numbered(self.steps, inputs))
@@ -254,7 +256,7 @@ class Job:
             files=sidefiles.joined(sidefiles.given(sent), listed),
             modules=sidefiles.given(self.modules),
             env=variables.resolved(self.env),
-            requirements=requirements_file.read(self.requirements),
+            requirements=required,
         )
 
     def _described(

@@ -127,6 +127,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     ),
     "mapreduce.scheduling": (
         "mapreduce.errors",
+        "mapreduce.sizes",
         "mapreduce.data",
     ),
     "mapreduce.jobs": (

@@ -8,7 +8,7 @@ import click
 
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, json_option, open_master, open_store
-from dynamo.cli.views import node_view, show
+from dynamo.cli.views import node_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, Unreachable
 
@@ -74,7 +74,7 @@ WORKER_CELLS: show.Cells = {
     "node": lambda worker: worker["node"],
     "host": lambda worker: worker["host"],
     "state": lambda worker: _state(worker["state"], worker["draining"]),
-    "slots": lambda worker: f"{worker['running']} of {worker['slots']}",
+    "slots": lambda worker: f"{servers_view.slots_in_use(worker)} of {worker['slots']}",
     "last contact": lambda worker: f"{show.duration(worker['silent_s'])} ago",
     "strikes": lambda worker: _strikes(worker["strikes"], worker["of"]),
     "done": lambda worker: f"{worker['done']:,}",

@@ -30,6 +30,9 @@ SETTINGS = tuple(key.name for key in WORKER_KEYS if key.name not in ("node", "ho
     help="Need no cluster.ini: ask the master at this host:port.",
 )
 @click.option("--slots", type=click.IntRange(1), help="With --join: parallel tasks; default: CPUs.")
+@click.option("--cpus", type=click.IntRange(1), help="With --join: CPUs for tasks; default: all.")
+@click.option("--memory", metavar="SIZE", help="With --join: such as 64GiB; default: all.")
+@click.option("--gpus", type=click.IntRange(0), help="With --join: GPUs; default: all visible.")
 @click.option(
     "--set",
     "settings",
@@ -49,13 +52,14 @@ SETTINGS = tuple(key.name for key in WORKER_KEYS if key.name not in ("node", "ho
 @click.pass_context
 def worker(
     ctx: click.Context,
+    /,
     name: str | None,
     masters: str | None,
-    slots: int | None,
     settings: tuple[str, ...],
     idle_exit_s: float | None,
     config: str,
     ready_fd: int | None,
+    **resources: object,
 ) -> None:
     """Run the worker NAME of cluster.ini until it is stopped (Ctrl-C or SIGTERM). Its unfinished
     tasks then run elsewhere.
@@ -67,17 +71,20 @@ def worker(
     Examples:
       mapreduce worker w1
       DYNAMO_KEY=server.key mapreduce worker --join 10.0.0.5:7400 --idle-exit 300
+      CUDA_VISIBLE_DEVICES=2,3 mapreduce worker --join 10.0.0.5:7400 --cpus 8 --memory 64GiB
     """
+    flags = {key: str(value) for key, value in resources.items() if value is not None}
     if masters is None:
         if name is None:
             raise click.UsageError("name a worker of cluster.ini, or give --join ADDRESS")
-        if slots or settings:
-            raise click.UsageError(f"--slots and --set need --join; else edit [worker {name}]")
+        if flags or settings:
+            given = f"--{next(iter(flags), 'slots')} and --set"
+            raise click.UsageError(f"{given} need --join; else edit [worker {name}]")
         _serve(load_config(ctx, config), name, idle_exit_s, ready_fd)
         return
     if ctx.get_parameter_source("config") is ParameterSource.COMMANDLINE:
         raise click.UsageError("--join needs no cluster.ini; give either --join or --config")
-    own = dict(map(_setting, settings)) | ({"slots": str(slots)} if slots else {})
+    own = dict(map(_setting, (*settings, *(f"{key}={value}" for key, value in flags.items()))))
     key = keyfiles.chosen()
     if key and key.role is not keyfiles.Role.SERVER:
         raise RequestError(
@@ -129,7 +136,7 @@ def _serve(
     become_server(config)
     place = f" next to node {me.node}" if joined_from is None else ""
     ready = say_ready(f"worker {name}{place} is connected to the master", ready_fd)
-    with worker_sandbox.tasks_of(me, open_store) as inside:
+    with worker_sandbox.tasks_of(me, open_store, config.workers) as inside:
         server.serve(
             name,
             node,

@@ -22,7 +22,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
-from mapreduce.jobs import store_keys
+from mapreduce.jobs import store_keys, variables
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.terminal import safe_name
 from mapreduce.usercode.shipping import modules, sidefiles
@@ -44,6 +44,8 @@ class Arguments(msgspec.Struct, frozen=True):
     options: dict[str, Any]
     digests: dict[str, str]
     """Absolute path -> SHA-256, for the source, side files, programs and modules."""
+    secrets: tuple[str, ...] = ()
+    """The variables that were given with a value. They are not in `options`, which all can read."""
 
 
 def create(
@@ -67,6 +69,8 @@ def described(
 ) -> NewJob:
     """Describe a job. The arguments are those of `create`."""
     spec, code = describe(name, source, inputs, output, **options)
+    env = variables.parsed(options.get("env", ()))
+    options = {**options, "env": tuple(name for name in env if env[name] is None)}
     arguments = Arguments(
         folder=str(Path.cwd()),
         source=None if source is None else str(source),
@@ -74,6 +78,7 @@ def described(
         output=output,
         options={key: value for key, value in options.items() if value not in (None, (), {})},
         digests={str(path): file_transfer.digest(path) for path in _local_files(spec, source)},
+        secrets=tuple(name for name in env if env[name] is not None),
     )
     return msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments)), code
 
@@ -147,9 +152,12 @@ def updated(config: ClusterConfig, master: Connection, name: str) -> Start:
             f"`mapreduce new_job {name} --replace` creates it again"
         )
     source = None if given.source is None else Path(given.source)
+    stored = _stored(config, name)  # with tokens, for which the master keeps the values
+    kept = [f"{secret}={stored.env[secret]}" for secret in given.secrets if stored]
+    options = {**given.options, "env": (*given.options.get("env", ()), *kept)}
     try:
         with contextlib.chdir(given.folder):
-            job = described(name, source, given.inputs, given.output, given.options)
+            job = described(name, source, given.inputs, given.output, options)
     except FileNotFoundError:
         raise RequestError(
             f"job {name!r} was created in the folder {given.folder}, which is not on this "
@@ -180,8 +188,12 @@ def _can_be_updated(config: ClusterConfig, master: Connection, name: str) -> boo
 
 def _arguments(config: ClusterConfig, name: str) -> Arguments | None:
     """The arguments of a job; None if it was not created by a command."""
+    spec = _stored(config, name)
+    return msgspec.json.decode(spec.arguments, type=Arguments) if spec and spec.arguments else None
+
+
+def _stored(config: ClusterConfig, name: str) -> JobSpec | None:
     with open_store(config) as store:
         record = records.read(store, name)
         spec = store.get(store_keys.spec(name, record.revision if record else "")).value
-    stored = b"" if spec is None else msgspec.msgpack.decode(spec, type=JobSpec).arguments
-    return msgspec.json.decode(stored, type=Arguments) if stored else None
+    return None if spec is None else msgspec.msgpack.decode(spec, type=JobSpec)

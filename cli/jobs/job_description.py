@@ -6,7 +6,8 @@ returns one. In the second case the file is run, on the user's own machine.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -101,15 +102,16 @@ def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
             sidefiles.given(given.get("modules", ())), source, Path(code.filename)
         )
         with importable_here(included):
-            module = loading.load_source(source, code.filename, loading.MODULE)
-            return loading.job_in(module, code, given.get("params", {}))
+            return _with_needs(given, partial(_loaded_job, source, code, given.get("params", {})))
     except DynamoError:
         raise
     except ModuleNotFoundError as error:
         raise SourceError(f"{code.filename}: {error}; {NO_MODULE}") from None
     except Exception as error:
-        assert error.__traceback__ is not None
-        traceback = child.describe(error.with_traceback(error.__traceback__.tb_next))
+        trace = error.__traceback__
+        while trace and trace.tb_next and trace.tb_frame.f_code.co_filename == __file__:
+            trace = trace.tb_next
+        traceback = child.describe(error.with_traceback(trace))
         raise SourceError(f"{code.filename} failed when it was run:\n{traceback}") from None
 
 
@@ -118,6 +120,29 @@ def _for_pipeline(given: dict[str, Any], output: str) -> dict[str, str]:
     renamed = {"output_format": "format"}
     chosen = [name for name in ("input_format", "output_format", "partition_by") if name in given]
     return {"output": output} | {renamed.get(name, name): given.pop(name) for name in chosen}
+
+
+def _loaded_job(source: bytes, code: Code, params: Mapping[str, str]) -> Any:
+    return loading.job_in(loading.load_source(source, code.filename, loading.MODULE), code, params)
+
+
+def _with_needs(given: Mapping[str, Any], load: Callable[[], Any]) -> Any:
+    """Call `load` with the variables of --env. Only if it misses a library are the --requirements
+    installed here too."""
+    env = variables.resolved(given.get("env", ()))
+    with variables.applied(env):
+        try:
+            return load()
+        except ModuleNotFoundError:
+            if "requirements" not in given:
+                raise
+        from mapreduce.usercode.shipping import installing  # few jobs need it
+
+        text = requirements.read(given["requirements"])
+        wheels = {Path(path).name: path for path in requirements.wheels(text)}
+        needs = JobSpec(name="job", inputs=(), output="", env=env, requirements=text)
+        with installing.activated(needs, wheels.__getitem__):
+            return load()
 
 
 def _one_step(
@@ -147,8 +172,10 @@ def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
             changes[option] = getattr(spec, option) | value
     changes["name"] = name
     changes["env"] = spec.env | variables.resolved(given.get("env", ()))
+    files = given.get("files", ())
     if "requirements" in given:
         changes["requirements"] = requirements.read(given["requirements"])
-    changes["files"] = sidefiles.joined(spec.files, sidefiles.given(given.get("files", ())))
+        files = (*files, *requirements.wheels(changes["requirements"]))
+    changes["files"] = sidefiles.joined(spec.files, sidefiles.given(files))
     changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(given.get("modules", ())))
     return msgspec.structs.replace(spec, **changes)

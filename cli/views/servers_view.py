@@ -4,12 +4,15 @@ import contextlib
 from collections.abc import Mapping
 from typing import Any
 
+import msgspec
+
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import open_master, open_store
 from dynamo.cli.views import node_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.scheduling.resources import Resources
 
 Row = tuple[str, str, str, str, str]
 SERVER_COLUMNS = ("kind", "name", "address", "pid", "state", "details")
@@ -92,7 +95,25 @@ def _slots(worker: dict[str, Any] | None) -> str:
     if worker is None:
         return ""
     draining = ", draining" if worker["draining"] else ""
-    return f"{worker['running']} of {worker['slots']} slots in use{draining}"
+    return (
+        f"{slots_in_use(worker)} of {worker['slots']} slots in use{draining}; {resources(worker)}"
+    )
+
+
+def slots_in_use(worker: Mapping[str, Any]) -> int:
+    """A task with a request may take several."""
+    return int(worker.get("claimed", {}).get("slots", worker["running"]))
+
+
+def resources(worker: Mapping[str, Any]) -> str:
+    """What a worker has, and how much of its memory and GPUs tasks have reserved.
+
+    >>> resources({"capacity": {"cpus": 8, "gpus": 2}, "claimed": {"slots": 4, "gpus": 1}})
+    '8 CPUs, 2 GPUs (reserved: 1 GPU)'
+    """
+    has = msgspec.convert(worker.get("capacity", {}), Resources)
+    reserved = msgspec.convert(worker.get("claimed", {}), Resources)
+    return f"{has} (reserved: {reserved})" if reserved else str(has)
 
 
 def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:

@@ -4,6 +4,7 @@ A parser raises ValueError with what it expected.
 """
 
 import configparser
+import contextlib
 import math
 import re
 import shlex
@@ -28,6 +29,12 @@ def name_of(text: str) -> str:
 def count(text: str) -> int:
     if not re.fullmatch(r"[0-9]{1,9}", text) or int(text) == 0:
         raise ValueError("expected a whole number from 1")
+    return int(text)
+
+
+def count_or_none(text: str) -> int:
+    if not re.fullmatch(r"[0-9]{1,3}", text):
+        raise ValueError("expected a whole number from 0 to 999")
     return int(text)
 
 
@@ -78,6 +85,14 @@ def capacity(text: str) -> float:
         if value > 0 and (value >= LEAST_SIZE) == bool(unit):
             return float(value)
     raise ValueError("expected a size from 1 MB, such as 500 GB, or a weight above 0, such as 2")
+
+
+def size(text: str) -> int:
+    """A size in bytes, as for `capacity`."""
+    with contextlib.suppress(ValueError):
+        if (size_bytes := capacity(text)) >= LEAST_SIZE:
+            return int(size_bytes)
+    raise ValueError("expected a size from 1 MB, such as 64 GiB")
 
 
 def files(text: str) -> int:
@@ -277,7 +292,12 @@ MASTER_KEYS = (
 WORKER_KEYS = (
     Key("node", name_of, REQUIRED, "the store node on the same machine as this worker"),
     Key("host", name_of, None, "the machine it runs on; default: that of its node"),
-    Key("slots", count, None, "parallel tasks; default: CPUs of this machine / its workers"),
+    Key(
+        "slots", count, None, "parallel tasks; default: cpus, or CPUs of this machine / its workers"
+    ),
+    Key("cpus", count, None, "CPUs that tasks can ask for; default: its share, at least its slots"),
+    Key("memory", size, None, "memory that tasks can ask for, such as 64 GiB; default: its share"),
+    Key("gpus", count_or_none, None, "GPUs that tasks can ask for; default: its share"),
     METRICS,
     Key(
         "sandbox",

@@ -76,7 +76,7 @@ def _worker(placement: Placement, cpus: int) -> WorkerConfig:
     if placement.section is None:
         return WorkerConfig(placement.name, placement.node, cpus, placement.host)
     section = placement.section
-    slots = section.get("slots") or cpus
+    slots = section.get("slots") or section.get("cpus") or cpus
     # A worker that was added has the keys of another's section, but can't share its port.
     metrics = section.get("metrics") if section.name == placement.name else None
     return WorkerConfig(
@@ -86,6 +86,9 @@ def _worker(placement: Placement, cpus: int) -> WorkerConfig:
         placement.host,
         _limits(section, slots),
         metrics or "",
+        section.get("cpus"),
+        section.get("memory"),
+        section.get("gpus"),
     )
 
 
@@ -97,6 +100,10 @@ def _limits(section: Section, slots: int) -> LimitsConfig:
         raise section.error(key, "it needs a sandbox: add sandbox = limits, or sandbox = bwrap")
     if mode == "limits" and not given:
         raise section.error("sandbox", f"there are no limits; add any of {', '.join(LIMITS)}")
+    if section.has("memory") and "memory_mb" in given:
+        raise section.error("memory", "memory_mb says how much tasks have; leave one of them out")
+    if mode == "bwrap" and section.get("gpus"):
+        raise section.error("gpus", "tasks in a sandbox see no devices; use sandbox = limits")
     for key, least in LEAST_MB.items():
         if key in given and given[key] < least * slots:
             raise section.error(

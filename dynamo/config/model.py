@@ -72,7 +72,8 @@ class LimitsConfig:
 
 @dataclass(frozen=True)
 class WorkerConfig:
-    """A MapReduce worker: the store node on its machine, and its number of parallel tasks."""
+    """A MapReduce worker: the store node on its machine, and its number of parallel tasks.
+    `cpus`, `memory_bytes` and `gpus` are None where the worker finds them out itself."""
 
     name: str
     node: str
@@ -80,6 +81,9 @@ class WorkerConfig:
     host: str = ""
     limits: LimitsConfig = LimitsConfig()
     metrics: str = ""
+    cpus: int | None = None
+    memory_bytes: int | None = None
+    gpus: int | None = None
 
 
 @dataclass(frozen=True)

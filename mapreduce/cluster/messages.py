@@ -16,6 +16,7 @@ from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.processes.executor import Outcome
 from mapreduce.scheduling.events import AttemptId
+from mapreduce.scheduling.resources import Capacity
 
 HOLD_S = 0.5
 """How long the master holds a report while it has nothing for the worker."""
@@ -52,6 +53,9 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """True in the last report of a worker that stops. It hands back all unfinished attempts."""
     has_joined: bool = False
     """True if it has no section in cluster.ini: nobody misses it when it is gone."""
+    capacity: Capacity = Capacity()
+    installed: str = ""
+    """A digest of its libraries: see `mapreduce.jobs.library_versions`."""
 
 
 class ReportReply(msgspec.Struct, frozen=True, kw_only=True):

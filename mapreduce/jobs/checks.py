@@ -1,5 +1,7 @@
 """Checks a job specification. All runners do this before they read or change anything."""
 
+from collections.abc import Mapping
+
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
 from mapreduce.data.locations import KEYS
@@ -8,6 +10,7 @@ from mapreduce.errors import JobError
 from mapreduce.jobs import options, profiles, store_keys, variables
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.scheduling.resources import Capacity, what_they_have
 
 STEPS_LIMIT = 1_000
 
@@ -33,6 +36,24 @@ def check(spec: JobSpec) -> None:
         profiles.check(spec.code.kind)
     Plan(spec).check()
     _check_outputs(spec)
+
+
+def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: str) -> None:
+    """Raise `JobError` if the tasks of a step need more than any of the workers has.
+
+    >>> from mapreduce.jobs.specs import StepSpec
+    >>> job = JobSpec(name="wc", inputs=(), output="/out", steps=(StepSpec(cpus=8),))
+    >>> check_requests(job, {"w1": Capacity(cpus=2)}, "wait")
+    Traceback (most recent call last):
+        ...
+    mapreduce.errors.JobError: each task of step 1 asks for 8 CPUs, but w1 has 2 CPUs, no GPU: ask for less, or wait
+    """  # noqa: E501
+    for index, step in enumerate(spec.steps):
+        if not any(one.meets(step.request, one.cpus or 1) for one in capacities.values()):
+            raise JobError(
+                f"each task of {step.label(index)} asks for {step.request}, but "
+                f"{what_they_have(capacities)}: ask for less, or {remedy}"
+            )
 
 
 def _check_numbers(spec: JobSpec) -> None:

@@ -28,6 +28,8 @@ class AttemptProgress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     attempt: AttemptId
     status: Annotated[str, msgspec.Meta(max_length=STATUS_CHARACTERS)] = ""
     progress: float | None = None
+    is_installing: bool = False
+    """True while it waits for the job's requirements, which its time limit does not cover."""
 
 
 class ProgressReporter:

@@ -1,11 +1,15 @@
 """Reads the libraries that a job requires, in the format of pip's requirements files.
 
-A job has the text, not the path, as workers have other files than the user.
+A job has the text, not the path, as workers have other files than the user. Local wheels are sent
+as side files. A line that names something local gets a comment with its digest, so the text
+changes whenever the content does.
 """
 
+import hashlib
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from mapreduce.errors import JobError
@@ -13,8 +17,18 @@ from mapreduce.errors import JobError
 Declared = str | os.PathLike[str] | Sequence[str]
 """The path of a requirements file, or its lines."""
 
+NOT_IN_SANDBOX = (
+    "requirements can't be installed for tasks in a sandbox (sandbox = bwrap in cluster.ini), "
+    "which have no network and keep no files: send the libraries with --module, or ask the owner "
+    "of the workers to install them"
+)
+
 _COMMENT = re.compile(r"(^|\s)#.*")
-_INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(\S+)")
+_INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
+_LOCAL_OPTION = re.compile(r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*(?://|\$\{))(\S+)")
+_WHEEL = re.compile(r"(?!.*://)([^-\s].*\.whl)")
+_SENT_WHEEL = re.compile(r"^(/.*\.whl)(?=  # sha256 )", re.MULTILINE)
+_PROJECT = re.compile(r"-e\b.*|--editable\b.*|[./].*")
 
 
 def read(declared: Declared) -> str:
@@ -23,9 +37,24 @@ def read(declared: Declared) -> str:
     >>> read(["numpy==2.1  # for arrays", "", "tokenizers"])
     'numpy==2.1\\ntokenizers'
     """
-    if isinstance(declared, str | os.PathLike):
-        return "\n".join(_of_file(Path(declared), ()))
-    return "\n".join(_cleaned(declared, Path(), ()))
+    try:
+        if isinstance(declared, str | os.PathLike):
+            return "\n".join(_of_file(Path(declared), ()))
+        return "\n".join(_cleaned(declared, Path(), ()))
+    except OSError as error:
+        raise JobError(
+            f"the job's requirements can't be read: {error.filename}: {error.strerror}"
+        ) from None
+
+
+def wheels(text: str) -> list[str]:
+    """The local wheels in a result of `read`."""
+    return _SENT_WHEEL.findall(text)
+
+
+def with_wheels_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -> str:
+    """A result of `read` with the paths that its wheels, given by file name, have elsewhere."""
+    return _SENT_WHEEL.sub(lambda found: str(path_of(Path(found[0]).name)), text)
 
 
 def _of_file(path: Path, including: tuple[Path, ...]) -> Iterator[str]:
@@ -33,9 +62,8 @@ def _of_file(path: Path, including: tuple[Path, ...]) -> Iterator[str]:
         raise JobError(f"the requirements file {path} includes itself")
     try:
         text = path.read_text(encoding="utf-8-sig")
-    except (OSError, UnicodeDecodeError) as error:
-        reason = getattr(error, "strerror", "it is not text in UTF-8")
-        raise JobError(f"the requirements file {path} can't be read: {reason}") from None
+    except UnicodeDecodeError:
+        raise JobError(f"the requirements file {path} is not text in UTF-8") from None
     lines = text.replace("\\\n", " ").splitlines()
     return _cleaned(lines, path.parent, (*including, path.resolve()))
 
@@ -44,5 +72,25 @@ def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) ->
     for line in filter(None, (_COMMENT.sub("", line).strip() for line in lines)):
         if included := _INCLUDE.fullmatch(line):
             yield from _of_file(folder / included[1], including)
+        elif option := _LOCAL_OPTION.fullmatch(line):
+            path = (folder / option[2]).absolute()
+            yield f"{option[1]} {shlex.quote(str(path))}  # sha256 {_digest(path)}"
+        elif _WHEEL.fullmatch(line):
+            path = (folder / line).absolute()
+            yield f"{path}  # sha256 {_digest(path)}"
+        elif _PROJECT.fullmatch(line):
+            raise JobError(
+                f"the requirement {line!r} is a project in a folder, or editable: build a wheel "
+                "(pip wheel --no-deps FOLDER) and name that file, or send it with --module"
+            )
         else:
             yield line
+
+
+def _digest(path: Path) -> str:
+    """Of a file, or of the files directly in a folder."""
+    digest = hashlib.sha256()
+    for one in sorted(filter(Path.is_file, path.iterdir())) if path.is_dir() else [path]:
+        with one.open("rb") as file:
+            digest.update(os.fsencode(one.name) + hashlib.file_digest(file, "sha256").digest())
+    return digest.hexdigest()

@@ -156,6 +156,7 @@ class Run:
             backups=self.spec.has_backups(self.spec.steps[subjob.step]) and not is_local,
             paused=self.paused,
             group=self.id,
+            request=self.spec.steps[subjob.step].request,
         )
 
     def subjob_spec(self, subjob: Subjob) -> SubjobSpec:

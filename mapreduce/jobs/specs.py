@@ -17,6 +17,7 @@ from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
 from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.resources import Resources
 from mapreduce.scheduling.usage import Usage
 
 INTERMEDIATE_FORMAT = "pickle"
@@ -63,6 +64,10 @@ class StepSpec(StepOptions, frozen=True, kw_only=True):
     """None: the step before; for the first step, all inputs of the job."""
     broadcast: tuple[int, ...] = ()
     """The indexes of the steps whose whole output each of its tasks can read."""
+
+    @property
+    def request(self) -> Resources:
+        return Resources(self.cpus, self.memory, self.gpus)
 
     def label(self, index: int) -> str:
         """The step for messages, if it has that index in its job.
@@ -146,6 +151,8 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """If all pieces of a map task together have at most this size, its result has them."""
     first_slice: Slice | None = None
     """The beginning of the step's input. A Parquet output can take its column types from there."""
+    compares_libraries: bool = False
+    """True if the workers have not all installed the same: `mapreduce.jobs.library_versions`."""
     partitions: int = 0
     """See `Layout.partitions`."""
     broadcast: tuple[tuple[str, dict[str, bytes]], ...] = ()
@@ -273,6 +280,9 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """Set by the task that computes the split points of a total order; heaviest first."""
     shuffle_core: str = ""
     """What the task's process has for the shuffle: "compiled" or "python"."""
+    libraries: dict[str, str] = {}
+    """With `SubjobSpec.compares_libraries`: the versions of the job's libraries on `worker`."""
+    worker: str = ""
     code_prints: tuple[StepPrints, ...] = ()
     """For each step, from a task that was `fingerprinting`."""
     reused_as: str = ""

@@ -14,7 +14,15 @@ from msgspec.structs import replace
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.pieces import Piece
-from mapreduce.jobs import isolation_cost, notes, profiles, store_keys, stragglers, summary
+from mapreduce.jobs import (
+    isolation_cost,
+    library_versions,
+    notes,
+    profiles,
+    store_keys,
+    stragglers,
+    summary,
+)
 from mapreduce.jobs.map_updates import MapOutputUpdates
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.profiles import HotLine
@@ -208,6 +216,7 @@ class Subjob:
         results = self.results()
         said = [note for result in results for note in result.notes]
         said += isolation_cost.notes(results)
+        said += library_versions.notes(results)
         if not self.sampling and len(results) == len(self.layout.splits) + self.reducers:
             said += stragglers.notes(self.layout.splits, results, _seconds(self.status()))
         return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))

@@ -4,12 +4,13 @@ Their values may be secrets. The master keeps them apart, and its specifications
 their place (`mapreduce.cluster.master.vault`). What tasks print is masked before it is shown.
 """
 
+import contextlib
 import functools
 import hashlib
 import json
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from mapreduce.errors import JobError
 
@@ -76,6 +77,20 @@ def check(values: Mapping[str, str]) -> None:
             f"the job's environment variables have {size:,} bytes, at most {TOTAL_LIMIT:,} are "
             "allowed: send large data as a side file"
         )
+
+
+@contextlib.contextmanager
+def applied(values: Mapping[str, str]) -> Iterator[None]:
+    """Set variables in this process during the block."""
+    before = {name: os.environ.get(name) for name in values}
+    os.environ.update(values)
+    try:
+        yield
+    finally:
+        for name, value in before.items():
+            os.environ.pop(name, None)
+            if value is not None:
+                os.environ[name] = value
 
 
 def fingerprint(values: Mapping[str, str]) -> str:

@@ -18,6 +18,7 @@ from typing import Literal
 import msgspec
 
 from mapreduce.errors import ProgramFailed
+from mapreduce.scheduling.resources import Capacity
 
 MIB = 1 << 20
 Mode = Literal["none", "limits", "bwrap"]
@@ -55,6 +56,17 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     scratch_root: str = ""
     """The folder of the tasks' scratch folders; "": the system's folder for temporary files."""
     binds: tuple[BindMount, ...] = ()
+    cpus: int = 0
+    memory_bytes: int = 0
+    gpu_devices: tuple[str, ...] = ()
+    """These three are what tasks can ask for. They are divided, and not enforced."""
+    task_slots: int = 1
+    """In a task's process: how many slots the task takes."""
+
+    @property
+    def capacity(self) -> Capacity:
+        memory_bytes = self.memory_mb * MIB or self.memory_bytes
+        return Capacity(self.cpus, memory_bytes, len(self.gpu_devices), bool(self.memory_mb))
 
     @property
     def is_sandboxed(self) -> bool:
@@ -68,11 +80,11 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     @property
     def task_memory_bytes(self) -> int:
-        return self.memory_mb * MIB // self.slots
+        return self.memory_mb * MIB * self.task_slots // self.slots
 
     @property
     def task_disk_bytes(self) -> int:
-        return self.disk_mb * MIB // self.slots
+        return self.disk_mb * MIB * self.task_slots // self.slots
 
     def exceeded(self, key: str, taken: float) -> str:
         """The error message of a task that exceeded the limit `key`. `taken` is in bytes (infinite:

@@ -13,58 +13,28 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from threading import Condition, Thread
+from queue import Empty, SimpleQueue
+from threading import RLock, Thread
+
+import msgspec
 
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
-from mapreduce.jobs import skipping
+from mapreduce.jobs import masking, skipping
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.specs import ChildConfig, MapOutputUpdate, Outcome, SubjobSpec, TaskSpec
 from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.processes import scratch, task_limits
 from mapreduce.processes.prefetch import STUCK_S, PrefetchWindow
-from mapreduce.processes.process import OpenEndpoint, TaskProcess
+from mapreduce.processes.process import OpenEndpoint
 from mapreduce.processes.resource_monitor import ResourceMonitor
+from mapreduce.processes.slots import Setup, Slot, Slots
 from mapreduce.scheduling.events import AttemptId
 
 __all__ = ["Executor", "Outcome"]
 
-
-class _Slot:
-    """A slot with its current process."""
-
-    def __init__(
-        self, config: ChildConfig, monitor: ResourceMonitor | None, open_gate: OpenEndpoint | None
-    ) -> None:
-        self._config = config
-        self._monitor = monitor
-        self._open_gate = open_gate
-        self.process: TaskProcess | None = None
-
-    def ready_process(self, run: str = "") -> TaskProcess:
-        """A live process that may load the code of `run`; a new one if needed. Raises OSError if
-        none can be started."""
-        process = self.process
-        if process is not None and (
-            process.spent or not process.alive or (run and not process.may_run(run))
-        ):
-            self.end()
-        if self.process is None:
-            self.process = TaskProcess(self._config, self._open_gate)
-            if self._monitor is not None:
-                self._monitor.add(self.process)
-        return self.process
-
-    def kill(self) -> None:
-        if self.process is not None:
-            self.process.kill()
-
-    def end(self) -> None:
-        if self.process is not None:
-            if self._monitor is not None:
-                self._monitor.remove(self.process)
-            self.process.end()
-            self.process = None
+IDLE_S = 60.0
+"""A process with a job's variables, libraries or resources ends after this time without a task."""
 
 
 @dataclass(slots=True)
@@ -74,7 +44,7 @@ class _Attempt:
     subjob: SubjobSpec
     task_spec: TaskSpec
     """Includes all map output updates so far."""
-    slot: _Slot | None = None
+    slot: Slot | None = None
     """None while it waits for one."""
     began: float = 0.0
 
@@ -106,11 +76,15 @@ class Executor:
         open_gate: OpenEndpoint | None = None,
     ) -> None:
         self._open_gate = open_gate
+        allowance = msgspec.structs.replace(allowance, slots=slots)
         self._config = ChildConfig(pickle.dumps(open_store), files, place, allowance=allowance)
         self._monitor = ResourceMonitor(allowance) if allowance.limited else None
         self._on_done = on_done
-        self._changed = Condition()
+        self._lock = RLock()
         """Protects the tables below."""
+        self._slots = Slots(allowance)
+        self._inboxes: dict[Slot, SimpleQueue[_Attempt | None]] = {}
+        """The next attempt of each slot; None ends its thread."""
         self._waiting: dict[AttemptId, _Attempt] = {}
         self._running: dict[AttemptId, _Attempt] = {}
         self._progress: dict[AttemptId, AttemptProgress] = {}
@@ -135,52 +109,56 @@ class Executor:
     @property
     def running(self) -> tuple[AttemptId, ...]:
         """The attempts that were started and have neither ended nor been killed."""
-        with self._changed:
+        with self._lock:
             return (*self._running, *self._waiting)
 
     @property
     def progress(self) -> tuple[AttemptProgress, ...]:
         """The last progress report of each running attempt that has sent one."""
-        with self._changed:
+        with self._lock:
             return tuple(self._progress.values())
 
     def printed(self) -> dict[AttemptId, str]:
         """The end of the output that each running attempt has printed so far."""
-        with self._changed:
-            processes = {id: a.slot.process for id, a in self._running.items() if a.slot}
-            return {id: process.printed for id, process in processes.items() if process}
+        with self._lock:
+            return {
+                id: masking.masked(process.printed, attempt.subjob.spec.env)
+                for id, attempt in self._running.items()
+                if attempt.slot and (process := attempt.slot.process) and not process.spent
+            }
 
     @property
     def prefetch(self) -> int:
         """How many attempts should be prefetched, to wait here for a free slot."""
-        with self._changed:
-            return self._window.size(len(self._threads) - self._stuck())
+        with self._lock:
+            return self._window.size(max(0, len(self._threads) - self._stuck()))
 
     def _stuck(self) -> int:
         """How many slots run a long task."""
         now = time.monotonic()
-        return sum(now - running.began > STUCK_S for running in self._running.values())
+        running = self._running.values()
+        return sum(a.slot.claim.slots for a in running if a.slot and now - a.began > STUCK_S)
 
     # Starting and ending -------------------------------------------------------------------------
 
     def start(self, subjob: SubjobSpec, task_spec: TaskSpec) -> None:
         """Run an attempt in the next free slot. Returns immediately."""
-        with self._changed:
+        with self._lock:
             if not self._closed:
                 self._waiting[task_spec.attempt] = _Attempt(subjob, task_spec)
-                self._changed.notify()
+                self._dispatch()
 
     @property
     def early(self) -> tuple[AttemptId, ...]:
         """The reduce attempts that still wait for map output updates."""
-        with self._changed:
+        with self._lock:
             attempts = self._running | self._waiting
             return tuple(id for id, attempt in attempts.items() if attempt.task_spec.maps_left)
 
     def update_reduce(self, update: MapOutputUpdate) -> bool:
         """Pass further pieces to an early reduce. Returns False if an earlier update was lost: then
         the master has to send all pieces again."""
-        with self._changed:
+        with self._lock:
             attempt = (self._running | self._waiting).get(update.attempt)
             if attempt is None or not attempt.task_spec.maps_left:
                 return True
@@ -193,9 +171,12 @@ class Executor:
         return True
 
     def return_prefetched(self) -> tuple[AttemptId, ...]:
-        """Drop and return the waiting attempts if every slot runs a long task."""
-        with self._changed:
-            if self._stuck() < len(self._threads):
+        """Drop and return the waiting attempts if they wait for long tasks only."""
+        with self._lock:
+            oldest = next(iter(self._waiting.values()), None)
+            if oldest is None or self._slots.has_room(Setup.of(oldest.subjob)):
+                return ()
+            if not self._running or self._stuck() < self._slots.taken:
                 return ()
             returned = tuple(self._waiting)
             self._waiting.clear()
@@ -205,23 +186,25 @@ class Executor:
         """Kill an attempt with its whole process tree. `on_done` is not called for it.
 
         Returns immediately. Does nothing if the attempt is not running."""
-        with self._changed:
+        with self._lock:
             self._waiting.pop(attempt, None)
             running = self._running.pop(attempt, None)
             self._progress.pop(attempt, None)
             if running and running.slot:
                 running.slot.kill()
+            self._dispatch()
 
     def close(self) -> None:
         """Stop all child processes. Blocks until they have exited."""
-        with self._changed:
+        with self._lock:
             self._closed = True
             self._waiting.clear()
             slots = [attempt.slot for attempt in self._running.values() if attempt.slot]
             self._running.clear()
             for slot in slots:
                 slot.kill()
-            self._changed.notify_all()
+            for inbox in self._inboxes.values():
+                inbox.put(None)
         for thread in self._threads:
             if thread.is_alive():  # else it has not started, and will end as soon as it does
                 thread.join()
@@ -238,29 +221,44 @@ class Executor:
 
     def _serve(self) -> None:
         """The thread of one slot: run one attempt after the other."""
-        slot = _Slot(self._config, self._monitor, self._open_gate)
+        slot = Slot(self._config, self._monitor, self._open_gate)
+        with self._lock:
+            self._inboxes[slot] = SimpleQueue()
         try:
             while not self._closed:
                 with contextlib.suppress(OSError):  # the next attempt will report it
                     slot.ready_process()
-                if (task := self._next(slot)) is None:
-                    return
-                self._report(self._outcome(slot, task.subjob, task.task_spec))
+                if task := self._next(slot):
+                    outcome = self._outcome(slot, task.subjob, task.task_spec)
+                    self._report(masking.outcome(outcome, task.subjob.spec.env))
         finally:
             slot.end()
 
-    def _next(self, slot: _Slot) -> _Attempt | None:
-        """Wait for a task and take the oldest one. Returns None when the executor is closed."""
-        with self._changed:
-            self._changed.wait_for(lambda: self._waiting or self._closed)
-            if self._closed:
-                return None
-            id = next(iter(self._waiting))
-            attempt = self._running[id] = self._waiting.pop(id)
-            attempt.slot, attempt.began = slot, time.monotonic()
-            return attempt
+    def _next(self, slot: Slot) -> _Attempt | None:
+        """Wait for a task. Returns None when the executor is closed, or after `IDLE_S`."""
+        inbox = self._inboxes[slot]
+        with self._lock:
+            self._slots.release(slot)
+            self._dispatch()
+        with contextlib.suppress(Empty):
+            return inbox.get(timeout=IDLE_S)
+        with self._lock:
+            if not inbox.empty():
+                return inbox.get()
+            self._slots.withdraw(slot)
+            return None
 
-    def _outcome(self, slot: "_Slot", subjob: SubjobSpec, task_spec: TaskSpec) -> Outcome:
+    def _dispatch(self) -> None:
+        """Give the waiting attempts to idle slots, the oldest first. None overtakes a large one."""
+        while self._waiting:
+            id, attempt = next(iter(self._waiting.items()))
+            if (slot := self._slots.take(Setup.of(attempt.subjob))) is None:
+                return
+            self._running[id] = self._waiting.pop(id)
+            attempt.slot, attempt.began = slot, time.monotonic()
+            self._inboxes[slot].put(attempt)
+
+    def _outcome(self, slot: Slot, subjob: SubjobSpec, task_spec: TaskSpec) -> Outcome:
         attempt = functools.partial(self._attempt, slot, subjob)
         try:
             if task_spec.skipping:
@@ -273,9 +271,9 @@ class Executor:
             message = f"no process could be started for it: {error}\n{room}"
             return Outcome(attempt=task_spec.attempt, error=message)
 
-    def _attempt(self, slot: "_Slot", subjob: SubjobSpec, task_spec: TaskSpec) -> Outcome:
+    def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: TaskSpec) -> Outcome:
         """Run a task in the slot's process, or in a new one if that has exited."""
-        with self._changed:
+        with self._lock:
             running = self._running.get(task_spec.attempt)
             if running is None:
                 raise _Killed
@@ -289,12 +287,21 @@ class Executor:
         return outcome if has_begun or not outcome.spent else self._attempt(slot, subjob, task_spec)
 
     def _save_progress(self, progress: AttemptProgress) -> None:
-        with self._changed:
-            if progress.attempt in self._running:
-                self._progress[progress.attempt] = progress
+        with self._lock:
+            if running := self._running.get(progress.attempt):
+                self._stop_clock_to_install(running, progress)
+                status = masking.masked(progress.status, running.subjob.spec.env)
+                self._progress[progress.attempt] = msgspec.structs.replace(progress, status=status)
+
+    def _stop_clock_to_install(self, running: _Attempt, progress: AttemptProgress) -> None:
+        last, spec = self._progress.get(progress.attempt), running.subjob.spec
+        has_changed = progress.is_installing != bool(last and last.is_installing)
+        if has_changed and running.slot and running.slot.process:
+            limit_s = 0.0 if progress.is_installing else spec.time_limit_s
+            running.slot.process.limit_time(limit_s, running.task_spec.maps_left)
 
     def _report(self, outcome: Outcome) -> None:
-        with self._changed:
+        with self._lock:
             running = self._running.pop(outcome.attempt, None)
             self._progress.pop(outcome.attempt, None)
             if running is not None:

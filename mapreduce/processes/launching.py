@@ -5,6 +5,7 @@ import json
 import os
 import subprocess
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 from mapreduce.jobs.worker_limits import WorkerLimits
@@ -24,22 +25,22 @@ Garbage collection is off meanwhile: imports create no garbage."""
 
 
 def launched(
-    fds: list[int], mark: str, scratch: str, allowance: WorkerLimits
+    fds: list[int], mark: str, scratch: str, allowance: WorkerLimits, variables: Mapping[str, str]
 ) -> "subprocess.Popen[bytes]":
-    """Start the process. It inherits the file descriptors `fds` and has `mark` in its environment.
-    `scratch` is its own folder. Raises OSError."""
+    """Start the process. It inherits the file descriptors `fds` and has `mark` and `variables` in
+    its environment. `scratch` is its own folder. Raises OSError."""
     own = {**_ENVIRONMENT, killing.MARK: mark}
     path = sandbox.module_path(sys.path) if allowance.is_sandboxed else [*map(str, sys.path)]
     both = json.dumps([_without_current_folder(path), path])
     own_folder = sandbox.INSIDE if allowance.is_sandboxed else scratch
     command = [sys.executable, "-P", "-c", _BOOT, *map(str, fds), both, own_folder]
     if allowance.is_sandboxed:
-        with syscalls.opened() as filters:
-            sandboxed = sandbox.wrapped(command, scratch, allowance, filters)
-            return _popen(sandboxed, sandbox.environment(own), [*fds, *filters])
+        with syscalls.opened() as filters, sandbox.only_inside(variables) as setting:
+            sandboxed = sandbox.wrapped(command, scratch, allowance, filters, setting)
+            return _popen(sandboxed, sandbox.environment(own), [*fds, *filters, setting])
     if allowance.sandbox == "limits":
         own["TMPDIR"] = scratch  # so that disk_mb covers the temporary files of user code
-    return _popen(command, {**os.environ, **own}, fds)
+    return _popen(command, {**os.environ, **variables, **own}, fds)
 
 
 def _without_current_folder(path: list[str]) -> list[str]:

@@ -11,7 +11,7 @@ import selectors
 import signal
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from multiprocessing.connection import Connection, Pipe
 from typing import Protocol
 
@@ -70,8 +70,14 @@ class TaskProcess:
     """One child process. Any thread may call `kill`, `update_reduce` and `printed`, only its slot's
     thread the rest."""
 
-    def __init__(self, config: ChildConfig, open_gate: OpenEndpoint | None = None) -> None:
-        """Start the process and send it `config`, with its own scratch folder. Raises OSError."""
+    def __init__(
+        self,
+        config: ChildConfig,
+        open_gate: OpenEndpoint | None = None,
+        variables: Mapping[str, str] | None = None,
+    ) -> None:
+        """Start the process and send it `config`, with its own scratch folder. `variables` are
+        added to its environment. Raises OSError."""
         self._endpoint = open_gate() if open_gate else None
         if self._endpoint is not None:
             config = _with_store_sockets(config, self._endpoint.folder)
@@ -85,9 +91,11 @@ class TaskProcess:
         closes_with_parent, self._parent_pipe = os.pipe()
         fds = [child_end.fileno(), closes_with_parent]
         self._mark = secrets.token_hex(8)
-        self._allowance = config.allowance
+        self.allowance = config.allowance
         try:
-            self._process = launching.launched(fds, self._mark, self.scratch, config.allowance)
+            self._process = launching.launched(
+                fds, self._mark, self.scratch, config.allowance, variables or {}
+            )
         except OSError:
             self._remove_folders()
             raise
@@ -125,7 +133,7 @@ class TaskProcess:
     def kill(self) -> None:
         """Kill the process and every process that user code has started from it."""
         has_exited = self._process.returncode is not None
-        if self._allowance.is_sandboxed and not has_exited:
+        if self.allowance.is_sandboxed and not has_exited:
             # The kernel kills the whole sandbox with its first process, however fast it forks.
             killing.send(self._process.pid, signal.SIGKILL)
             has_exited = True
@@ -157,7 +165,7 @@ class TaskProcess:
     def may_run(self, run: str) -> bool:
         """False for a sandbox that has run the code of another run: it must not see what that has
         left in memory or in the scratch folder."""
-        last = self._subjob.run if self._allowance.is_sandboxed and self._subjob else ""
+        last = self._subjob.run if self.allowance.is_sandboxed and self._subjob else ""
         return last in ("", run)
 
     def run(
@@ -242,7 +250,7 @@ class TaskProcess:
         return self._failed(task_spec.attempt, reason)
 
     def _died(self, spec: JobSpec, task_spec: TaskSpec) -> Outcome:
-        if self._allowance.is_sandboxed:
+        if self.allowance.is_sandboxed:
             # bubblewrap exits a moment after the sandboxed process, with its exit code.
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._process.wait(_ALIVE_POLL_S)
@@ -250,13 +258,13 @@ class TaskProcess:
         code = self._process.wait()
         if self._fail_reason:
             return self._failed(task_spec.attempt, self._fail_reason)
-        if self._allowance.is_sandboxed and code > _SIGNALLED:
+        if self.allowance.is_sandboxed and code > _SIGNALLED:
             code = _SIGNALLED - code
         error = f"the task's process {_exit_reason(code)} while it ran {task_spec.attempt}"
         if spec.memory_limit_bytes:
             error += f"; {task_limits.too_large(spec.memory_limit_bytes)}"
-        if self._allowance.memory_mb:
-            error += f"; {self._allowance.explained(MemoryError())}"
+        if self.allowance.memory_mb:
+            error += f"; {self.allowance.explained(MemoryError())}"
         if task_spec.probe is None and not spec.skip_bad_records:
             error += (
                 f"; {_input_of(task_spec)}skip_bad_records would find a record that causes this"

@@ -110,9 +110,9 @@ class ResourceMonitor:
     # Sizes ---------------------------------------------------------------------------------------
 
     def _check_sizes(self, trees: dict[TaskProcess, list[int]]) -> None:
-        allowance = self._allowance
-        own = sandbox.OWN_PROCESSES if allowance.is_sandboxed else 0
+        own = sandbox.OWN_PROCESSES if self._allowance.is_sandboxed else 0
         for process, tree in trees.items():
+            allowance = process.allowance
             if allowance.processes and len(tree) - own > allowance.processes:
                 process.fail(allowance.exceeded("processes", len(tree) - own))
             elif most := allowance.task_memory_bytes:
@@ -123,5 +123,5 @@ class ResourceMonitor:
     def _check_disk(self, trees: dict[TaskProcess, list[int]]) -> None:
         for process, tree in trees.items():
             size = process_tree.disk_bytes(process.scratch, tree)
-            if size > self._allowance.task_disk_bytes:
-                process.fail(self._allowance.exceeded("disk_mb", size))
+            if size > process.allowance.task_disk_bytes:
+                process.fail(process.allowance.exceeded("disk_mb", size))

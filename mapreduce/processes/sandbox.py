@@ -68,11 +68,17 @@ OWN_PROCESSES = 2
 
 
 def wrapped(
-    command: list[str], scratch: str, allowance: WorkerLimits, filters: Iterable[int] = ()
+    command: list[str],
+    scratch: str,
+    allowance: WorkerLimits,
+    filters: Iterable[int] = (),
+    setting: int | None = None,
 ) -> list[str]:
     """The command line that runs `command` in a sandbox. `filters` are inherited file descriptors
-    of system call filters (`mapreduce.processes.syscalls`)."""
+    of system call filters (`mapreduce.processes.syscalls`), `setting` is one of `only_inside`."""
     options = [*_NAMESPACES, "--hostname", "task"]
+    if setting is not None:
+        options += ["--args", str(setting)]
     for descriptor in filters:
         options += ["--seccomp", str(descriptor)]
     for path in _SYSTEM:
@@ -125,6 +131,17 @@ def environment(own: Mapping[str, str]) -> dict[str, str]:
     path = f"{Path(sys.executable).parent}:/usr/local/bin:/usr/bin:/bin"
     fixed = {"PATH": path, "HOME": INSIDE, "TMPDIR": INSIDE, "USER": "task", "LOGNAME": "task"}
     return {**kept, **fixed, **own}
+
+
+@contextlib.contextmanager
+def only_inside(variables: Mapping[str, str]) -> Iterator[int]:
+    """A file descriptor with the options that set a job's variables in the sandbox. In bubblewrap's
+    own environment, LD_PRELOAD would run code outside; its command line is for all to read."""
+    words = (word for name, value in variables.items() for word in ("--setenv", name, value))
+    with os.fdopen(os.memfd_create("variables"), "w+b", buffering=0) as file:
+        file.write(b"".join(os.fsencode(word) + b"\0" for word in words))
+        file.seek(0)
+        yield file.fileno()
 
 
 def check(allowance: WorkerLimits) -> None:

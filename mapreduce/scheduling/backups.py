@@ -9,7 +9,7 @@ Short tasks never get a backup: users may rely on them running once if nothing f
 from collections.abc import Iterator
 from statistics import median
 
-from mapreduce.scheduling import slow_start
+from mapreduce.scheduling import reservations, slow_start
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.policy import Policy
 from mapreduce.scheduling.stages import Job, Stage
@@ -20,10 +20,12 @@ MAX_PROGRESS = 0.9
 """Higher progress counts as this much: a task that has read all its records may still hang."""
 
 
-def choose(job: Job, workers: Workers, now: float, policy: Policy) -> tuple[Task, Worker] | None:
+def choose(
+    job: Job, workers: Workers, now: float, policy: Policy, reserved: reservations.Reserved
+) -> tuple[Task, Worker] | None:
     """The next task of `job` that should get a backup, and a worker for it; or None."""
     for task in _candidates(job, now, policy) if job.has_room else ():
-        worker = _place(job, task, workers)
+        worker = _place(job, task, workers, reserved)
         if worker:
             return task, worker
     return None
@@ -102,9 +104,12 @@ def seconds_left(attempt: Attempt, began_at: float, now: float) -> float:
     return max(0.0, total_s - age_s)
 
 
-def _place(job: Job, task: Task, workers: Workers) -> Worker | None:
+def _place(
+    job: Job, task: Task, workers: Workers, reserved: reservations.Reserved
+) -> Worker | None:
     """A worker with an idle slot that has had no attempt of the task, near its data if possible."""
-    free = list(workers.by_freedom(_barred(job, task), least_idle=1))
+    barred = _barred(job, task)
+    free = [w for w in reservations.with_room(job, workers, reserved, 1) if w.name not in barred]
     near = (w for w in free if w.node in task.nodes)
     return next(near, free[0] if free else None)
 

@@ -9,6 +9,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from mapreduce.scheduling.resources import Capacity, Resources
 from mapreduce.scheduling.usage import Usage
 
 
@@ -99,6 +100,8 @@ class JobStarted(Event, frozen=True):
     """True: no task starts before `JobResumed`."""
     group: str = ""
     """Jobs of one group, such as parallel steps of a run, share one priority and `max_running`."""
+    request: Resources = Resources()
+    """What each of its tasks needs, if that is more than one slot."""
 
 
 class JobKilled(Event, frozen=True):
@@ -144,6 +147,7 @@ class WorkerReported(Event, frozen=True):
     """How many attempts may wait at the worker for a slot. It is above 0 while tasks are short."""
     complete: bool = True
     """False if the worker may still have results that it has reported only to an earlier leader."""
+    capacity: Capacity = Capacity()
 
 
 class WorkerLost(Event, frozen=True):

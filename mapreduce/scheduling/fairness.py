@@ -19,6 +19,13 @@ def in_turn(jobs: Iterable[Job]) -> list[Job]:
     return sorted((job for job in jobs if job.has_room), key=share)
 
 
+def admitted(new: Job, jobs: dict[str, Job]) -> dict[str, Job]:
+    """`jobs` with a new one, which comes first among equals. It does not overtake a job with a
+    request that has no slot: a stream of new jobs could keep that waiting for ever."""
+    large = {id: job for id, job in jobs.items() if job.options.request and not job.slots}
+    return {**large, new.id: new, **jobs}
+
+
 def share(job: Job) -> float:
     """The job's slots divided by its priority."""
-    return job.running / (job.options.priority or LEAST_PRIORITY)
+    return job.slots / (job.options.priority or LEAST_PRIORITY)

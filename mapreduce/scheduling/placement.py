@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
 
+from mapreduce.scheduling import reservations
 from mapreduce.scheduling.events import Locality
 from mapreduce.scheduling.pending_tasks import PendingTasks, Queue
 from mapreduce.scheduling.policy import Policy
@@ -38,15 +39,21 @@ def queue(stage: Stage, task: Task, workers: Workers, now: float, policy: Policy
 
 
 def choose(
-    job: Job, stage: Stage, workers: Workers, now: float, policy: Policy, least_idle: float
+    job: Job,
+    stage: Stage,
+    workers: Workers,
+    now: float,
+    policy: Policy,
+    least_idle: float,
+    reserved: reservations.Reserved,
 ) -> Pair | None:
     """The next task of `stage` to start and its worker, or None if none should start now. Only
     workers with at least `least_idle` idle slots are considered."""
     if not len(stage.waiting) or not workers.any_free:
         return None
     free: Free = partial(workers.by_freedom, (), least_idle)
-    if job.excluded:  # there may be many, so filter them only once
-        free = partial(iter, list(workers.by_freedom(job.excluded, least_idle)))
+    if job.excluded or job.options.request or reserved:  # there may be many: filter them only once
+        free = partial(iter, reservations.with_room(job, workers, reserved, least_idle))
     if next(free(), None) is None:
         return None
     avoids = partial(avoids_worker, workers=workers, now=now, policy=policy)

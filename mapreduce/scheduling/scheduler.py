@@ -7,6 +7,8 @@ order. Events are idempotent, so they may arrive late and more than once.
 Rules (defaults are in `policy`, sources in docs/scheduling.md):
 - A free slot goes to the job with the fewest slots for its priority: `fairness`.
 - A task runs on a worker near its data if one is free soon: `placement`.
+- A task that asks for CPUs, memory or GPUs runs where they are free, and they are kept free for it
+  when it is its turn: `resources`, `reservations`.
 - Reduces start when all maps are done, or earlier in slots that nothing else needs: `slow_start`.
   When all tasks are done the output is committed.
 - A failed task is retried later, on another worker: `retry`. The slowest tasks of a stage get a
@@ -21,6 +23,7 @@ Rules (defaults are in `policy`, sources in docs/scheduling.md):
 
 The cost of an event grows only logarithmically with tasks and workers: lookups use indexes
 (`pending_tasks`, `workers`) and counts (`stages`). Only `Tick` examines all running attempts.
+A job with a request examines all workers.
 """
 
 import math
@@ -28,7 +31,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from mapreduce.scheduling import backups, events, fairness, placement, retry, slow_start
+from mapreduce.scheduling import (
+    backups,
+    events,
+    fairness,
+    placement,
+    reservations,
+    retry,
+    slow_start,
+)
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.policy import Policy
 from mapreduce.scheduling.scheduler_tables import SchedulerTables
@@ -102,7 +113,7 @@ class Scheduler(SchedulerTables):
                 job.siblings.append(other)
                 other.siblings.append(job)
         self._jobs[job.id] = job
-        self._active = {job.id: job, **self._active}
+        self._active = fairness.admitted(job, self._active)
         self._workers.hosts.update(event.hosts)
         for failure in event.failed:
             self._remember_failure(job, failure)
@@ -369,35 +380,42 @@ class Scheduler(SchedulerTables):
     def _next(self) -> tuple[Job, Task, Worker] | None:
         """The next task to start, and its worker. Maps go before early reduces."""
         jobs = fairness.in_turn(self._active.values())
+        reserved: reservations.Reserved = {}
         for job in jobs:
-            if chosen := self._choose(job, job.current):
+            if chosen := self._choose(job, job.current, reserved):
                 return job, *chosen
+            reservations.add(reserved, job, self._workers)
         for job in jobs:
             if slow_start.may_start(job, jobs):
                 if job.reduces.started_at is None:
                     self._open(job.reduces)
-                if chosen := self._choose(job, job.reduces, least_idle=1):
+                if chosen := self._choose(job, job.reduces, reserved, least_idle=1):
                     return job, *chosen
         return None
 
     def _choose(
-        self, job: Job, stage: Stage, least_idle: float = -math.inf
+        self, job: Job, stage: Stage, reserved: reservations.Reserved, least_idle: float = -math.inf
     ) -> tuple[Task, Worker] | None:
-        return placement.choose(job, stage, self._workers, self._now, self.policy, least_idle)
+        return placement.choose(
+            job, stage, self._workers, self._now, self.policy, least_idle, reserved
+        )
 
     def _start_backups(self) -> None:
         """Start backups of slow tasks while there are slots for them."""
+        reserved: reservations.Reserved = {}
+        for job in fairness.in_turn(self._active.values()):
+            reservations.add(reserved, job, self._workers)
         for job in list(self._active.values()):
-            while backup := self._next_backup(job):
+            while backup := self._next_backup(job, reserved):
                 self._start(job, *backup, backup=True)
                 job.backups_started += 1
 
-    def _next_backup(self, job: Job) -> tuple[Task, Worker] | None:
+    def _next_backup(self, job: Job, reserved: reservations.Reserved) -> tuple[Task, Worker] | None:
         """The next task that gets a backup, and its worker. Preempts an early reduce if no slot is
         free."""
         arguments = job, self._workers, self._now, self.policy
-        backup = backups.choose(*arguments) if self._workers.any_free else None
+        backup = backups.choose(*arguments, reserved) if self._workers.any_free else None
         if not backup and (attempt := backups.to_preempt(*arguments)):
             self._task_killed(events.TaskKilled(attempt.id.task))
-            backup = backups.choose(*arguments)
+            backup = backups.choose(*arguments, reserved)
         return backup

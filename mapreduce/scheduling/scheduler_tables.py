@@ -104,11 +104,13 @@ class SchedulerTables(StatusViews):
     def _register(self, job: Job, task: Task, attempt: Attempt) -> None:
         """The attempt begins and takes a slot."""
         attempt.early = task.id.kind == "reduce" and not job.maps.complete
-        job.stage(task.id.kind).begin(task, attempt)
         if worker := self._workers.get(attempt.worker):
             worker.attempts[attempt.id] = attempt
+            attempt.claim = worker.claim(job.options.request)
+            worker.claimed = worker.claimed.plus(attempt.claim)
             worker.early += attempt.early
             self._workers.changed(worker)
+        job.stage(task.id.kind).begin(task, attempt)
 
     def _close(self, attempt: Attempt, state: AttemptState) -> None:
         """The attempt ends and frees its slot."""
@@ -116,6 +118,7 @@ class SchedulerTables(StatusViews):
         attempt.ended, attempt.ended_at = self._step, self._now
         worker = self._workers.get(attempt.worker)
         if worker and worker.attempts.pop(attempt.id, None):
+            worker.claimed = worker.claimed.minus(attempt.claim)
             worker.early -= attempt.early
             self._workers.changed(worker)
 

@@ -4,10 +4,14 @@ This is Hadoop's rule, with preemption, so that waiting reduces never block the 
 An early reduce only takes an idle slot that nothing else needs. It is preempted when a map of its
 job, a backup of one (`backups`), or a job below its fair share needs the slot. No task is
 prefetched by a worker that runs an early reduce.
+
+A job with a request has no early reduces, which would hold its resources idle. It preempts those of
+all other jobs in the slots that it reserves: their maps may be waiting for the reservation to end.
 """
 
 from collections.abc import Iterable, Iterator
 
+from mapreduce.scheduling import reservations
 from mapreduce.scheduling.fairness import share
 from mapreduce.scheduling.stages import Job
 from mapreduce.scheduling.task_table import Attempt
@@ -17,7 +21,7 @@ from mapreduce.scheduling.workers import Workers
 def may_start(job: Job, jobs: Iterable[Job]) -> bool:
     """True if reduces of `job` may start before all its maps are done."""
     maps = job.maps
-    if maps.complete or maps.has_unstarted or not job.reduces.tasks:
+    if maps.complete or maps.has_unstarted or not job.reduces.tasks or job.options.request:
         return False
     if maps.done < job.options.slow_start * len(maps.tasks):
         return False
@@ -30,12 +34,20 @@ def to_preempt(jobs: Iterable[Job], workers: Workers) -> Attempt | None:
     for wanting in jobs if holding else ():
         if not len(wanting.current.waiting):
             continue
-        if wanting.has_room and workers.most_idle(wanting.excluded):
-            continue  # there are free slots; its tasks wait for a worker near their data
-        preemptible = [job for job in holding if _is_preemptible(job, wanting)]
-        if reduce := youngest(_on_usable_workers(preemptible, workers)):
+        if reduce := youngest(_in_the_way(wanting, holding, workers)):
             return reduce
     return None
+
+
+def _in_the_way(wanting: Job, holding: list[Job], workers: Workers) -> Iterable[Attempt]:
+    """The early reduces of the jobs `holding` that a pending task of `wanting` may preempt."""
+    if wanting.has_room and wanting.options.request:
+        wanted = reservations.wanted(wanting, workers, {})
+        place = wanted.worker if wanted and wanted.claim.slots else None
+        return (a for a in _on_usable_workers(holding, workers) if a.worker == place)
+    if wanting.has_room and workers.most_idle(wanting.excluded):
+        return ()  # there are free slots; its tasks wait for a worker near their data
+    return _on_usable_workers((job for job in holding if _is_preemptible(job, wanting)), workers)
 
 
 def _on_usable_workers(jobs: Iterable[Job], workers: Workers) -> Iterator[Attempt]:

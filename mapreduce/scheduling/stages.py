@@ -31,6 +31,8 @@ class Stage:
         self.backing_off: dict[int, float] = {}
         """Index of a failed task -> the time of its next attempt."""
         self.running: dict[AttemptId, Attempt] = {}
+        self.slots = 0
+        """How many slots the running attempts take."""
         self.running_tasks = 0
         """How many tasks run. With backups this is less than the number of attempts."""
         self.done = 0
@@ -71,6 +73,7 @@ class Stage:
             self.running_tasks += 1
         task.attempts[attempt.id.number] = attempt
         self.running[attempt.id] = attempt
+        self.slots += attempt.claim.slots
 
     def end(self, attempt: Attempt, state: AttemptState) -> None:
         """`attempt` ends in `state`, or an ended attempt changes its state."""
@@ -81,6 +84,7 @@ class Stage:
             self.ended[before] -= 1
             return
         del self.running[attempt.id]
+        self.slots -= attempt.claim.slots
         self.latest.append(attempt)
         if not task.running:
             self.running_tasks -= 1
@@ -148,8 +152,16 @@ class Job:
         return self.reduces if self.maps.complete else self.maps
 
     @property
-    def running(self) -> int:
+    def slots(self) -> int:
         """How many slots the job and its siblings have."""
+        slots = self.maps.slots + self.reduces.slots
+        for sibling in self.siblings:
+            slots += sibling.maps.slots + sibling.reduces.slots
+        return slots
+
+    @property
+    def running(self) -> int:
+        """How many attempts the job and its siblings have."""
         running = len(self.maps.running) + len(self.reduces.running)
         for sibling in self.siblings:
             running += len(sibling.maps.running) + len(sibling.reduces.running)

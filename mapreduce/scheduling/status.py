@@ -5,8 +5,10 @@ from typing import Any
 
 import msgspec
 
+from mapreduce.scheduling import reservations
 from mapreduce.scheduling.events import AttemptId, JobState, Locality, TaskId
 from mapreduce.scheduling.policy import Policy
+from mapreduce.scheduling.resources import NOTHING, Capacity
 from mapreduce.scheduling.stages import Job, Stage
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.scheduling.usage import Usage
@@ -126,6 +128,9 @@ class WorkerStatus(msgspec.Struct, frozen=True):
     """Its winning attempts since this leader began."""
     failed: int = 0
     """Its failed attempts since this leader began."""
+    capacity: Capacity = Capacity()
+    claimed: dict[str, int] = {}
+    """The "slots", "memory_bytes" and "gpus" that its attempts take."""
 
 
 class Scoreboard(msgspec.Struct, frozen=True):
@@ -225,6 +230,8 @@ class StatusViews:
                 strikes=worker.strikes,
                 done=self._workers.done[worker.name],
                 failed=self._workers.failed[worker.name],
+                capacity=worker.capacity,
+                claimed=(NOTHING if gone else worker.claimed)._asdict(),
             )
             for worker in sorted(workers, key=lambda worker: worker.name)
         ]
@@ -274,7 +281,11 @@ def _reason(job: Job, stage: Stage, workers: Workers) -> str:
         return "no worker is alive" if not len(workers) else "all workers are drained"
     if not job.has_room:
         return f"the job may run {job.options.max_running} tasks at once"
-    if workers.most_idle(job.excluded) is None:
+    if (request := job.options.request) and not reservations.capable(job, workers):
+        return f"for a worker with {request}: none has that much"
+    if request and not reservations.with_room(job, workers, {}, 1):
+        return f"for {request} to be free on one worker"
+    if not request and workers.most_idle(job.excluded) is None:
         return "for a free slot"
     return "for a worker near its data, or another than it failed on"
 

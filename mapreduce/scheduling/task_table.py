@@ -9,6 +9,7 @@ from enum import Enum
 from typing import Any
 
 from mapreduce.scheduling.events import AttemptId, Locality, TaskId
+from mapreduce.scheduling.resources import NOTHING, ONE_SLOT, Capacity, Claim, Resources
 from mapreduce.scheduling.usage import Usage
 
 
@@ -48,6 +49,8 @@ class Attempt:
     """From 0 to 1, as last reported."""
     progress_at: float = 0.0
     """When `progress` was reported."""
+    claim: Claim = ONE_SLOT
+    """What it takes of its worker."""
     usage: Usage | None = None
     """Known once its worker has reported its end."""
 
@@ -96,6 +99,9 @@ class Worker:
     node: str = ""
     host: str = ""
     slots: int = 0
+    capacity: Capacity = field(default_factory=Capacity)
+    claimed: Claim = NOTHING
+    """The sum of the claims of its attempts."""
     seen_at: float = 0.0
     strikes: int = 0
     """How many reports in a row it has missed."""
@@ -111,8 +117,17 @@ class Worker:
 
     @property
     def idle(self) -> int:
-        """Its slots minus its attempts. Negative if attempts wait there."""
-        return self.slots - len(self.attempts) - len(self.orphans)
+        """Its slots minus those of its attempts. Negative if attempts wait there."""
+        return self.slots - self.claimed.slots - len(self.orphans)
+
+    @property
+    def free(self) -> Claim:
+        """What its attempts leave."""
+        return self.capacity.whole(self.slots - len(self.orphans)).minus(self.claimed)
+
+    def claim(self, request: Resources) -> Claim:
+        """What a task with this request takes here."""
+        return self.capacity.claim(request, self.slots)
 
     @property
     def takes_tasks(self) -> bool:

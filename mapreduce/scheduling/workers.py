@@ -58,7 +58,7 @@ class Workers:
         if event.node and event.host:
             self.hosts[event.node] = event.host
         host = event.host or self.hosts.get(event.node, "")
-        worker.prefetch = event.prefetch
+        worker.prefetch, worker.capacity = event.prefetch, event.capacity
         indexed = (event.node, host, event.slots, event.draining)
         if indexed != (worker.node, worker.host, worker.slots, worker.draining):
             self._move(worker, None)

@@ -25,8 +25,8 @@ from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError, PieceLost, ScratchFailed
-from mapreduce.jobs import worker_limits
-from mapreduce.jobs.progress import AttemptProgress, ProgressReporter
+from mapreduce.jobs import masking, worker_limits
+from mapreduce.jobs.progress import STATUS_CHARACTERS, AttemptProgress, ProgressReporter
 from mapreduce.jobs.specs import (
     ChildConfig,
     MapOutputUpdate,
@@ -41,7 +41,7 @@ from mapreduce.processes.scratch import remove
 from mapreduce.scheduling.events import TaskId
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
-from mapreduce.tasks.loaded_code import CodeLoader
+from mapreduce.tasks.loaded_code import CodeLoader, Loaded
 from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import LoadedOnce
@@ -197,7 +197,7 @@ class Child:
             worker_limits.apply_rlimits(self._config.allowance)
             self._threads = threading.active_count()
         self._refuse_outside(subjob, task_spec)
-        loaded = self._code.load(subjob, self._store)
+        loaded = self._loaded(subjob, task_spec, self._store)
         environment = AttemptEnvironment(
             self._store,
             self._store,
@@ -209,7 +209,24 @@ class Child:
         )
         with loaded.code.task(subjob, task_spec) as program:
             result = attempts.run(subjob, task_spec, program, environment, meter, self._reporter)
+        if subjob.compares_libraries:
+            worker = self._config.allowance.worker
+            result = msgspec.structs.replace(result, libraries=loaded.libraries(), worker=worker)
         return loaded.code.with_cost(result)
+
+    def _loaded(self, subjob: SubjobSpec, task_spec: TaskSpec, store: Store) -> Loaded:
+        """The job's code. While its requirements are installed, that is the attempt's status."""
+
+        def tell(line: str) -> None:
+            text = masking.masked(f"requirements: {line}", subjob.spec.env) if line else ""
+            if text:
+                print(text, file=sys.stderr)
+            status = text[:STATUS_CHARACTERS]
+            self._send(
+                AttemptProgress(attempt=task_spec.attempt, status=status, is_installing=bool(line))
+            )
+
+        return self._code.load(subjob, store, tell)
 
     def _described(self, error: BaseException) -> str:
         text = describe(error)
@@ -223,6 +240,10 @@ class Child:
         """Raise `JobError` if a sandboxed task needs the network."""
         if not self._config.allowance.is_sandboxed:
             return
+        if subjob.spec.requirements:
+            from mapreduce.jobs.requirements import NOT_IN_SANDBOX  # few jobs need it
+
+            raise JobError(f"{self._config.place}: {NOT_IN_SANDBOX}")
         slices = task_spec.split.slices if task_spec.split else ()
         urls = [part.path for part in slices if part.source == "url"]
         urls += [subjob.output] if is_url(subjob.output) else []

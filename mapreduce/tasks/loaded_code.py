@@ -1,7 +1,9 @@
 """Keeps the code of one run loaded in a process that runs its tasks, one after the other."""
 
 import contextlib
+import functools
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -9,7 +11,7 @@ from dynamo.store import Store
 from mapreduce.data.inputs import Files
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import SubjobSpec
+from mapreduce.jobs.specs import JobSpec, SubjobSpec
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
 from mapreduce.usercode.shipping import loading, sidefiles
@@ -25,6 +27,25 @@ class Loaded(NamedTuple):
     code: TaskCode
     side_files: SideFiles
     imports: contextlib.ExitStack
+    libraries: Callable[[], dict[str, str]]
+    """Returns the versions of the libraries that the code uses."""
+
+
+def with_requirements(
+    spec: JobSpec, side_files: SideFiles, tell: Callable[[str], None] | None = None
+) -> contextlib.AbstractContextManager[None]:
+    """Install the job's requirements if needed, and make them importable during the block."""
+    if not spec.requirements:
+        return contextlib.nullcontext()
+    from mapreduce.usercode.shipping import installing  # few jobs need it
+
+    return installing.activated(spec, side_files.find, tell)
+
+
+def _libraries(code: TaskCode) -> dict[str, str]:
+    from mapreduce.usercode.fingerprints.steps import libraries_of  # slow to import
+
+    return libraries_of(code.program)
 
 
 class CodeLoader:
@@ -45,8 +66,11 @@ class CodeLoader:
         self._runs: set[str] = set()
         """These, and the runs whose code has failed to load."""
 
-    def load(self, subjob: SubjobSpec, store: Store) -> Loaded:
-        """The code of the subjob's run. Raises `LoadedOnce` if that needs a new process."""
+    def load(
+        self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None] | None = None
+    ) -> Loaded:
+        """The code of the subjob's run. Raises `LoadedOnce` if that needs a new process.
+        `tell` hears how the job's requirements are installed."""
         spec, run = subjob.spec, subjob.run
         if self._loaded and self._loaded.run == run:
             return self._loaded
@@ -59,6 +83,7 @@ class CodeLoader:
         side_files = SideFiles(spec, run, self._files, store, self._scratch)
         with contextlib.ExitStack() as imports:
             imports.callback(side_files.forget)
+            imports.enter_context(with_requirements(spec, side_files, tell))
             modules = side_files.modules()
             self._check_versions(run, modules)
             imports.enter_context(sidefiles.importable(modules))
@@ -72,7 +97,8 @@ class CodeLoader:
                 raise
             self._loaded_before.add(run)
             imports.callback(task_code.close)
-            self._loaded = Loaded(run, task_code, side_files, imports.pop_all())
+            libraries = functools.cache(lambda: _libraries(task_code))
+            self._loaded = Loaded(run, task_code, side_files, imports.pop_all(), libraries)
         return self._loaded
 
     def unload(self) -> None:

@@ -13,6 +13,7 @@ pysyncobj runs a thread of its own; call the methods here from any other thread.
 Ousterhout, "In search of an understandable consensus algorithm".
 """
 
+import contextlib
 import logging
 import threading
 import time
@@ -83,6 +84,8 @@ class Election:
         logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)  # errors are raised here
         try:
             folder.mkdir(parents=True, exist_ok=True)
+            with contextlib.suppress(PermissionError):  # a mounted folder may be another's
+                folder.chmod(0o700)  # decisions include the secrets of jobs
             self._log = RaftLog(folder, self._on_log_trouble)
             self._raft = join(
                 name, members, folder, self._log, self._decisions, read_key, cluster, listen
@@ -133,6 +136,10 @@ class Election:
     def decided(self) -> dict[str, str]:
         """All decisions. A leader has those of all earlier terms."""
         return dict(self._decisions.decided)
+
+    def value_of(self, key: str) -> str:
+        """One of `decided`, or ""."""
+        return self._decisions.decided.get(key, "")
 
     def decide(self, key: str, value: str, term: int) -> str:
         """Decide `value` for `key`, unless a value was decided before; returns the final value.

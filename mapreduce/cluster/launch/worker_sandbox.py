@@ -2,8 +2,9 @@
 store."""
 
 import dataclasses
+import os
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -13,20 +14,24 @@ import msgspec
 
 from dynamo.config import WorkerConfig
 from dynamo.store import Store
+from mapreduce.cluster.launch.worker_resources import declared
 from mapreduce.errors import SandboxFailed
 from mapreduce.jobs.worker_limits import WorkerLimits
-from mapreduce.processes import sandbox
+from mapreduce.processes import machine, sandbox
 from mapreduce.processes.process import OpenEndpoint
 
 
 @contextmanager
 def tasks_of(
-    worker: WorkerConfig, open_store: "partial[Any]"
+    worker: WorkerConfig, open_store: "partial[Any]", workers: Sequence[WorkerConfig] = ()
 ) -> Iterator[tuple[WorkerLimits, Callable[[], Store], OpenEndpoint | None]]:
     """The limits of a worker's tasks, how they open the store, and what opens a gate to it, for one
-    task process. Raises `SandboxFailed` if this machine can't enforce the limits."""
+    task process. `workers` are all of its cluster. Raises `SandboxFailed` if this machine can't
+    enforce the limits."""
     limits = dataclasses.asdict(worker.limits)
-    given = {"worker": worker.name, "slots": worker.slots, **limits}
+    hides_gpus = machine.VISIBLE_DEVICES in os.environ
+    resources = declared(worker, workers or [worker], machine.whole(), hides_gpus=hides_gpus)
+    given = {"worker": worker.name, "slots": worker.slots, **limits, **resources}
     allowance = msgspec.convert(given, WorkerLimits)
     sandbox.check(allowance)
     if not allowance.is_sandboxed:

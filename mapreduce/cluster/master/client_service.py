@@ -21,7 +21,7 @@ from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError
-from mapreduce.jobs import lifecycle, store_keys
+from mapreduce.jobs import checks, lifecycle, requirements, store_keys
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.jobs.tracker import RunEvent
@@ -76,7 +76,7 @@ class ClientService:
         are needed. A job of one step may have the fields of its `StepSpec` there too. `code` is the
         text of the source file."""
         self._check_paths(records.new(spec))
-        with self._new(spec.name):
+        with self._new(spec.name), self._dispatcher.vault.sealed(spec) as spec:
             spec = self._blocking(records.check, self._store, spec, code)
             self._dispatcher.decisions.confirm()
             record = self._blocking(records.create, self._store, spec, code, self._term)
@@ -95,7 +95,7 @@ class ClientService:
             return self.new_job(spec, code)
         old = self._own(name)
         replacement.check_replaceable(old)
-        with self._dispatcher.reserving(name):
+        with self._dispatcher.reserving(name), self._dispatcher.vault.sealed(spec) as spec:
             self._blocking(records.recover_output, self._store, old)
             spec = self._blocking(records.check, self._store, spec, code, old)
             self._dispatcher.decisions.confirm()
@@ -109,8 +109,13 @@ class ClientService:
         self._check_paths(records.new(spec))
         self.await_workers([])
         self._check_workers()
+        self._check_needs(spec)
         run_id = _run_id(spec.name)
-        with self._new(spec.name), self._writing_to(spec):
+        with (
+            self._new(spec.name),
+            self._writing_to(spec),
+            self._dispatcher.vault.sealed(spec) as spec,
+        ):
             arguments = spec, code, run_id, self._scheduler, self._dispatcher.knows_all_jobs
             planning = gevent.spawn(self._blocking, runs.plan_new, self._store, *arguments)
             self._dispatcher.decisions.confirm()
@@ -176,6 +181,8 @@ class ClientService:
         run_id = _run_id(name)
         self._records[name] = records.started(before, run_id, self._term)
         try:
+            spec, _ = self._blocking(records.read_spec, self._store, name)
+            self._check_needs(self._dispatcher.vault.opened(spec))
             run = self._blocking(
                 runs.plan, self._store, before, run_id, self._scheduler, self._term
             )
@@ -410,6 +417,17 @@ class ClientService:
     def _check_workers(self) -> None:
         if not self.workers():
             raise NoWorker("no worker is alive; start one with `mapreduce up`")
+
+    def _check_needs(self, spec: JobSpec) -> None:
+        """Raise `JobError` if no worker that is up can run the tasks of a step."""
+        if spec.requirements and self._sandboxed:
+            raise JobError(requirements.NOT_IN_SANDBOX)
+        if any(step.request for step in spec.steps):
+            # At the start of a term, not all workers have reported.
+            gevent.sleep(max(0.0, self._began_at + WORKERS_WAIT_S - time.monotonic()))
+            self._check_workers()
+            capacities = {worker.name: worker.capacity for worker in self.workers()}
+            checks.check_requests(spec, capacities, "start a larger worker (docs/resources.md)")
 
 
 def _run_id(job: str) -> str:

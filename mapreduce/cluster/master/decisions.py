@@ -9,11 +9,14 @@ So a subjob ends in the same way under every leader. After "commit" its output i
 winners in its journal and in the decision, and every later leader writes the same bytes. After
 "failed" or "killed" no master commits, and any master may delete the output of its attempts. A run
 fails or is killed by a decision about its last subjob. SUMMARY is JSON.
+
+`mapreduce.cluster.master.vault` has further keys.
 """
 
 import base64
+import contextlib
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import gevent
 import msgspec
@@ -42,11 +45,11 @@ class Decisions:
 
     def decide(self, subjob: str, proposal: Decision) -> Decision:
         """Decide how a subjob ends. Returns `proposal`, or that of an earlier leader."""
-        return _decoded(self._decide(f"end:{subjob}", _encoded(proposal)))
+        return _decoded(self.set_once(f"end:{subjob}", _encoded(proposal)))
 
     def retract(self, subjob: str) -> None:
         """Decide that the commit of a subjob is abandoned."""
-        self._decide(f"retract:{subjob}", "yes")
+        self.set_once(f"retract:{subjob}", "yes")
 
     def of(self, run: Run) -> tuple[dict[str, Decision], bool]:
         """The decisions about a run's subjobs by name, and whether its commit is abandoned."""
@@ -65,11 +68,24 @@ class Decisions:
 
     def forget(self, is_over: Callable[[str], bool]) -> None:
         """Drop the decisions about all runs that are over: their final records are stored."""
-        decided = {key: store_keys.run_of(key.partition(":")[2]) for key in self._election.decided}
-        if keys := [key for key, run in decided.items() if is_over(run)]:
-            self._threads.call(self._election.forget, keys, self._term)
+        keys = self.keys("end:", "retract:")
+        self.drop(key for key in keys if is_over(store_keys.run_of(key.partition(":")[2])))
 
-    def _decide(self, key: str, value: str) -> str:
+    def keys(self, *prefixes: str) -> list[str]:
+        return [key for key in self._election.decided if key.startswith(prefixes)]
+
+    def get(self, key: str) -> str:
+        """The value of a key; "" if none was decided."""
+        return self._election.value_of(key)
+
+    def drop(self, keys: Iterable[str]) -> None:
+        """Try to forget keys. If the masters don't agree in time, these may stay."""
+        if listed := list(keys):
+            with contextlib.suppress(Undecided):
+                self._threads.call(self._election.forget, listed, self._term)
+
+    def set_once(self, key: str, value: str) -> str:
+        """Decide the value of a key. Returns `value`, or the one that was decided before."""
         while True:
             try:
                 return self._threads.call(self._election.decide, key, value, self._term)

@@ -21,7 +21,7 @@ from gevent.pool import Group
 from dynamo.errors import UNDECODABLE, CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import records
-from mapreduce.cluster.consensus.election import Election, Undecided
+from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master import replacement, runs, takeover
 from mapreduce.cluster.master.decisions import Decisions
 from mapreduce.cluster.master.journal import Journal
@@ -29,8 +29,9 @@ from mapreduce.cluster.master.mailbox import Mailbox
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.threads import Threads
+from mapreduce.cluster.master.vault import Vault
 from mapreduce.cluster.records import JobRecord
-from mapreduce.errors import TermOver
+from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import lifecycle, tracker
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.run import Run
@@ -74,6 +75,7 @@ class Dispatcher:
         self.threads = Threads(THREADS)
         self.journal = Journal(store, term, self.threads, election.resign)
         self.decisions = Decisions(election, term, self.threads)
+        self.vault = Vault(self.decisions)
         self.master_log = MasterLog(name, term, self.scheduler, store, self.threads)
         self.tracker = Tracker(self.scheduler, self.master_log.observe)
         self.records: dict[str, JobRecord] = {}
@@ -98,6 +100,8 @@ class Dispatcher:
         self._saving = Semaphore()
         """Held while a record is saved, so that the newest is saved last."""
         self.mailboxes: dict[str, Mailbox] = {}
+        self.libraries_differ = False
+        """True if the workers have not all installed the same."""
         self._work = Group()
 
     def start(self) -> None:
@@ -213,8 +217,8 @@ class Dispatcher:
                 with contextlib.suppress(DynamoError):  # they go with the job
                     self.threads.call(self.store.multi_delete, keys, durable=False)
             if self.knows_all_jobs:
-                with contextlib.suppress(Undecided):  # it is tried again
-                    self.decisions.forget(lambda run: run not in self._unsettled)
+                self.decisions.forget(lambda run: run not in self._unsettled)
+                self.vault.forget(lambda job: job in self.records or job in self.reserved)
 
     def _load_again(self) -> None:
         """Find jobs that were stored late even if no user asks for them."""
@@ -262,8 +266,8 @@ class Dispatcher:
 
     def _perform(self, action: tracker.Action) -> None:
         match action:
-            case tracker.Assign(worker, subjob, task):
-                self.mailbox(worker).run(subjob, task)
+            case tracker.Assign():
+                self._assign(action)
             case events.KillAttempt(worker=worker, attempt=attempt):
                 self.mailbox(worker).kill(attempt)
             case tracker.SendUpdate(worker, update):
@@ -278,6 +282,18 @@ class Dispatcher:
                 self.run_ended.clear()
             case _:
                 self.journal.append(action)
+
+    def _assign(self, assignment: tracker.Assign) -> None:
+        worker, subjob, task = assignment
+        if self.libraries_differ:
+            subjob = msgspec.structs.replace(subjob, compares_libraries=True)
+        try:
+            if subjob.spec.env:
+                subjob = msgspec.structs.replace(subjob, spec=self.vault.opened(subjob.spec))
+        except JobError as error:
+            self.spawn(self.handle, events.AttemptFailed(task.attempt, worker, str(error)))
+        else:
+            self.mailbox(worker).run(subjob, task)
 
     def _answer(self, ask: tracker.Ask) -> None:
         run, request = ask

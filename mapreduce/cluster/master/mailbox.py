@@ -19,6 +19,8 @@ class Mailbox:
         self.heard_at = float("-inf")
         self.connection = -1
         """The connection of the last report."""
+        self.installed = ""
+        """The digest of the worker's libraries, from its last report."""
         self._last = 0
         self._not_journaled: dict[int, int] = {}
         """By the number of a report: how many entries the journal must have stored to cover it."""

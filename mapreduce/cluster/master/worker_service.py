@@ -45,6 +45,7 @@ class WorkerService:
         self._check_session(mailbox, report)
         mailbox.connection = connection.get()
         self._remember(report)
+        self._note_libraries(mailbox, "" if report.goodbye else report.installed)
         for outcome in report.finished:
             self._handle(_as_event(outcome, report.worker))
         for attempt in report.missed_updates:
@@ -79,6 +80,12 @@ class WorkerService:
                 return
         mailbox.heard_at = float("-inf")
         self._handle(events.WorkerLost(worker, signed_off=False))
+
+    def _note_libraries(self, mailbox: Mailbox, installed: str) -> None:
+        if installed != mailbox.installed:
+            mailbox.installed = installed
+            digests = {one.installed for one in self._dispatcher.mailboxes.values()} - {""}
+            self._dispatcher.libraries_differ = len(digests) > 1
 
     def _remember(self, report: Report) -> None:
         """Workers that join have new names each time, which must not pile up."""
@@ -128,6 +135,7 @@ def _as_heartbeat(report: Report, draining: bool) -> events.WorkerReported:
         draining=draining,
         progress=tuple((n.attempt, n.progress) for n in report.progress if n.progress is not None),
         prefetch=report.prefetch,
+        capacity=report.capacity,
     )
 
 

@@ -6,6 +6,7 @@ since the last one. It keeps results until a master has accepted them.
 """
 
 import contextlib
+import functools
 import logging
 import math
 import queue
@@ -34,6 +35,7 @@ from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode
 from mapreduce.cluster.serverlog import ServerLog
 from mapreduce.cluster.worker import metrics as worker_metrics
 from mapreduce.cluster.worker.log_aggregation import LogAggregator
+from mapreduce.jobs import library_versions
 from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.processes.executor import Executor, Outcome
 from mapreduce.processes.process import OpenEndpoint
@@ -50,6 +52,8 @@ GOODBYE_TIMEOUT_S = 1.0
 SIGTERM_WAIT_S = 1.0
 """Slurm and systemd send SIGTERM to the worker and its tasks, in any order. A task that ended by it
 has failed only if the worker still runs this much later."""
+LIBRARIES_S = 10.0
+"""How often it looks which libraries are installed."""
 CONCURRENT_REPORTS = 2
 """One that the master holds, and one with new results."""
 
@@ -120,7 +124,9 @@ class TaskServer:
         self._term = 0
         """The newest term in which a master has replied."""
         self._ready: Callable[[], None] | None = ready
-        self._allowance = allowance
+        self._allowance = msgspec.structs.replace(
+            allowance, worker=name, cpus=allowance.cpus or slots
+        )
         self._open_store_inside = open_store_inside or open_store
         self._open_gate = open_gate
         self._store = open_store()
@@ -336,6 +342,8 @@ class TaskServer:
             draining=self._draining,
             goodbye=goodbye,
             has_joined=self._has_joined,
+            capacity=self._allowance.capacity,
+            installed=_installed(int(time.monotonic() / LIBRARIES_S)),
         )
 
     def _carry_out(self, reply: ReportReply) -> None:
@@ -403,6 +411,11 @@ class TaskServer:
             self._log_to_all(problem)
             with contextlib.suppress(OSError):  # the log's disk may be full
                 print(f"worker {self._name}: {problem}", file=sys.stderr, flush=True)
+
+
+@functools.lru_cache(1)
+def _installed(period: int) -> str:
+    return library_versions.installed_digest()
 
 
 def _how_it_ended(outcome: Outcome) -> str:

@@ -7,6 +7,7 @@ their pieces go to a local folder.
 
 import contextlib
 import functools
+import os
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -31,6 +32,7 @@ from mapreduce.snapshots import snapshot
 from mapreduce.tasks import attempts, mapping
 from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
+from mapreduce.tasks.loaded_code import with_requirements
 from mapreduce.usercode import calling
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import TaskCode
@@ -48,9 +50,15 @@ def replay(store: Store, record: Record, task: TaskName) -> Iterator[Pair]:
     """
     spec, code = records.read_spec(store, record["name"])
     splits = _plan(store, record, spec, task)
+    if missing := [name for name in spec.env if name not in os.environ]:
+        raise JobError(
+            f"job {spec.name!r} has the environment variable {missing[0]}, whose value only its "
+            "workers get: export it here for the replay"
+        )
     with contextlib.ExitStack() as resources:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
         side_files = SideFiles(spec, record["run"], "store", store, scratch)
+        resources.enter_context(with_requirements(spec, side_files))
         resources.enter_context(sidefiles.importable(side_files.modules()))
         resources.enter_context(pools.code_importable(spec, code, record["run"], scratch))
         load = functools.partial(loading.load, spec, code, record["run"])

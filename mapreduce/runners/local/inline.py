@@ -9,13 +9,16 @@ from collections import deque
 from pathlib import Path
 
 from dynamo.store import MemoryStore
+from mapreduce.jobs import variables
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
+from mapreduce.scheduling.resources import Capacity
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
+from mapreduce.tasks.loaded_code import with_requirements
 from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.isolation import pools, randomness
 from mapreduce.usercode.isolation.taskcode import TaskCode
@@ -23,6 +26,9 @@ from mapreduce.usercode.isolation.working_folder import current_folder
 from mapreduce.usercode.shipping import loading, sidefiles
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.sidefiles import SideFiles
+
+_ENOUGH = Capacity(cpus=1 << 30, memory_bytes=1 << 60, gpus=1 << 30)
+"""A job for a large machine can be debugged on a small one."""
 
 
 def run(
@@ -43,7 +49,11 @@ def run(
         store = MemoryStore()
         driver = Driver(spec, code, store, work, scheduler(), limit=limit, progress=progress)
         side_files = SideFiles(driver.spec, driver.spec.name, "local", store, work)
-        with sidefiles.importable(side_files.modules()):
+        with (
+            variables.applied(spec.env),
+            with_requirements(spec, side_files),
+            sidefiles.importable(side_files.modules()),
+        ):
             environment = AttemptEnvironment(
                 store, store, "local", work, side_files, folder=current_folder()
             )
@@ -74,7 +84,7 @@ def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) 
 
     driver.start = start
     driver.kill = lambda attempt: None  # no attempt runs in the background
-    driver.handle(events.WorkerReported(WORKER, "", slots=1))
+    driver.handle(events.WorkerReported(WORKER, "", slots=1, capacity=_ENOUGH))
     driver.begin()
     while not driver.ended:
         driver.handle(pending.popleft())

@@ -5,10 +5,13 @@ import tempfile
 from pathlib import Path
 from queue import Empty, SimpleQueue
 
-from dynamo.cpus import usable_cpus
+import msgspec
+
 from dynamo.interrupts import OneLineInterrupt
+from mapreduce.jobs import checks
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.processes import machine
 from mapreduce.processes.executor import Executor, Outcome
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
@@ -33,6 +36,8 @@ def run(
     What tasks print appears on stderr. Failed tasks are retried. Raises `JobFailed` with the
     traceback of user code.
     """
+    here = machine.whole(processes or 0)
+    checks.check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
     with (
         OneLineInterrupt(),
         tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder,
@@ -43,9 +48,10 @@ def run(
         open_store = functools.partial(PackStore, pieces)
         store = PackStore(pieces)
         with Driver(spec, code, store, Path(folder), scheduler(), progress=progress) as driver:
-            slots = _useful(processes or usable_cpus(), driver.run)
-            with Executor(slots, open_store, done.put, files="local") as executor:
-                _run_tasks(driver, executor, done, slots)
+            slots = _useful(processes or here.cpus, driver.run)
+            with Executor(slots, open_store, done.put, files="local", allowance=here) as executor:
+                worker = events.WorkerReported(WORKER, "", slots, capacity=here.capacity)
+                _run_tasks(driver, executor, done, worker)
     return driver.result()
 
 
@@ -58,7 +64,7 @@ def _useful(processes: int, run: Run) -> int:
 
 
 def _run_tasks(
-    driver: Driver, executor: Executor, done: "SimpleQueue[Outcome]", slots: int
+    driver: Driver, executor: Executor, done: "SimpleQueue[Outcome]", worker: events.WorkerReported
 ) -> None:
     printed = Printed(len(driver.spec.steps), "the runner inline shows all")
 
@@ -67,7 +73,7 @@ def _run_tasks(
         printed.show(step, str(attempt), output, has_ended=has_ended)
 
     driver.start, driver.kill = executor.start, executor.kill
-    driver.handle(events.WorkerReported(WORKER, "", slots))
+    driver.handle(worker)
     driver.begin()
     while not driver.ended:
         event: events.Event
@@ -79,7 +85,7 @@ def _run_tasks(
             for attempt, output in executor.printed().items():
                 show(attempt, output, has_ended=False)
             known = ((r.attempt, r.progress) for r in executor.progress if r.progress is not None)
-            event = events.WorkerReported(WORKER, "", slots, progress=tuple(known))
+            event = msgspec.structs.replace(worker, progress=tuple(known))
         driver.handle(event)
 
 

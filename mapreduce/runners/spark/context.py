@@ -1,6 +1,7 @@
 """Starts Spark with the settings of a job, or uses the `SparkContext` that the program has."""
 
 import contextlib
+import hashlib
 import importlib.util
 import os
 import re
@@ -14,8 +15,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from dynamo.cpus import usable_cpus
 from mapreduce.errors import JobError
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.processes.slots import thread_counts
 
 if TYPE_CHECKING:
     from pyspark import SparkConf, SparkContext
@@ -31,6 +34,10 @@ _ONLY_OURS = {
     "slow_start": "Spark starts reduce tasks when all map tasks are done",
 }
 """Fields of a job that only our own scheduler obeys -> what to do instead."""
+_ONLY_OURS_OF_STEPS = {
+    "memory": "Spark gives memory to executors, not to tasks: set spark.executor.pyspark.memory",
+    "gpus": "run the job with the runner local or cluster",
+}
 _LOGGING = f"-Dlog4j2.configurationFile={Path(__file__).with_name('log4j2.properties')}"
 _QUICK_COMPILER = "-XX:TieredStopAtLevel=1"
 """Java's optimizing compiler takes more processor time than it saves: tasks run in Python."""
@@ -46,6 +53,9 @@ def check(spec: JobSpec) -> None:
         value = getattr(spec, field)
         is_met = field == "slow_start" and value == 1
         if value != getattr(DEFAULTS, field) and not is_met:
+            raise JobError(f"the runner spark does not support {field}: leave it out; {remedy}")
+    for field, remedy in _ONLY_OURS_OF_STEPS.items():
+        if any(getattr(step, field) for step in spec.steps):
             raise JobError(f"the runner spark does not support {field}: leave it out; {remedy}")
 
 
@@ -103,14 +113,21 @@ def _check_not_connect(master: str | None, settings: Settings) -> None:
 
 
 @contextlib.contextmanager
-def own_processes(spark: "SparkContext") -> Iterator[None]:
+def own_processes(spark: "SparkContext", spec: JobSpec) -> Iterator[None]:
     """Run the RDDs of the block in other Python processes than those of the program, which must not
-    see a job's modules. Spark reuses a process only for tasks with the same environment."""
-    spark.environment[_OWN_PROCESSES] = "1"
+    see a job's modules. Spark reuses a process only for tasks with the same environment,
+    so the job's variables and libraries reach no other job either."""
+    before = dict(spark.environment)
+    threads = int(spark.getConf().get("spark.task.cpus") or 1)
+    users = {**before, **spec.env}
+    libraries = hashlib.sha256(spec.requirements.encode()).hexdigest()
+    spark.environment.update(spec.env, **thread_counts(threads, users))
+    spark.environment[_OWN_PROCESSES] = libraries
     try:
         yield
     finally:
-        spark.environment.pop(_OWN_PROCESSES, None)
+        spark.environment.clear()
+        spark.environment.update(before)
 
 
 @contextlib.contextmanager
@@ -147,6 +164,7 @@ def _started(spec: JobSpec, master: str | None, settings: Settings) -> "SparkCon
         conf.set("spark.ui.showConsoleProgress", "false")  # the job has its own bars
     if local and not local[4]:  # Spark would try each task once
         conf.setMaster(f"local[{local[2] or 1},{conf.get('spark.task.maxFailures')}]")
+    _check_cores(conf)
     return SparkContext(conf=conf)
 
 
@@ -164,6 +182,7 @@ def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
     defaults = {
         "spark.task.maxFailures": str(spec.max_attempts),
         "spark.speculation": str(all(map(spec.has_backups, spec.steps))).lower(),
+        "spark.task.cpus": str(_cpus(spec)),
         "spark.shuffle.compress": "false",  # blocks are compressed already
         "spark.python.daemon.module": "mapreduce.runners.spark.daemon",
         "spark.executor.defaultJavaOptions": _QUICK_COMPILER,
@@ -173,6 +192,24 @@ def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
         defaults |= {"spark.ui.enabled": "false", "spark.driver.bindAddress": "127.0.0.1",
                      "spark.driver.host": "127.0.0.1"}  # fmt: skip
     return defaults
+
+
+def _cpus(spec: JobSpec) -> int:
+    """Spark has one number for all tasks."""
+    return max(1, *(step.cpus for step in spec.steps))
+
+
+def _check_cores(conf: "SparkConf") -> None:
+    """Raise `JobError` if a task needs more CPUs than an executor has."""
+    local = _LOCAL.fullmatch(conf.get("spark.master") or "")
+    cores = (local[2] or "1") if local else conf.get("spark.executor.cores") or ""
+    cores = str(usable_cpus()) if cores == "*" else cores
+    cpus = conf.get("spark.task.cpus") or ""
+    if cores.isdigit() and cpus.isdigit() and int(cpus) > int(cores):
+        raise JobError(
+            f"each task asks for {cpus} CPUs, but Spark's executors have {cores}: ask for less, or "
+            f"set {'the master local[N]' if local else 'spark.executor.cores'}"
+        )
 
 
 def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
@@ -194,6 +231,11 @@ def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
                 "the job has an async mapper, and spark.speculation is true, which would repeat "
                 "some of its calls: turn it off, or allow that with backups=True"
             )
+    if (cpus := int(conf.get("spark.task.cpus") or 1)) < _cpus(spec):
+        raise JobError(
+            f"a step asks for cpus={_cpus(spec)}, but spark.task.cpus is {cpus}: raise that, or "
+            "leave cpus out"
+        )
 
 
 def _no_java() -> str:

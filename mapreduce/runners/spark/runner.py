@@ -50,7 +50,7 @@ def run(
         tempfile.TemporaryDirectory(prefix="mapreduce-") as folder,
         SparkDriver(spec, code, Path(folder), progress) as driver,
         spark_context.opened(spec, master, settings or {}) as spark,
-        spark_context.own_processes(spark),
+        spark_context.own_processes(spark, spec),
     ):
         driver.run_on(spark)
     return driver.result()

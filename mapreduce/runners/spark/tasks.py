@@ -20,7 +20,7 @@ import msgspec
 
 from mapreduce.data.pieces import Piece
 from mapreduce.errors import JobError
-from mapreduce.jobs import store_keys
+from mapreduce.jobs import masking, store_keys
 from mapreduce.jobs.specs import SideFile, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -164,6 +164,7 @@ class _Attempt:
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
             told = f"{self.id.task} failed in {times}; the last error:\n{describe(error)}"
+            told = masking.masked(told, self._common.subjob.spec.env)
             raise RuntimeError(f"{MARK}{told}{MARK}") from None
         return Ended(self.id.task, result, time.time(), self._new_split_points())
 

@@ -8,7 +8,7 @@ import sys
 import sysconfig
 import threading
 import traceback
-from collections.abc import Set
+from collections.abc import Iterable, Set
 from pathlib import Path
 from types import ModuleType
 
@@ -41,9 +41,14 @@ def location_of(module: ModuleType) -> str | None:
 
 def forget_modules(known: Set[str]) -> set[str]:
     """Remove the user's modules from `sys.modules`, so that they are imported again. `known`
-    modules stay, and packages with machine code, as some of these can be loaded only once.
-    Returns the names of the removed ones."""
-    new = {name: sys.modules[name] for name in sys.modules.keys() - known if is_own(name)}
+    modules stay. Returns the names of the removed ones."""
+    return unload(name for name in sys.modules.keys() - known if is_own(name))
+
+
+def unload(names: Iterable[str]) -> set[str]:
+    """Remove modules from `sys.modules`, and return their names. Packages with machine code stay,
+    as some of these can be loaded only once."""
+    new = {name: sys.modules[name] for name in names}
     files = {name: getattr(module, "__file__", None) or "" for name, module in new.items()}
     compiled = {_package(name) for name, file in files.items() if file.endswith((".so", ".pyd"))}
     forgotten = {name for name in new if _package(name) not in compiled}

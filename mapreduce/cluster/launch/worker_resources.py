@@ -1,0 +1,55 @@
+"""The CPUs, memory and GPUs of a worker: those that cluster.ini declares, or else an equal share of
+what the other workers of its machine leave."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from dynamo.config import WorkerConfig
+from dynamo.errors import ConfigError
+from mapreduce.jobs.worker_limits import MIB, WorkerLimits
+from mapreduce.processes.machine import VISIBLE_DEVICES
+
+
+def declared(
+    me: WorkerConfig, workers: Sequence[WorkerConfig], machine: WorkerLimits, *, hides_gpus: bool
+) -> dict[str, Any]:
+    """The fields of `WorkerLimits` for one of the cluster's `workers`. `hides_gpus` says that the
+    machine's devices are a choice, which the workers must not exceed. Raises `ConfigError`."""
+    here = [worker for worker in workers if worker.host == me.host]
+    index = here.index(me)
+    cpus = _shares(machine.cpus, [worker.cpus for worker in here])[index]
+    memory = _shares(machine.memory_bytes, [_memory_bytes(worker) for worker in here])[index]
+    gpus = _shares(len(machine.gpu_devices), [_gpus(worker) for worker in here])
+    first, last = sum(gpus[:index]), sum(gpus[: index + 1])
+    if hides_gpus and gpus[index] and last > len(machine.gpu_devices):
+        raise ConfigError(
+            f"worker {me.name} does not start: the workers of its machine declare {sum(gpus)} "
+            f"GPUs, but {VISIBLE_DEVICES} names {len(machine.gpu_devices)}; lower `gpus`, or "
+            "change the variable"
+        )
+    devices = machine.gpu_devices if hides_gpus else tuple(map(str, range(last)))
+    return {
+        "cpus": me.cpus or max(me.slots, cpus),
+        "memory_bytes": memory // MIB * MIB if _memory_bytes(me) is None else memory,
+        "gpu_devices": devices[first:last],
+    }
+
+
+def _memory_bytes(worker: WorkerConfig) -> int | None:
+    return worker.limits.memory_mb * MIB or worker.memory_bytes
+
+
+def _gpus(worker: WorkerConfig) -> int | None:
+    return 0 if worker.limits.sandbox == "bwrap" else worker.gpus
+
+
+def _shares(total: int, declared: Sequence[int | None]) -> list[int]:
+    """The declared amounts, and in place of None equal shares of the rest.
+
+    >>> _shares(8, [None, 3, None])
+    [3, 3, 2]
+    """
+    rest = max(0, total - sum(filter(None, declared)))
+    count = declared.count(None)
+    shares = (rest // count + (number < rest % count) for number in range(count))
+    return [next(shares) if amount is None else amount for amount in declared]

@@ -1,0 +1,96 @@
+"""Keeps the values of jobs' environment variables from other users.
+
+Everyone can read the store, so the values are only in the masters' replicated state:
+
+    env:JOB:TOKEN   one value
+    env-key         a random key, from which tokens are made
+
+In the master and in the store, a job's specification has tokens in place of values. They are
+replaced when a task is sent to a worker. A token is an HMAC of owner, name and value: equal values
+of one person have equal tokens, and nobody can test a guess against another's.
+"""
+
+import contextlib
+import hmac
+import json
+import secrets
+from collections import Counter
+from collections.abc import Callable, Iterator
+
+import msgspec
+from gevent.lock import Semaphore
+
+from mapreduce.cluster.master.decisions import Decisions
+from mapreduce.errors import JobError
+from mapreduce.jobs import variables
+from mapreduce.jobs.specs import JobSpec
+
+_VALUES, _KEY = "env:", "env-key"
+_TOKEN = "hidden-by-the-master:"
+
+
+class Vault:
+    """The values, for the leader of one term. Used in the hub."""
+
+    def __init__(self, decisions: Decisions) -> None:
+        self._decisions = decisions
+        self._arriving: Counter[str] = Counter()
+        """The jobs that calls are creating now. None of their values is forgotten."""
+        self._forgetting = Semaphore()
+
+    @contextlib.contextmanager
+    def sealed(self, spec: JobSpec) -> Iterator[JobSpec]:
+        """The job with tokens, for a block that stores it. If that succeeds, the values of a job
+        that it has replaced are dropped. A token of that job keeps its value."""
+        variables.check(spec.env)
+        self._arriving[spec.name] += 1
+        try:
+            with self._forgetting:  # what is being forgotten may be stored again now
+                tokens = {name: self._stored(spec, name) for name in spec.env}
+            yield msgspec.structs.replace(spec, env=tokens)
+        finally:
+            self._arriving -= Counter([spec.name])
+        self._forget(lambda job, token: job == spec.name and token not in tokens.values())
+
+    def opened(self, spec: JobSpec) -> JobSpec:
+        """The job with its values. Raises `JobError` if one is gone."""
+        values = {name: self._value(spec, name) for name in spec.env}
+        return msgspec.structs.replace(spec, env=values)
+
+    def forget(self, exists: Callable[[str], bool]) -> None:
+        """Drop the values of all jobs that don't exist."""
+        self._forget(lambda job, token: not exists(job))
+
+    def _stored(self, spec: JobSpec, name: str) -> str:
+        value = self._value(spec, name) if spec.env[name].startswith(_TOKEN) else spec.env[name]
+        key = self._decisions.get(_KEY) or self._decisions.set_once(_KEY, secrets.token_hex(32))
+        token = _token(key, spec.owner, name, value)
+        self._decisions.set_once(f"{_VALUES}{spec.name}:{token}", json.dumps(value))
+        return token
+
+    def _value(self, spec: JobSpec, name: str) -> str:
+        token = spec.env[name]
+        if stored := self._decisions.get(f"{_VALUES}{spec.name}:{token}"):
+            value: str = json.loads(stored)
+            # All can read tokens, and another person may have a job of this name later.
+            if token == _token(self._decisions.get(_KEY), spec.owner, name, value):
+                return value
+        raise JobError(
+            f"the masters have no value of the environment variable {name} for job {spec.name!r} "
+            "of this owner; values are not in backups, and are lost with the masters' folders: "
+            f"create the job again with --replace and --env {name}"
+        )
+
+    def _forget(self, is_unused: Callable[[str, str], bool]) -> None:
+        with self._forgetting:
+            entries = {key: key.split(":", 2)[1:] for key in self._decisions.keys(_VALUES)}
+            self._decisions.drop(
+                key
+                for key, (job, token) in entries.items()
+                if job not in self._arriving and is_unused(job, token)
+            )
+
+
+def _token(key: str, owner: str, name: str, value: str) -> str:
+    digest = hmac.new(key.encode(), json.dumps([owner, name, value]).encode(), "sha256")
+    return _TOKEN + digest.hexdigest()[:32]
