@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from mapreduce.api import JOB_INPUTS, Input, Items, Mapper, PartitionReducer, Reducer, Step
     from mapreduce.data.portable_hash import partition_of
+    from mapreduce.dataset.dataset import Dataset
     from mapreduce.job import Job
     from mapreduce.runners.cluster.client import Cluster
     from mapreduce.runners.cluster.local_cluster import LocalCluster
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 __all__ = [
     "JOB_INPUTS",
     "Cluster",
+    "Dataset",
     "Executable",
     "Input",
     "Items",
@@ -33,6 +35,7 @@ _MODULES = {
     "Items": "api",
     "JOB_INPUTS": "api",
     "Cluster": "runners.cluster.client",
+    "Dataset": "dataset.dataset",
     "Executable": "usercode.executables.streaming",
     "Job": "job",
     "LocalCluster": "runners.cluster.local_cluster",

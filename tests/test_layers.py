@@ -208,6 +208,19 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.tasks",
         "mapreduce.runners",
     ),
+    "mapreduce.dataset": (
+        "mapreduce.errors",
+        "mapreduce.snapshots",
+        "mapreduce.partials",
+        "mapreduce.canonical",
+        "mapreduce.aggregates",
+        "mapreduce.api",
+        "mapreduce.data",
+        "mapreduce.jobs",
+        "mapreduce.usercode",
+        "mapreduce.runners",
+        "mapreduce.job",
+    ),
     "mapreduce.hadoop": (
         "mapreduce.errors",
         "mapreduce.snapshots",
@@ -232,6 +245,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.tasks",
         "mapreduce.runners",
         "mapreduce.job",
+        "mapreduce.dataset",
     ),
 }
 
@@ -302,6 +316,7 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data.formats.column_types",
         "mapreduce.data.formats.json_tables",
         "mapreduce.data.formats.table_frames",
+        "mapreduce.data.formats.row_tables",
         "mapreduce.data.shuffle.tables",
     ),
     "vmprof": ("mapreduce.tasks.profiling",),

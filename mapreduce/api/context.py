@@ -48,6 +48,9 @@ class Context:
     """The parameters set by `--set name=value` or `Job(params=...)`, as strings."""
     input: str = ""
     """The input being mapped: a path or a key."""
+    split: str = field(default="", kw_only=True)
+    """Names the task's share of the step's input: its split, or its partition. It is the same in
+    every attempt and runner, and does not change when other files are added."""
     counters: Counter[str] = field(default_factory=Counter)
     status: str = ""
     """A short text for `mapreduce status` on what the task is doing. User code may set it."""

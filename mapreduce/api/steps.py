@@ -48,6 +48,8 @@ class Step:
     A mapper may be `async def`. Each task then runs up to `concurrency` calls at the same time, by
     default 16.
 
+    With `max_splits` it reads only the beginning of its input, in at most so many map tasks.
+
     Each of its tasks gets `cpus`, `memory` (bytes, or a text such as "4GiB") and `gpus` reserved on
     its worker: see docs/resources.md.
 
@@ -75,6 +77,7 @@ class Step:
     # A repr or a hash with the inputs would visit each path through the graph.
     inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
     broadcast: "Sequence[Step]" = field(default=(), repr=False, hash=False)
+    max_splits: int = field(default=0, kw_only=True)
     cpus: int = field(default=0, kw_only=True)
     memory: int | str = field(default=0, kw_only=True)
     gpus: int = field(default=0, kw_only=True)

@@ -38,6 +38,7 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
         least_numbers=spec.steps[subjob.step].concurrency if spec.combine_files else 0,
     )
     run.check_sizes(subjob.step, splits)
+    splits = splits[: spec.steps[subjob.step].max_splits or None]
     partitions = _partitions(run, subjob, splits)
     if subjob.sampling:  # one partition has no split points, so nothing is read for them
         splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)

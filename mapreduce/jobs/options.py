@@ -189,6 +189,10 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     total_order: Annotated[bool, Option(
         SHUFFLE, "Sort keys across all output files, not only within each.",
     )] = False
+    max_splits: Annotated[int, Option(
+        TASKS, "Read only so many splits, from the beginning of the input.", (0, 10**9),
+        default_text="0, all",
+    )] = 0
 
     cpus: Annotated[int, Option(
         NEEDS, "CPUs that are reserved for each task, and the threads of its libraries.",

@@ -209,6 +209,12 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_default
     fingerprinting: bool = False
     """True: read no input, and only return the fingerprints of the job's code."""
 
+    @property
+    def share_name(self) -> str:
+        """See `Context.split`. The number of a map task changes when a file is added before it."""
+        task = self.attempt.task
+        return f"{task.kind} {(self.split and self.split.name) or task.index}"
+
     def with_update(self, update: MapOutputUpdate) -> "TaskSpec":
         """A copy that includes the pieces of `update`, which may replace earlier ones."""
         pieces = with_updates(self.pieces, update.pieces)

@@ -77,21 +77,7 @@ class RunResult:
 
     def to_pandas(self) -> Any:
         """The pairs as a pandas.DataFrame with the columns "key" and "value"."""
-        try:
-            pandas: Any = importlib.import_module("pandas")
-        except ImportError:
-            raise JobError(
-                "to_pandas needs pandas, which is not installed: pip install pandas"
-            ) from None
-        pairs = list(self)
-        frame = pandas.DataFrame(pairs, columns=["key", "value"])
-        for name, column in zip(frame.columns, zip(*pairs)):
-            # Beside None or a float, pandas converts integers to floats, which have 53 bits.
-            if frame[name].dtype.kind in "fc" and any(
-                isinstance(item, numbers.Integral) and abs(int(item)) > 2**53 for item in column
-            ):
-                frame[name] = pandas.Series(column, dtype=object)
-        return frame
+        return data_frame(list(self), ["key", "value"])
 
     def __iter__(self) -> Iterator[Pair]:
         partition_columns = hive.types_in(self.parts)
@@ -136,6 +122,29 @@ class RunResult:
     def remove_with_me(self, folder: Path) -> None:
         """Delete `folder` when this object is garbage-collected, at the latest at exit."""
         weakref.finalize(self, shutil.rmtree, folder, True)
+
+
+def import_pandas() -> Any:
+    """The module. Raises `JobError` if it is not installed."""
+    try:
+        return importlib.import_module("pandas")
+    except ImportError:
+        raise JobError(
+            "to_pandas needs pandas, which is not installed: pip install pandas"
+        ) from None
+
+
+def data_frame(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> Any:
+    """A pandas.DataFrame in which no integer is rounded."""
+    pandas = import_pandas()
+    frame = pandas.DataFrame(rows, columns=names)
+    for name, column in zip(frame.columns, zip(*rows)):
+        # Beside None or a float, pandas converts integers to floats, which have 53 bits.
+        if frame[name].dtype.kind in "fc" and any(
+            isinstance(item, numbers.Integral) and abs(int(item)) > 2**53 for item in column
+        ):
+            frame[name] = pandas.Series(column, dtype=object)
+    return frame
 
 
 def _shortened(row: str) -> str:

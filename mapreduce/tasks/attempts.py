@@ -111,6 +111,7 @@ def opened(
         step=subjob.step + 1,
         reducers=subjob.reducers,
         params=subjob.spec.params,
+        split=task_spec.share_name,
         file_names=[one.name for one in subjob.spec.files if not one.name.startswith(ITEMS_FILE)],
         scratch=environment.scratch,
         find_file=environment.side_files.find,

@@ -27,7 +27,7 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
 
     written = formats.writing(subjob.output_format)
     assert isinstance(written, WriteParquet)
-    read = inputs.reading(first, subjob.inputs[first.input].format)
+    read = inputs.reading(first, subjob.inputs[first.input].format).of_file(first.path)
     if not isinstance(read, ReadParquet) or written.declares_types:
         return None
     has_rows_by_name = not read.pairs and not written.keys

@@ -22,6 +22,7 @@ _DESCRIPTION = (
     "reducers",
     "params",
     "input",
+    "split",
     "file_names",
     "scratch",
 )

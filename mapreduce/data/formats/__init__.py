@@ -70,6 +70,7 @@ INPUT_FORMATS: Mapping[str, type[ReadFormat]] = Formats(
     whole="whole.ReadWhole",
     fixed="fixed.ReadFixed",
     parquet="parquet.ReadParquet",
+    auto="by_ending.ReadByEnding",
 )
 OUTPUT_FORMATS: Mapping[str, type[WriteFormat]] = Formats(
     text="text_output.WriteText",

@@ -123,6 +123,10 @@ class ReadFormat(ABC):
         """False if a file can only be read from its beginning."""
         return True
 
+    def of_file(self, path: str) -> "ReadFormat":
+        """The format that reads the file `path`."""
+        return self
+
     @abstractmethod
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         """The records that begin in a slice. Raises `BadRecord` with the file and the position if

@@ -126,9 +126,10 @@ def _files(
     names: Counter[str] = Counter()
     for index, spec in enumerate(inputs):
         source = source_of(kind, spec.path)
-        read_format = formats.reading(spec.format)
-        has_index = getattr(read_format, "has_index", False)
+        input_format = formats.reading(spec.format)
         for file in sources[source].find(spec.path, uncut_bytes):
+            read_format = input_format.of_file(file.path)
+            has_index = getattr(read_format, "has_index", False)
             identity = (file.real_path or file.path, source, spec.format, spec.mapper)
             if identity in seen:
                 continue

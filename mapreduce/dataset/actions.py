@@ -1,0 +1,151 @@
+"""Runs the job of a dataset."""
+
+import contextlib
+import dataclasses
+import functools
+import itertools
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from dynamo.store import MemoryStore
+from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
+from mapreduce.data.formats import by_ending
+from mapreduce.dataset import compiler, records, sizes, sources
+from mapreduce.dataset.nodes import Apply, Join, Node, Source, in_order
+from mapreduce.dataset.operations import Limit
+from mapreduce.errors import JobError
+from mapreduce.job import Job
+from mapreduce.runners.result import RunResult
+
+Options = Mapping[str, Any]
+"""Keyword arguments for `Job` and for `Job.run`, together."""
+
+_OF_RUN = ("runner", "processes", "cluster", "progress")
+MORE_SPLITS = 8
+"""If `take` has found too few items, it reads so many times as many splits."""
+
+
+def job_of(
+    last: Node,
+    output: str,
+    output_format: str | None,
+    measure: sizes.Measure,
+    options: Options,
+    max_splits: int = 0,
+) -> Job:
+    """The job that writes the items of `last`. With `max_splits`, a last step that only maps the
+    sources reads no more than that."""
+    if "output_format" in options:
+        raise JobError("a dataset's output has the format that write(format=...) names")
+    options = {"name": "pipeline", "input_format": "auto", **options}
+    writer, written = records.writer_for(output_format or by_ending.format_for(output), output)
+    steps = compiler.steps_of(last, writer, options["input_format"], measure)
+    if max_splits and _only_maps_sources(steps[-1]):
+        steps[-1] = dataclasses.replace(steps[-1], max_splits=max_splits)
+    return Job(steps=steps, output_format=written, **options)
+
+
+def _only_maps_sources(step: Step) -> bool:
+    reads_steps = any(isinstance(given.path, Step) for given in inputs_in(step.inputs))
+    return step.reducer is None and not reads_steps
+
+
+def run(
+    last: Node,
+    options: Options,
+    output: str | None = None,
+    output_format: str | None = "pickle",
+    max_splits: int = 0,
+) -> RunResult:
+    """Run the job. Without an `output` the result has records for `records.unpacked`."""
+    job, how = prepared(last, options, output or "", output_format, max_splits)
+    if any(JOB_INPUTS in node.origins for node in in_order(last) if isinstance(node, Source)):
+        raise JobError(
+            "Dataset.read() without a path is for job files, whose inputs are on the command "
+            "line: give it a path here"
+        )
+    return job.run(output=output, **how)
+
+
+def prepared(
+    last: Node, options: Options, output: str, output_format: str | None, max_splits: int = 0
+) -> tuple[Job, dict[str, Any]]:
+    """The job, and the arguments with which to run it."""
+    how = run_options(last, options)
+    of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
+    with _measuring(last, how) as measure:
+        return job_of(last, output, output_format, measure, of_job, max_splits), how
+
+
+def run_options(last: Node, options: Options) -> dict[str, Any]:
+    """The arguments of `Job.run`. By default a job runs where its persisted inputs were made."""
+    how: dict[str, Any] = {}
+    for node in in_order(last):
+        if isinstance(node, Source):
+            how |= node.runs_with
+    given = {name: options[name] for name in _OF_RUN if options.get(name) is not None}
+    if how and (how.get("runner") == "cluster") != ((how | given).get("runner") == "cluster"):
+        raise JobError(
+            f"the dataset was persisted by the runner {how.get('runner', 'local')}, where the "
+            f"runner {given['runner']} can't read it: use one of them for both"
+        )
+    return how | given
+
+
+@contextlib.contextmanager
+def _measuring(last: Node, how: Options) -> Iterator[sizes.Measure]:
+    has_choice = any(isinstance(node, Join) and node.broadcast is None for node in in_order(last))
+    if has_choice and how.get("runner") == "cluster":
+        from mapreduce.runners.cluster.client import Cluster  # it brings gevent and zerorpc
+
+        with Cluster(how.get("cluster", "cluster.ini")) as cluster:
+            yield functools.cache(lambda one: sources.stored_bytes(one, "store", cluster.store))
+    else:
+        yield functools.cache(lambda one: sources.stored_bytes(one, "local", MemoryStore()))
+
+
+def taken(last: Node, count: int, options: Options) -> list[Any]:
+    """The first items. Each task stops when it has `count`; jobs read more and more splits, from
+    the first on, until these have enough."""
+    limited, splits = Apply((last,), (Limit(count),)), 1
+    while True:
+        job, how = prepared(limited, options, "", "pickle", splits)
+        result = job.run(**how)
+        items = list(itertools.islice(records.unpacked(iter(result)), count))
+        has_read_all = not job.steps[-1].max_splits or len(result.parts) < splits
+        if len(items) == count or has_read_all:
+            return items
+        splits *= MORE_SPLITS
+
+
+def explained(job: Job) -> str:
+    """The steps of a job for people."""
+    lines = []
+    for number, step in enumerate(job.steps, 1):
+        needs = [f"{name}={value}" for name in NEEDS if (value := getattr(step, name, 0))]
+        lines.append(f"step {number}" + (f" ({', '.join(needs)})" if needs else ""))
+        for given in inputs_in(step.inputs):
+            mapper: Any = given.mapper or step.mapper
+            lines.append(f"  map     {_described(given, job)}: {mapper.__name__}")
+        lines += (f"  gets    all of {_described(Input(one), job)}" for one in step.broadcast)
+        if step.reducer is not None:
+            combines = ["combine"] * (step.combiner is not None)
+            how = [*combines, *["total order"] * step.total_order, f"reducers={step.reducers}"]
+            lines.append(f"  shuffle {', '.join(how)}")
+            lines.append(f"  reduce  {getattr(step.reducer, '__name__', '')}")
+    return "\n".join(lines)
+
+
+NEEDS = ("cpus", "memory", "gpus", "concurrency")
+
+
+def _described(given: Input, job: Job) -> str:
+    match given.path:
+        case Step():
+            return f"step {next(n for n, one in enumerate(job.steps, 1) if one is given.path)}"
+        case Items():
+            return f"{given.path.count:,} items"
+        case Result():
+            return "a stored result"
+        case _:
+            return "the job's inputs" if given.path is JOB_INPUTS else str(given.path)

@@ -1,0 +1,159 @@
+"""Compiles the graph of a dataset to the steps of a job.
+
+Each node becomes some *streams*: where items come from, and the operations that they have gone
+through since. Operations are only appended to streams, so neighbours run in one task. A step is
+made when a shuffle needs the streams as its inputs, or when several nodes read the same one.
+
+Equal graphs give equal steps, and each chain holds only the functions that it calls.
+"""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from mapreduce.api import Input, Step
+from mapreduce.dataset import records, sizes, sources
+from mapreduce.dataset.batches import TablesToParquet, ToRows, ToTables
+from mapreduce.dataset.chains import Chain
+from mapreduce.dataset.joins import LookupJoin, MergeJoin, Tag
+from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
+from mapreduce.dataset.operations import ExpectPairs, Operation
+
+
+@dataclass(frozen=True)
+class _Groups:
+    """The reduce tasks of a step that is not made yet: its reducer can still take operations."""
+
+    inputs: Sequence["_Stream"]
+    options: Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class _Stream:
+    origin: Input | _Groups
+    operations: tuple[Operation, ...]
+    needs: Mapping[str, Any] = field(default_factory=dict)
+    small_sides: tuple[Step, ...] = ()
+    """One for each `LookupJoin` among the operations."""
+
+    def then(self, *operations: Operation) -> "_Stream":
+        chain = list(self.operations)
+        for operation in operations:
+            if _stays_a_table(chain[-1], operation):
+                chain.pop()
+                chain += [TablesToParquet()] * isinstance(operation, records.Rows)
+            else:
+                chain.append(operation)
+        return replace(self, operations=tuple(chain))
+
+
+def _stays_a_table(last: Operation, following: Operation) -> bool:
+    """True if rows would be made of tables only to become tables again."""
+    if isinstance(following, records.Rows):
+        return isinstance(last, ToRows) and following.output_format.startswith("parquet")
+    return isinstance(last, ToRows) and isinstance(following, ToTables)
+
+
+def steps_of(
+    last: Node, writer: Operation, input_format: str, measure: sizes.Measure
+) -> list[Step]:
+    """The steps that compute `last`, and pass its items through `writer`."""
+    compiler = _Compiler(input_format, measure)
+    nodes = in_order(last)
+    readers = Counter(parent for node in nodes for parent in node.parents)
+    streams: dict[Node, list[_Stream]] = {}
+    for node in nodes:
+        own = compiler.streams(node, [streams[parent] for parent in node.parents])
+        is_shared = readers[node] > 1 and not isinstance(node, Source)
+        streams[node] = [compiler.stored(own)] if is_shared else own
+    compiler.written(streams[last], writer)
+    return compiler.steps
+
+
+class _Compiler:
+    def __init__(self, input_format: str, measure: sizes.Measure) -> None:
+        self.steps: list[Step] = []
+        self._input_format = input_format
+        self._measure = measure
+
+    def streams(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
+        """The streams of a node, from those of its parents."""
+        match node:
+            case Source():
+                inputs = sources.inputs_of(node, self._input_format)
+                return [_Stream(given, (reader,)) for given, reader in inputs]
+            case Apply(operations=operations, needs=needs):
+                return [self._needing(one, needs).then(*operations) for one in parents[0]]
+            case Shuffle(before=before, after=after, options=options):
+                return [_Stream(_Groups(self._keyed(parents[0], before), options), (after,))]
+            case Join():
+                return self._joined(node, parents)
+            case _:
+                return [stream for parent in parents for stream in parent]
+
+    def _joined(self, join: Join, sides: Sequence[list[_Stream]]) -> list[_Stream]:
+        small = sizes.small_side(join, self._measure)
+        if small is None:
+            # A reducer gets values in the order of the inputs, and `MergeJoin` needs that order.
+            inputs = self._keyed(sides[1], Tag(False)) + self._keyed(sides[0], Tag(True))
+            return [_Stream(_Groups(inputs, join.options), (MergeJoin(join.how),))]
+        step = self.written(sides[small], ExpectPairs("join(small side)"))
+        lookup = LookupJoin(join.how, small_is_left=small == 0)
+        large = (stream.then(lookup) for stream in sides[1 - small])
+        return [replace(one, small_sides=(*one.small_sides, step)) for one in large]
+
+    def _needing(self, stream: _Stream, needs: Mapping[str, Any]) -> _Stream:
+        """The stream in map tasks that have these needs."""
+        if not needs or needs == stream.needs:
+            return stream
+        return replace(self._for_any_mapper(stream), needs=needs)
+
+    def _for_any_mapper(self, stream: _Stream) -> _Stream:
+        """The stream as the input of a step that has other tasks too, which need nothing."""
+        is_free = isinstance(stream.origin, Input) and not stream.needs
+        return stream if is_free else self.stored([stream])
+
+    def _keyed(self, streams: Sequence[_Stream], before: Operation) -> list[_Stream]:
+        return [self._for_any_mapper(stream).then(before) for stream in streams]
+
+    def stored(self, streams: Sequence[_Stream]) -> _Stream:
+        """Make a step that writes the items. Returns the stream that reads them."""
+        return _Stream(Input(self.written(streams, records.Pack())), (records.Unpack(),))
+
+    def written(self, streams: Sequence[_Stream], writer: Operation) -> Step:
+        """Make a step whose output is what `writer` makes of the items."""
+        if any(isinstance(one.origin, _Groups) or one.needs != streams[0].needs for one in streams):
+            streams = list(map(self._for_any_mapper, streams)) if len(streams) > 1 else streams
+        streams = [stream.then(writer) for stream in streams]
+        if isinstance(groups := streams[0].origin, _Groups):
+            step = _step(groups.inputs, streams[0], groups.options)
+        else:
+            step = _step(streams, None, streams[0].needs)
+        self.steps.append(step)
+        return step
+
+
+def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[str, Any]) -> Step:
+    small_sides: list[Step] = []
+    mappers = [Chain("map_all", _numbered(stream, small_sides)) for stream in mapped]
+    reducer = None if reduced is None else Chain("reduce_all", _numbered(reduced, small_sides))
+    inputs = [stream.origin for stream in mapped if isinstance(stream.origin, Input)]
+    if len(inputs) > 1:
+        inputs = [replace(given, mapper=mapper) for given, mapper in zip(inputs, mappers)]
+        names = dict.fromkeys(mapper.__name__ for mapper in mappers)
+        mappers = [Chain("map_all", (), " | ".join(names))]  # it only names the step
+    return Step(mapper=mappers[0], reducer=reducer, inputs=inputs, broadcast=small_sides, **options)
+
+
+def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
+    """The operations of a stream, whose small sides are added to those of its step."""
+    operations, own = list(stream.operations), iter(stream.small_sides)
+    for at, operation in enumerate(operations):
+        if isinstance(operation, LookupJoin):
+            side = next(own)
+            if not any(side is known for known in small_sides):
+                small_sides.append(side)
+            index = next(n for n, known in enumerate(small_sides) if known is side)
+            operations[at] = replace(operation, index=index)
+    return operations

@@ -1,0 +1,38 @@
+"""Conversions between items and the data frames of pandas."""
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from mapreduce.dataset.records import as_row, flat
+from mapreduce.errors import JobError
+from mapreduce.runners.result import data_frame
+
+
+def rows_of(frame: Any) -> list[dict[str, Any]]:
+    """The rows of a data frame, without its index."""
+    if not hasattr(frame, "columns") or not hasattr(frame, "itertuples"):
+        raise JobError(f"from_pandas needs a pandas.DataFrame, not a {type(frame).__name__}")
+    if not frame.columns.is_unique:
+        raise JobError(f"rows are dicts, so each column needs its own name: {list(frame.columns)}")
+    rows: list[dict[str, Any]] = frame.to_dict("records")
+    return rows
+
+
+def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
+    """A data frame with a row for each item."""
+    if columns is None:
+        rows = list(map(as_row, items))
+        names = list(dict.fromkeys(name for row in rows for name in row))
+        return data_frame([tuple(map(row.get, names)) for row in rows], names)
+    names = list(columns)
+    return data_frame([_fields(item, names) for item in items], names)
+
+
+def _fields(item: Any, names: list[str]) -> Sequence[Any]:
+    if isinstance(item, dict):
+        return [item.get(name) for name in names]
+    fields = flat(item) if len(names) > 2 else item
+    fields = fields if len(names) > 1 and isinstance(fields, tuple | list) else [item]
+    if len(fields) != len(names):
+        raise JobError(f"the item {item!r:.80} has {len(fields)} fields, for the columns {names}")
+    return fields

@@ -1,0 +1,102 @@
+"""The operations with which a reduce task begins. Their items are groups: a key, and an iterator
+over its values."""
+
+import functools
+import itertools
+import operator
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import mapreduce.aggregates as aggregates
+from mapreduce.api import Context, Pair, Reducer
+from mapreduce.dataset.operations import Call, Items, Operation, fail, watched
+from mapreduce.partials import Partial
+
+
+@dataclass(frozen=True)
+class Aggregate(Operation):
+    """Pairs of each key and what `function` computes of all its values."""
+
+    name: str
+    function: Callable[[Items], Any]
+
+    @property
+    def label(self) -> str:
+        return self.name
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        function = self.function
+        for key, values in items:
+            yield key, function(values)
+
+
+class Fold(Call):
+    """Pairs of each key and its values, folded by the user's function of two values."""
+
+    method = "fold"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for key, values in items:
+            try:
+                result = functools.reduce(self.function, values)
+            except Exception as error:
+                fail(self.function, error, key, context, "key")
+            yield key, result
+
+
+class MapGroups(Call):
+    may_grow = True
+    method = "map_groups"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        for key, values in items:
+            try:
+                results = self.function(key, values)
+            except Exception as error:
+                fail(self.function, error, key, context, "key")
+            yield from watched(results, self.function, key, context, "key")
+
+
+class Keys(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return map(operator.itemgetter(0), items)
+
+
+class AllValues(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return itertools.chain.from_iterable(map(operator.itemgetter(1), items))
+
+
+class FirstValues(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return (next(values) for _, values in items)
+
+
+# Combiners ---------------------------------------------------------------------------------------
+
+
+class KeepFirst(Reducer):
+    def reduce(self, key: Any, values: Items) -> Iterable[Pair]:
+        yield key, next(values)
+
+
+class PartialMean(Reducer):
+    def reduce(self, key: Any, values: Items) -> Iterable[Pair]:
+        yield key, aggregates.partial_mean(values)
+
+
+class PartialCount(Reducer):
+    def reduce(self, key: Any, values: Items) -> Iterable[Pair]:
+        yield key, Partial(aggregates.count(values))
+
+
+NAMED: dict[str, tuple[Callable[[Items], Any], Any]] = {
+    "sum": (aggregates.total, "sum"),
+    "min": (aggregates.minimum, "min"),
+    "max": (aggregates.maximum, "max"),
+    "count": (aggregates.count, PartialCount),
+    "mean": (aggregates.mean, PartialMean),
+    "list": (list, None),
+}
+"""The name of a reducer -> what it computes, and its combiner."""

@@ -1,0 +1,136 @@
+"""Two ways to join pairs: through the shuffle, or by looking keys up in a small side that every
+task gets."""
+
+import itertools
+import pickle
+import tempfile
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import IO, Any, Literal
+
+from mapreduce.api import Context, Pair
+from mapreduce.canonical import CANONICAL, canonical
+from mapreduce.dataset.operations import Items, Operation, not_a_pair
+from mapreduce.snapshots import IMMUTABLE, snapshot
+
+How = Literal["inner", "left", "outer"]
+
+BLOCK_VALUES = 1024
+"""So many values of each side of a key are in memory at a time."""
+_MISSING = (None,)
+
+
+@dataclass(frozen=True)
+class Tag(Operation):
+    """Marks each value with its side, for `MergeJoin`."""
+
+    is_left: bool
+
+    @property
+    def label(self) -> str:
+        return "join(left)" if self.is_left else "join(right)"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        is_left = self.is_left
+        for item in items:
+            match item:
+                case key, value:
+                    yield key, (is_left, value)
+                case _:
+                    raise not_a_pair("join", item)
+
+
+@dataclass(frozen=True)
+class MergeJoin(Operation):
+    """Joins groups in which all values of the right side come first. These are kept, on the disk
+    if they are many, and those of the left side stream past them."""
+
+    how: How
+    may_grow = True
+
+    @property
+    def label(self) -> str:
+        return f"{self.how} join"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        spilled = _SpilledBlocks(context)
+        for key, values in items:
+            rights: list[Any] = []
+            for is_left, value in values:
+                if is_left:
+                    break
+                rights.append(value)
+                if len(rights) > BLOCK_VALUES:
+                    spilled.add(rights[:-1])
+                    del rights[:-1]
+            if not is_left:
+                if self.how == "outer":
+                    yield from _product(key, _MISSING, itertools.chain(spilled, [rights]))
+            elif spilled.count:
+                lefts = itertools.chain([value], (left for _, left in values))
+                while block := list(itertools.islice(lefts, BLOCK_VALUES)):
+                    yield from _product(key, block, itertools.chain(spilled, [rights]))
+            elif rights or self.how != "inner":
+                matches = rights or _MISSING
+                for right in matches:
+                    yield key, (value, right)
+                for _, left in values:
+                    for right in matches:
+                        yield key, (left, right)
+            spilled.count = 0
+
+
+def _product(key: Any, lefts: Iterable[Any], blocks: Iterable[list[Any]]) -> Iterator[Pair]:
+    for rights in blocks:
+        yield from zip(itertools.repeat(key), itertools.product(lefts, rights))
+
+
+class _SpilledBlocks:
+    """Lists of values in a temporary file, to be read several times. Set `count` to 0 to clear."""
+
+    def __init__(self, context: Context) -> None:
+        self.count = 0
+        self._context = context
+        self._file: IO[bytes] | None = None
+
+    def add(self, block: list[Any]) -> None:
+        if self._file is None:
+            file = tempfile.TemporaryFile(dir=self._context.scratch)  # noqa: SIM115
+            self._file = self._context.ending.enter_context(file)
+        if not self.count:
+            self._file.seek(0)
+        pickle.dump(block, self._file, protocol=5)
+        self.count += 1
+
+    def __iter__(self) -> Iterator[list[Any]]:
+        if self._file is not None:
+            self._file.seek(0)
+            for _ in range(self.count):
+                yield pickle.load(self._file)
+
+
+@dataclass(frozen=True)
+class LookupJoin(Operation):
+    """Joins pairs with the small side, which is the step's broadcast number `index`."""
+
+    how: How
+    small_is_left: bool
+    index: int = 0
+    may_grow = True
+
+    @property
+    def label(self) -> str:
+        return f"{self.how} join(broadcast)"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        find, small_is_left = context.broadcast(self.index).get, self.small_is_left
+        missing = () if self.how == "inner" else _MISSING
+        for item in items:
+            match item:
+                case key, value:
+                    for other in find(key if type(key) in CANONICAL else canonical(key), missing):
+                        if type(other) not in IMMUTABLE:  # later tasks get the same objects
+                            other = snapshot(other)
+                        yield key, (other, value) if small_is_left else (value, other)
+                case _:
+                    raise not_a_pair("join", item)

@@ -1,0 +1,74 @@
+"""The graph that the methods of `Dataset` build. Nodes never change, and are equal only to
+themselves."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from mapreduce.api import Origin
+from mapreduce.dataset.joins import How
+from mapreduce.dataset.operations import Operation
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Node:
+    parents: tuple["Node", ...]
+    depth: int = field(init=False)
+    """The length of the longest path from a source."""
+
+    def __post_init__(self) -> None:
+        depth = max((parent.depth + 1 for parent in self.parents), default=0)
+        object.__setattr__(self, "depth", depth)
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Source(Node):
+    origins: tuple[Origin, ...]
+    format: str | None = None
+    """None: the job's input format, or for a result the format that it was written in."""
+    runs_with: Mapping[str, Any] = field(default_factory=dict)
+    """For a persisted dataset, the runner and cluster that can read it."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Apply(Node):
+    """Operations on the items of its parent, wherever these are."""
+
+    operations: tuple[Operation, ...]
+    needs: Mapping[str, Any] = field(default_factory=dict)
+    """Options for the step that runs them, such as `gpus`."""
+
+
+class Union(Node):
+    """The items of all its parents."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Shuffle(Node):
+    """`before` makes pairs of the parent's items, and `after` items of the groups."""
+
+    before: Operation
+    after: Operation
+    options: Mapping[str, Any]
+    """Those of its `Step`."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Join(Node):
+    how: How
+    broadcast: bool | None
+    options: Mapping[str, Any]
+
+
+def in_order(last: Node) -> list[Node]:
+    """`last` and all that it needs, each after its parents. Loops make graphs too deep for
+    recursion."""
+    ordered: dict[Node, None] = {}
+    path = [last]
+    while path:
+        parent = next((one for one in path[-1].parents if one not in ordered), None)
+        if parent is None:
+            ordered[path.pop()] = None
+        else:
+            path.append(parent)
+    return list(ordered)

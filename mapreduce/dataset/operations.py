@@ -1,0 +1,292 @@
+"""Operations on the items of one task. Each takes an iterator and returns one.
+
+The loops are written out, with a `try` that costs nothing until it catches: a shared helper would
+add a call for each item.
+"""
+
+import heapq
+import inspect
+import itertools
+import random
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, ClassVar, NoReturn
+
+from mapreduce.api import Context, Pair
+from mapreduce.canonical import comparable
+from mapreduce.data.formats.contract import shown
+from mapreduce.errors import JobError, is_pair, place_of, raised_by
+from mapreduce.usercode.returned import guarded
+
+Items = Iterator[Any]
+Function = Callable[[Any], Any]
+
+
+class Operation(ABC):
+    """A link in the chain that a task runs. It keeps no state between calls of `apply`."""
+
+    may_grow: ClassVar[bool] = False
+    """True if it may return any number of items for one."""
+
+    @property
+    def label(self) -> str:
+        """How the user wrote it, for `explain` and the names of steps; "" if they did not."""
+        return ""
+
+    @abstractmethod
+    def apply(self, items: Items, context: Context) -> Items:
+        """The resulting items. They are computed while they are read."""
+
+
+@dataclass(frozen=True)
+class Call(Operation):
+    """An operation that calls the function that the user has given to `method`."""
+
+    function: Callable[..., Any]
+    method: ClassVar[str]
+
+    def __post_init__(self) -> None:
+        check_function(self.method, self.function)
+
+    @property
+    def label(self) -> str:
+        return label_of(self.method, self.function)
+
+
+def check_function(method: str, function: object) -> None:
+    """Raise `JobError` unless `function` can be called for a result."""
+    if not callable(function):
+        raise JobError(
+            f"{method} takes a function, not {shown(function)}: for a field of rows write "
+            'lambda row: row["name"]'
+        )
+    if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+        raise JobError(f"{method} can't await {place_of(function)}: call it with map first")
+
+
+def label_of(method: str, *arguments: object) -> str:
+    """A call for people. It has no addresses or line numbers, so it is the same in each run.
+
+    >>> label_of("top", 3, len), label_of("map", lambda x: x), label_of("sort", None)
+    ('top(3, len)', 'map(lambda)', 'sort()')
+    """
+    return f"{method}({', '.join(_name(one) for one in arguments if one is not None)})"
+
+
+def _name(argument: object) -> str:
+    if not callable(argument):
+        return str(argument)
+    function = getattr(argument, "func", argument)  # of a partial
+    name: str = getattr(function, "__qualname__", type(function).__name__)
+    return name.rpartition("<locals>.")[2].strip("<>")
+
+
+def fail(
+    function: object, error: Exception, item: Any, context: Context, noun: str = "item"
+) -> NoReturn:
+    """Raise the error of a user's function, with a note that names it and its argument."""
+    source = f" from {context.input!r}" if context.input else ""
+    raise raised_by(function, error, f", at the {noun} {shown(item)}{source}")
+
+
+def not_a_pair(method: str, item: Any) -> JobError:
+    return JobError(
+        f"{method} needs pairs (key, value), and got the item {shown(item)}: make pairs first, as "
+        'in map(lambda row: (row["id"], row))'
+    )
+
+
+class Map(Call):
+    method = "map"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        function = self.function
+        for item in items:
+            try:
+                result = function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            yield result
+
+
+class MapValues(Call):
+    method = "map_values"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        function = self.function
+        for item in items:
+            match item:
+                case key, value:
+                    try:
+                        result = function(value)
+                    except Exception as error:
+                        fail(function, error, item, context)
+                    yield key, result
+                case _:
+                    raise not_a_pair("map_values", item)
+
+
+class Filter(Call):
+    method = "filter"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        function = self.function
+        for item in items:
+            try:
+                if not function(item):
+                    continue
+            except Exception as error:
+                fail(function, error, item, context)
+            yield item
+
+
+class FlatMap(Call):
+    may_grow = True
+    method = "flat_map"
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return itertools.chain.from_iterable(self._results(items, context))
+
+    def _results(self, items: Items, context: Context) -> Iterator[Iterable[Any]]:
+        function = self.function
+        for item in items:
+            try:
+                results = function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            yield results if type(results) is list else watched(results, function, item, context)
+
+
+def watched(
+    results: Iterable[Any], function: object, item: Any, context: Context, noun: str = "item"
+) -> Items:
+    """What `function` has returned for `item`. A generator runs, and may fail, while it is read."""
+    try:
+        yield from guarded(results)
+    except Exception as error:
+        fail(function, error, item, context, noun)
+
+
+@dataclass(frozen=True)
+class Sample(Operation):
+    fraction: float
+    seed: int
+    depth: int
+    """Its place in the pipeline. A sample of a sample needs other numbers from the same seed."""
+
+    @property
+    def label(self) -> str:
+        return label_of("sample", self.fraction)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        # Not the task's own generator: its seed depends on the job, so on the action.
+        draw = random.Random(f"{self.seed} {self.depth} {context.split}").random
+        return (item for item in items if draw() < self.fraction)
+
+
+@dataclass(frozen=True)
+class Top(Operation):
+    """The largest items, in descending order."""
+
+    count: int
+    key: Function | None
+
+    def __post_init__(self) -> None:
+        if self.key is not None:
+            check_function("top", self.key)
+
+    @property
+    def label(self) -> str:
+        return label_of("top", self.count, self.key)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        ranked = KeyBy("top", self.key).apply(items, context)
+        largest = heapq.nlargest(self.count, ranked, key=lambda pair: comparable(pair[0]))
+        yield from (item for _, item in largest)
+
+
+@dataclass(frozen=True)
+class Limit(Operation):
+    count: int
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return itertools.islice(items, self.count)
+
+
+class CountItems(Operation):
+    """One item: the number of items."""
+
+    def apply(self, items: Items, context: Context) -> Items:
+        yield sum(1 for _ in items)
+
+
+# Before a shuffle --------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True)
+class KeyBy(Operation):
+    """Pairs of the key of an item and the item, for the user's call of `method`."""
+
+    method: str
+    key: Function | None
+    """None: the item is its own key."""
+
+    def __post_init__(self) -> None:
+        if self.key is not None:
+            check_function(self.method, self.key)
+
+    @property
+    def label(self) -> str:
+        return label_of(self.method, self.key)
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        function = self.key
+        for item in items:
+            try:
+                key = item if function is None else function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            yield key, item
+
+
+class CountBy(KeyBy):
+    """Pairs of the key of an item and 1."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        if self.key is None:
+            return zip(items, itertools.repeat(1))
+        return self._ones(self.key, items, context)
+
+    def _ones(self, function: Function, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            try:
+                key = function(item)
+            except Exception as error:
+                fail(function, error, item, context)
+            yield key, 1
+
+
+class OneKey(Operation):
+    """Pairs that all meet in one group."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return zip(itertools.repeat(0), items)
+
+
+@dataclass(frozen=True)
+class ExpectPairs(Operation):
+    """Explains the usual mistake, which shows in the first item. The shuffle checks the others."""
+
+    call: str
+
+    @property
+    def label(self) -> str:
+        return self.call
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for first in items:
+            if not is_pair(first):
+                raise not_a_pair(self.call, first)
+            return itertools.chain([first], items)
+        return items

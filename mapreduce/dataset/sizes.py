@@ -1,0 +1,44 @@
+"""Estimates the sizes of datasets before they are computed, to find the small side of a join."""
+
+import math
+from collections.abc import Callable
+
+from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
+from mapreduce.dataset.operations import Top
+from mapreduce.dataset.sources import ITEM_BYTES
+
+SMALL_BYTES = 10 << 20
+"""A side of up to this size is sent to the tasks. As objects it takes about ten times as much."""
+
+Measure = Callable[[Source], float]
+"""Returns the bytes in a source; infinity if they are not known."""
+
+
+def small_side(join: Join, measure: Measure) -> int | None:
+    """The index of the parent to send to the tasks; None if both have to be shuffled."""
+    if join.broadcast is not None or join.how == "outer":
+        return 1 if join.broadcast else None
+    left, right = (_estimate(parent, measure) for parent in join.parents)
+    if join.how == "inner" and left < right:
+        return 0 if left <= SMALL_BYTES else None
+    return 1 if right <= SMALL_BYTES else None
+
+
+def _estimate(last: Node, measure: Measure) -> float:
+    """Operations are taken to keep the size, unless they can return many items for one."""
+    sizes: dict[Node, float] = {}
+    for node in in_order(last):
+        match node:
+            case Source():
+                sizes[node] = measure(node)
+            case Apply(operations=[Top(count=count)]):
+                sizes[node] = count * ITEM_BYTES
+            case Apply(operations=operations) if any(one.may_grow for one in operations):
+                sizes[node] = math.inf
+            case Shuffle(after=after) if after.may_grow:
+                sizes[node] = math.inf
+            case Join():
+                sizes[node] = math.inf
+            case _:
+                sizes[node] = sum(sizes[parent] for parent in node.parents)
+    return sizes[last]

@@ -1,0 +1,76 @@
+"""How the sources of a dataset are read, and how large they are."""
+
+import glob
+import math
+
+from dynamo.errors import DynamoError
+from dynamo.store import Store
+from mapreduce.api import Input, Items, Origin, Result
+from mapreduce.data import formats, inputs
+from mapreduce.data.codecs import archive_of, codec_of
+from mapreduce.data.inputs import Files, InputSpec
+from mapreduce.data.inputs.numbers import parsed
+from mapreduce.data.locations import RANGE
+from mapreduce.dataset.nodes import Source
+from mapreduce.dataset.operations import Operation
+from mapreduce.dataset.records import Unpack, Values
+
+ITEM_BYTES = 100
+"""What an item is taken to need where only the number of items is known."""
+COMPRESSION = 5
+"""Compressed files are taken to have so many times their size."""
+
+
+def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]]:
+    """The inputs of a source, each with the operation that makes items of its records."""
+    return [_input(origin, source.format, input_format) for origin in source.origins]
+
+
+def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Input, Operation]:
+    if isinstance(origin, Items) or _is_range(origin):
+        return Input(origin), Values()
+    if isinstance(origin, Result):
+        own_format = own_format or formats.reading_back(origin.output_format)
+    name = own_format or job_format
+    read_format = formats.reading(name)
+    has_keys = name.partition(":")[0] in ("pairs", "pickle", "whole")
+    if has_keys or getattr(read_format, "pairs", False):
+        return Input(origin, name), Unpack()
+    has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)
+    return Input(origin, name), Values(name if has_tables else "")
+
+
+def _is_range(origin: Origin) -> bool:
+    return isinstance(origin, str) and origin.startswith(RANGE)
+
+
+def known_bytes(source: Source) -> float:
+    """The size of a source without a look at any file; infinity if that would be needed."""
+    return sum(map(_known_bytes, source.origins))
+
+
+def _known_bytes(origin: Origin) -> float:
+    if isinstance(origin, Items):
+        return origin.count * ITEM_BYTES
+    return parsed(str(origin))[0] * ITEM_BYTES if _is_range(origin) else math.inf
+
+
+def stored_bytes(source: Source, files: Files, store: Store) -> float:
+    """The size of a source. Infinity if it can't be found: the job will say why."""
+    if (known := known_bytes(source)) < math.inf:
+        return known
+    paths = (
+        glob.escape(one.output) if isinstance(one, Result) else str(one) for one in source.origins
+    )
+    try:
+        splits = inputs.plan(files, [InputSpec(path) for path in paths], store, split_bytes=1 << 40)
+    except DynamoError:
+        return math.inf
+    parts = (part for split in splits for part in split.slices)
+    return sum(
+        part.size_bytes * (COMPRESSION if _is_compressed(part.path) else 1) for part in parts
+    )
+
+
+def _is_compressed(path: str) -> bool:
+    return bool(codec_of(path) or archive_of(path) or path.endswith(".parquet"))

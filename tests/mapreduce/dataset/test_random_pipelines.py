@@ -1,0 +1,194 @@
+"""Random pipelines, with forks and joins, give what the same operations give on Python's lists."""
+
+import functools
+import itertools
+import json
+import operator
+import random
+import statistics
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from mapreduce import Dataset
+
+MOST_ITEMS = 400
+
+
+class Both(NamedTuple):
+    """A dataset of numbers, and the list that it must equal: in this order if `is_ordered`."""
+
+    dataset: Dataset[int]
+    numbers: list[int]
+    is_ordered: bool = True
+
+    def keyed(self, keys: int) -> tuple[Dataset[tuple[int, int]], list[tuple[int, int]]]:
+        return self.dataset.map(lambda n: (n % keys, n)), [(n % keys, n) for n in self.numbers]
+
+
+def number_of(item: Any) -> int:
+    """A small number that depends on all parts of an item, their types and their order."""
+    return int.from_bytes(repr(item).encode()) % 1009
+
+
+def of_items(dataset: Dataset[Any], items: Any) -> Both:
+    return Both(dataset.map(number_of), list(map(number_of, items)), is_ordered=False)
+
+
+def grouped(pairs: Any) -> dict[int, list[Any]]:
+    groups: dict[int, list[Any]] = {}
+    for key, value in pairs:
+        groups.setdefault(key, []).append(value)
+    return groups
+
+
+def reducers(draw: random.Random) -> Any:
+    return draw.choice(["auto", 1, 3])
+
+
+def source(draw: random.Random, folder: Path) -> Both:
+    count = draw.choice([0, 1, 7, 40, 40, 40])
+    numbers = [draw.randrange(30) for _ in range(count)]
+    path = folder / f"{draw.random()}.jsonl"
+    path.write_text("".join(f"{json.dumps(n)}\n" for n in numbers))
+    return draw.choice(
+        [
+            Both(Dataset.range(count, per_task=15), list(range(count))),
+            Both(Dataset.from_items(numbers, per_task=15), numbers),
+            Both(Dataset.read(path), numbers),
+        ]
+    )
+
+
+# Each operation gets the random generator and two earlier results --------------------------------
+
+
+def item_by_item(draw: random.Random, one: Both, _: Both) -> Both:
+    k, (dataset, numbers, is_ordered) = draw.randint(2, 4), one
+
+    def repeated(n):
+        yield from [n] * (n % k)
+
+    def doubled(table):
+        return {"value": [2 * n for n in table["value"].to_pylist()]}
+
+    in_tables = dataset.map_batches(doubled, size=k, format="arrow")
+    dataset, numbers = draw.choice(
+        [
+            (dataset.map(lambda n: n // k), [n // k for n in numbers]),
+            (dataset.filter(lambda n: n % k), [n for n in numbers if n % k]),
+            (dataset.flat_map(repeated), [m for n in numbers for m in repeated(n)]),
+            (dataset.map_batches(lambda ns: [-n for n in ns], size=k), [-n for n in numbers]),
+            (in_tables.map(operator.itemgetter("value")), [2 * n for n in numbers]),
+            (dataset.map(abs, cpus=1), list(map(abs, numbers))),
+            (dataset.sample(1), numbers),
+        ]
+    )
+    return Both(dataset, numbers, is_ordered)
+
+
+def union(_: random.Random, one: Both, other: Both) -> Both:
+    is_ordered = one.is_ordered and other.is_ordered
+    return Both(one.dataset.union(other.dataset), one.numbers + other.numbers, is_ordered)
+
+
+def group(draw: random.Random, one: Both, _: Both) -> Both:
+    keys, tasks = draw.randint(1, 9), reducers(draw)
+    dataset, pairs = one.keyed(keys)
+    arranged = list if one.is_ordered else sorted
+    by_function = one.dataset.group_by(lambda n: n % keys, reducers=tasks)
+    by_key = dataset.group_by_key(reducers=tasks)
+    streamed = dataset.map_groups(lambda k, ns: [(k, list(ns))], sort=True, reducers=tasks)
+    dataset, arranged = draw.choice(
+        [
+            *((own.map_values(arranged), arranged) for own in (by_function, by_key)),
+            (streamed, sorted),
+        ]
+    )
+    return of_items(dataset, ((key, arranged(ns)) for key, ns in grouped(pairs).items()))
+
+
+def reduce(draw: random.Random, one: Both, _: Both) -> Both:
+    dataset, pairs = one.keyed(draw.randint(1, 9))
+    functions: dict[Any, Any] = {"sum": sum, "min": min, "max": max, "count": len}
+    functions |= {"mean": statistics.fmean, operator.add: sum, max: max}
+    if one.is_ordered:
+        functions |= {"list": list, (lambda _, later: later): operator.itemgetter(-1)}
+    given, of_list = draw.choice(list(functions.items()))
+    reduced = dataset.reduce_by_key(given, reducers=reducers(draw))
+    return of_items(reduced, ((key, of_list(ns)) for key, ns in grouped(pairs).items()))
+
+
+def count_by(draw: random.Random, one: Both, _: Both) -> Both:
+    key = draw.choice([None, lambda n: str(n % 5)])
+    counts = Counter(map(key, one.numbers) if key else one.numbers)
+    return of_items(one.dataset.count_by(key, reducers=reducers(draw)), counts.items())
+
+
+def distinct(draw: random.Random, one: Both, _: Both) -> Both:
+    if not one.is_ordered or draw.random() < 0.5:
+        return of_items(one.dataset.distinct(reducers=reducers(draw)), set(one.numbers))
+    firsts = (ns[0] for ns in grouped(one.keyed(5)[1]).values())
+    return of_items(one.dataset.distinct(lambda n: n % 5, reducers=reducers(draw)), firsts)
+
+
+def sort(draw: random.Random, one: Both, _: Both) -> Both:
+    key = draw.choice([None, operator.neg, *[lambda n: n % 4] * one.is_ordered])
+    reverse, count = draw.random() < 0.5, draw.randint(0, 12)
+    if draw.random() < 0.4:
+        return Both(one.dataset.top(count, key), sorted(one.numbers, key=key, reverse=True)[:count])
+    dataset = one.dataset.sort(key, reverse=reverse, reducers=reducers(draw))
+    return Both(dataset, sorted(one.numbers, key=key, reverse=reverse))
+
+
+def join(draw: random.Random, one: Both, other: Both) -> Both:
+    (left, lefts), (right, rights) = (
+        one.keyed(draw.randint(5, 30)),
+        other.keyed(draw.randint(5, 30)),
+    )
+    how: Any = draw.choice(["inner", "left", "outer"])
+    broadcast = draw.choice([None, False, how != "outer"])
+    rows: list[Any] = [(k, (v, w)) for (k, v), (j, w) in itertools.product(lefts, rights) if k == j]
+    if how != "inner":
+        rows += [(k, (v, None)) for k, v in lefts if k not in dict(rights)]
+    if how == "outer":
+        rows += [(k, (None, w)) for k, w in rights if k not in dict(lefts)]
+    return of_items(left.join(right, how, broadcast=broadcast, reducers=reducers(draw)), rows)
+
+
+def persist(_: random.Random, one: Both, __: Both) -> Both:
+    return one._replace(dataset=one.dataset.persist(runner="inline"))
+
+
+OPERATIONS: list[Callable[[random.Random, Both, Both], Both]] = [
+    *(item_by_item, item_by_item, union, group, reduce, count_by, distinct, sort),
+    *(join, join, persist),
+]
+
+
+def pipeline(draw: random.Random, folder: Path) -> Both:
+    made = [source(draw, folder), source(draw, folder)]
+    for _ in range(draw.randint(1, 7)):
+        result = draw.choice(OPERATIONS)(draw, made[-1], draw.choice(made))
+        if len(result.numbers) <= MOST_ITEMS:
+            made.append(result)
+    return made[-1]
+
+
+@pytest.mark.parametrize("seed", range(90))
+def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Path) -> None:
+    draw = random.Random(seed)
+    dataset, numbers, is_ordered = pipeline(draw, tmp_path)
+    dataset.explain()  # shown if the test fails
+    options: dict[str, Any] = {"runner": "inline", "split_bytes": draw.choice([None, 60])}
+    arranged = functools.partial(sorted, key=(lambda _: 0) if is_ordered else None)
+    collected = dataset.collect(**options)
+    assert arranged(collected) == arranged(numbers)
+    if seed % 3 == 0:
+        assert dataset.count(**options) == len(numbers)
+    if seed % 3 == 1:
+        count = draw.randint(0, 50)
+        assert dataset.take(count, **options) == collected[:count]
