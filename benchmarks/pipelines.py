@@ -1,0 +1,30 @@
+"""What a `Dataset` costs: three pipelines beside the same jobs as classes, and its join with a
+small side beside the program by hand."""
+
+from benchmarks import index, join, tables, words, zipf
+from benchmarks.contest import Aim, Contestant, hold, ours, python
+
+PIPELINE, CLASSES = "pipeline", "classes"
+AS_CLASSES = Aim(PIPELINE, CLASSES, 1.1)
+
+
+def beside_classes(pipeline: str, job: str) -> tuple[Contestant, ...]:
+    return Contestant(CLASSES, ours(job)), Contestant(PIPELINE, python("our_pipelines", pipeline))
+
+
+def main() -> None:
+    print("Word count:\n")
+    hold(beside_classes("words", "words-folding"), [zipf.text(words.SIZE_BYTES)], [AS_CLASSES])
+    print("\nAn inverted index:\n")
+    hold(beside_classes("index", "index"), [zipf.documents(index.SIZE_BYTES)], [AS_CLASSES])
+    print("\nA join:\n")
+    small_side = Contestant("pipeline, small side sent", python("our_pipelines", "join"))
+    hold(
+        (join.BY_HAND, small_side, *beside_classes("join-shuffled", "join")),
+        [tables.customers(join.ORDERS), tables.orders(join.ORDERS)],
+        [Aim(small_side.name, join.BY_HAND.name, 1.2), AS_CLASSES],
+    )
+
+
+if __name__ == "__main__":
+    main()
