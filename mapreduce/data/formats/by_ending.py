@@ -11,11 +11,9 @@ from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice
 
 ENDINGS = {
-    ".csv": "csv:header=yes",
-    ".tsv": "tsv:header=yes",
-    ".json": "jsonlines",
-    ".jsonl": "jsonlines",
-    ".ndjson": "jsonlines",
+    ".csv": "csv:header=yes:hive=yes",
+    ".tsv": "tsv:header=yes:hive=yes",
+    **dict.fromkeys([".json", ".jsonl", ".ndjson"], "jsonlines:hive=yes"),
     ".parquet": "parquet:split=yes",
 }
 
@@ -24,7 +22,7 @@ def format_of(path: str) -> str:
     """The name of the input format for a file.
 
     >>> format_of("/logs/may.JSONL.gz"), format_of("/books/emma")
-    ('jsonlines', 'text')
+    ('jsonlines:hive=yes', 'text')
     """
     name = PurePosixPath(file_name(path).lower())
     if name.suffix in codecs.SUFFIXES:
