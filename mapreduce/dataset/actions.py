@@ -10,7 +10,8 @@ from typing import Any
 from dynamo.store import MemoryStore
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.formats import by_ending
-from mapreduce.dataset import compiler, records, sizes, sources
+from mapreduce.data.locations import KEYS
+from mapreduce.dataset import compiler, records, sizes, sources, writers
 from mapreduce.dataset.nodes import Apply, Join, Node, Source, in_order
 from mapreduce.dataset.operations import Limit
 from mapreduce.errors import JobError
@@ -38,7 +39,12 @@ def job_of(
     if "output_format" in options:
         raise JobError("a dataset's output has the format that write(format=...) names")
     options = {"name": "pipeline", "input_format": "auto", **options}
-    writer, written = records.writer_for(output_format or by_ending.format_for(output), output)
+    is_partitioned = bool(options.get("partition_by"))
+    if output_format is None:
+        output_format = "text" if output.startswith(KEYS) else by_ending.format_for(output)
+        if is_partitioned and output_format == "text":
+            output_format = "parquet"
+    writer, written = writers.writer_for(output_format, output, is_partitioned)
     steps = compiler.steps_of(last, writer, options["input_format"], measure)
     if max_splits and _only_maps_sources(steps[-1]):
         steps[-1] = dataclasses.replace(steps[-1], max_splits=max_splits)

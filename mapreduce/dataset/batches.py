@@ -12,9 +12,15 @@ from mapreduce.dataset.operations import Call, Items, Operation, fail, watched
 from mapreduce.dataset.records import as_row
 
 
-def _lists(items: Items, size: int) -> Iterator[list[Any]]:
+def lists(items: Items, size: int) -> Iterator[list[Any]]:
     while batch := list(itertools.islice(items, size)):
         yield batch
+
+
+def items_of(returned: Any) -> Any:
+    """What a function has returned for a list. To iterate over a table would give its columns."""
+    is_table = isinstance(returned, dict) or hasattr(returned, "columns")
+    return _tables().rows_of(_tables().as_table(returned)) if is_table else returned
 
 
 @dataclass(frozen=True)
@@ -24,12 +30,9 @@ class MapLists(Call):
     method = "map_batches"
 
     def apply(self, items: Items, context: Context) -> Items:
-        for batch in _lists(items, self.size):
+        for batch in lists(items, self.size):
             try:
-                results = self.function(batch)
-                if isinstance(results, dict) or hasattr(results, "columns"):
-                    # To iterate over it would give the names of its columns.
-                    results = _tables().rows_of(_tables().as_table(results))
+                results = items_of(self.function(batch))
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
             yield from watched(results, self.function, batch, context, "batch")
@@ -43,7 +46,7 @@ class ToTables(Operation):
     size: int
 
     def apply(self, items: Items, context: Context) -> Items:
-        return map(_tables().table_of, _lists(map(as_row, items), self.size))
+        return map(_tables().table_of, lists(map(as_row, items), self.size))
 
 
 @dataclass(frozen=True)

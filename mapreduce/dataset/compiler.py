@@ -19,6 +19,7 @@ from mapreduce.dataset.chains import Chain
 from mapreduce.dataset.joins import LookupJoin, MergeJoin, Tag
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
 from mapreduce.dataset.operations import ExpectPairs, Operation
+from mapreduce.dataset.writers import Rows
 
 
 @dataclass(frozen=True)
@@ -42,7 +43,7 @@ class _Stream:
         for operation in operations:
             if _stays_a_table(chain[-1], operation):
                 chain.pop()
-                chain += [TablesToParquet()] * isinstance(operation, records.Rows)
+                chain += [TablesToParquet()] * isinstance(operation, Rows)
             else:
                 chain.append(operation)
         return replace(self, operations=tuple(chain))
@@ -50,9 +51,8 @@ class _Stream:
 
 def _stays_a_table(last: Operation, following: Operation) -> bool:
     """True if rows would be made of tables only to become tables again."""
-    if isinstance(following, records.Rows):
-        return isinstance(last, ToRows) and following.output_format.startswith("parquet")
-    return isinstance(last, ToRows) and isinstance(following, ToTables)
+    takes_tables = following.takes_tables if isinstance(following, Rows) else False
+    return isinstance(last, ToRows) and (takes_tables or isinstance(following, ToTables))
 
 
 def steps_of(

@@ -5,26 +5,29 @@ from __future__ import annotations
 import math
 import operator
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Generic, Literal, TypeVar, get_args, overload
 
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
 from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.dataset import actions, batches, frames, groups, operations, records, sources
+from mapreduce.dataset.awaited import Awaited
 from mapreduce.dataset.joins import How
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, Union
-from mapreduce.dataset.operations import ExpectPairs, Operation, label_of
+from mapreduce.dataset.operations import Call, ExpectPairs, Operation, label_of
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
-from mapreduce.jobs.options import check_range
+from mapreduce.jobs.options import CONCURRENCY, check_range
 from mapreduce.runners.result import RunResult, import_pandas
+from mapreduce.usercode.awaiting import is_async
 
 T_co = TypeVar("T_co", covariant=True)
 K = TypeVar("K")
 U = TypeVar("U")
 V = TypeVar("V")
 W = TypeVar("W")
+Many = Iterable[U] | AsyncIterable[U] | Awaitable[Iterable[U]]
 Reducers = int | Literal["auto"]
 
 RANGE_TASKS = 32
@@ -41,6 +44,7 @@ class Dataset(Generic[T_co]):
     [('be', 2), ('to', 2)]
 
     `needs` of an operation are `cpus`, `memory` and `gpus` for each of its tasks, as for `Step`.
+    Its function may be `async def`; each task then runs up to `concurrency` calls at a time.
     `options` of an action are the parameters of `Job` and `Job.run`. The default `runner` is
     "local", or the one that has persisted an input. Bad arguments raise `JobError`.
     """
@@ -86,28 +90,44 @@ class Dataset(Generic[T_co]):
 
     # Item by item --------------------------------------------------------------------------------
 
-    def map(self, function: Callable[[T_co], U], **needs: Any) -> Dataset[U]:
-        """What `function` returns for each item."""
-        return self._apply(operations.Map(function), needs=needs)
+    @overload
+    def map(
+        self, function: Callable[[T_co], Coroutine[Any, Any, U]], **needs: Any
+    ) -> Dataset[U]: ...
 
-    def flat_map(self, function: Callable[[T_co], Iterable[U]], **needs: Any) -> Dataset[U]:
+    @overload
+    def map(self, function: Callable[[T_co], U], **needs: Any) -> Dataset[U]: ...
+
+    def map(self, function: Callable[[T_co], Any], **needs: Any) -> Dataset[Any]:
+        """What `function` returns for each item."""
+        return self._call(operations.Map, function, needs)
+
+    def flat_map(self, function: Callable[[T_co], Many[U]], **needs: Any) -> Dataset[U]:
         """All that `function` returns or yields for each item."""
-        return self._apply(operations.FlatMap(function), needs=needs)
+        return self._call(operations.FlatMap, function, needs)
 
     def filter(self, function: Callable[[T_co], object], **needs: Any) -> Dataset[T_co]:
         """The items for which `function` returns something true."""
-        return self._apply(operations.Filter(function), needs=needs)
+        return self._call(operations.Filter, function, needs)
 
+    @overload
+    def map_values(
+        self: Dataset[tuple[K, V]], function: Callable[[V], Coroutine[Any, Any, U]], **needs: Any
+    ) -> Dataset[tuple[K, U]]: ...
+
+    @overload
     def map_values(
         self: Dataset[tuple[K, V]], function: Callable[[V], U], **needs: Any
-    ) -> Dataset[tuple[K, U]]:
+    ) -> Dataset[tuple[K, U]]: ...
+
+    def map_values(self, function: Callable[[Any], Any], **needs: Any) -> Dataset[Any]:
         """Each key with what `function` returns for its value."""
-        return self._apply(operations.MapValues(function), needs=needs)
+        return self._call(operations.MapValues, function, needs)
 
     @overload
     def map_batches(
         self,
-        function: Callable[[list[T_co]], Iterable[U]],
+        function: Callable[[list[T_co]], Many[U]],
         *,
         size: int = ...,
         format: Literal["list"] = ...,
@@ -137,7 +157,7 @@ class Dataset(Generic[T_co]):
         _check_count("size", size, 1)
         _check_choice("format", format, ("list", "arrow"))
         if format == "list":
-            return self._apply(batches.MapLists(function, size), needs=needs)
+            return self._call(batches.MapLists, function, needs, size)
         check_pyarrow('map_batches(format="arrow")')
         on_tables = batches.MapTables(function, size)
         return self._apply(batches.ToTables(size), on_tables, batches.ToRows(), needs=needs)
@@ -293,6 +313,7 @@ class Dataset(Generic[T_co]):
         `broadcast` says whether `other` is sent to every task instead of shuffling both. By default
         that is done with a side that is small by the sizes of its sources.
         """
+        _check_reducers(reducers)
         _check_choice("how", how, get_args(How))
         if broadcast and how == "outer":
             raise JobError(
@@ -300,10 +321,21 @@ class Dataset(Generic[T_co]):
             )
         return Dataset(Join((self._node, _node_of(other)), how, broadcast, {"reducers": reducers}))
 
+    def _call(
+        self, kind: type[Call], function: Any, needs: dict[str, Any], *size: int
+    ) -> Dataset[Any]:
+        if not is_async(function):
+            return self._apply(kind(function, *size), needs=needs)
+        concurrency = needs.setdefault("concurrency", CONCURRENCY)
+        _check_count("concurrency", concurrency, 1)
+        awaited = Awaited(kind.method, function, concurrency, *size)
+        return Dataset(Apply((self._node,), (awaited,), _checked(needs, "concurrency")))
+
     def _apply(self, *chain: Operation, needs: dict[str, Any] | None = None) -> Dataset[Any]:
-        return Dataset(Apply((self._node,), chain, needs or {}))
+        return Dataset(Apply((self._node,), chain, _checked(needs or {})))
 
     def _shuffle(self, before: Operation, after: Operation, **options: Any) -> Dataset[Any]:
+        _check_reducers(options["reducers"])
         return Dataset(Shuffle((self._node,), before, after, options))
 
     # Actions -------------------------------------------------------------------------------------
@@ -374,6 +406,21 @@ def _node_of(other: object) -> Node:
     if not isinstance(other, Dataset):
         raise JobError(f"{other!r:.80} is no Dataset: make one with Dataset.from_items(items)")
     return other._node
+
+
+def _checked(needs: dict[str, Any], *also: str) -> dict[str, Any]:
+    """The needs that are not 0."""
+    if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
+        raise JobError(
+            f"an operation takes cpus, memory, gpus, and with an async function concurrency, but "
+            f"not {unknown[0]}: bind arguments of the function with functools.partial"
+        )
+    return {name: value for name, value in needs.items() if value}
+
+
+def _check_reducers(reducers: Any) -> None:
+    if reducers != "auto":
+        _check_count('reducers, unless it is "auto",', reducers, 1)
 
 
 def _check_count(name: str, value: Any, least: int) -> None:

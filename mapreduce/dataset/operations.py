@@ -5,7 +5,6 @@ add a call for each item.
 """
 
 import heapq
-import inspect
 import itertools
 import random
 from abc import ABC, abstractmethod
@@ -17,6 +16,7 @@ from mapreduce.api import Context, Pair
 from mapreduce.canonical import comparable
 from mapreduce.data.formats.contract import shown
 from mapreduce.errors import JobError, is_pair, place_of, raised_by
+from mapreduce.usercode.awaiting import is_async
 from mapreduce.usercode.returned import guarded
 
 Items = Iterator[Any]
@@ -61,7 +61,7 @@ def check_function(method: str, function: object) -> None:
             f"{method} takes a function, not {shown(function)}: for a field of rows write "
             'lambda row: row["name"]'
         )
-    if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+    if is_async(function):
         raise JobError(f"{method} can't await {place_of(function)}: call it with map first")
 
 

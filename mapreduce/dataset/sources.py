@@ -13,7 +13,7 @@ from mapreduce.data.inputs.numbers import parsed
 from mapreduce.data.locations import RANGE
 from mapreduce.dataset.nodes import Source
 from mapreduce.dataset.operations import Operation
-from mapreduce.dataset.records import Unpack, Values
+from mapreduce.dataset.records import Pairs, Unpack, Values
 
 ITEM_BYTES = 100
 """What an item is taken to need where only the number of items is known."""
@@ -29,13 +29,15 @@ def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]
 def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Input, Operation]:
     if isinstance(origin, Items) or _is_range(origin):
         return Input(origin), Values()
-    if isinstance(origin, Result):
-        own_format = own_format or formats.reading_back(origin.output_format)
+    if isinstance(origin, Result) and own_format is None:
+        is_partitioned = any("/" in name for name in origin.parts)
+        own_format = formats.reading_back(origin.output_format, is_partitioned=is_partitioned)
     name = own_format or job_format
     read_format = formats.reading(name)
-    has_keys = name.partition(":")[0] in ("pairs", "pickle", "whole")
-    if has_keys or getattr(read_format, "pairs", False):
+    if name.startswith("pickle"):
         return Input(origin, name), Unpack()
+    if name.startswith(("pairs", "whole")) or getattr(read_format, "pairs", False):
+        return Input(origin, name), Pairs()
     has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)
     return Input(origin, name), Values(name if has_tables else "")
 

@@ -16,7 +16,7 @@ from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import StepEncoder, WritePickle
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Output, Part, PartWriter, partitions
-from mapreduce.data.shuffle import LinePairs, Lines, Results
+from mapreduce.data.shuffle import LinePairs, Lines, Results, TextLines
 from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.scheduling.events import AttemptId
@@ -74,6 +74,9 @@ class AttemptOutput:
         if isinstance(pairs, LinePairs) and pairs.form.separator == written.line_separator:
             for lines in pairs.lines():
                 stream.add_lines(lines)
+        elif isinstance(pairs, TextLines):
+            for block in pairs.blocks:
+                stream.add_texts(block)
         elif isinstance(pairs, Results):
             stream.add_results(pairs)
         else:
@@ -226,6 +229,15 @@ class _PartStream:
     def add_lines(self, lines: Lines) -> None:
         assert isinstance(self._encoder, formats.BlockEncoder)
         self._writer.write(self._encoder.add_lines(lines.text), lines.records)
+
+    def add_texts(self, lines: list[str]) -> None:
+        assert isinstance(self._encoder, formats.BlockEncoder)
+        try:
+            text = "\n".join([*lines, ""]).encode()
+        except UnicodeEncodeError:  # the format knows its option `errors`, and names the line
+            self.add([(None, line) for line in lines])
+        else:
+            self._write(self._encoder.add_lines(text), len(lines))
 
     def _refuser(self) -> Callable[[Any], bool]:
         """A function that returns True for a pair that the format refuses. It uses the current

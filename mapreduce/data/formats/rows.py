@@ -13,6 +13,8 @@
 Blank lines are not rows.
 """
 
+import dataclasses
+import functools
 import itertools
 import re
 from abc import ABC, abstractmethod
@@ -24,9 +26,12 @@ from typing import Any
 import msgspec
 
 from mapreduce.api import Pair
+from mapreduce.data.codecs import Compressor
 from mapreduce.data.formats.contract import (
     Batch,
+    BlockEncoder,
     BlockFormat,
+    Encoder,
     Errors,
     TableBatch,
     as_pair,
@@ -307,12 +312,40 @@ class WriteRows(BlockFormat, ABC):
     """Base of output formats that write rows."""
 
     header: str = ""
+    """The names of the fields. "auto": values are dicts, and the first of each file names them."""
     keys: bool = True
     key_fields: int = 1
     errors: Errors = "strict"
 
     def __post_init__(self) -> None:
         check_key_fields(self.key_fields)
+        if self.header == "auto" and self.keys:
+            raise ValueError("header=auto writes values that are dicts: it needs keys=no")
+
+    @property
+    def mergeable(self) -> bool:  # type: ignore[override]
+        return self.header != "auto"
+
+    def encoder(self, first_part: bool = True) -> Encoder:
+        if self.header != "auto":
+            return super().encoder(first_part)
+        compressor = None if self.compress == "no" else Compressor(self.compress)
+        return BlockEncoder(functools.partial(self._write_dicts, {}), b"", compressor)
+
+    def _write_dicts(self, names: dict[Any, None], pairs: list[Pair]) -> bytes:
+        """Like `write`, with header=auto. The first call fills `names`, and writes them too."""
+        rows: list[Pair] = []
+        for pair in pairs:
+            if not isinstance(row := pair[1], dict) or (names and not row.keys() <= names.keys()):
+                raise BadRecord(
+                    f"the row {shown(row)} is no dict with the fields of the first row, "
+                    f"{shown(list(names))}: name all columns in the format, as in header=id,name"
+                )
+            if not names:
+                names.update(dict.fromkeys(row))
+                rows.append((None, list(names)))
+            rows.append((None, list(map(row.get, names))))
+        return dataclasses.replace(self, header="").write(rows)
 
     @abstractmethod
     def lines(self, rows: list[list[Any]]) -> list[str]:

@@ -55,6 +55,19 @@ class Results(Iterator[Pair]):
         return next(self._pairs)
 
 
+class TextLines(Results):
+    """Pairs without keys whose values are lines, for the output format text with keys=no. It writes
+    `blocks` of them at once.
+
+    >>> list(TextLines(iter([["to", "be"]])))
+    [(None, 'to'), (None, 'be')]
+    """
+
+    def __init__(self, blocks: Iterator[list[str]]) -> None:
+        super().__init__(zip(itertools.repeat(None), block) for block in blocks)
+        self.blocks = blocks
+
+
 class Columns(NamedTuple):
     """Pairs as two columns of the same length."""
 

@@ -1,0 +1,55 @@
+"""Operations whose function is `async def`: many calls run at a time, and results stay in order."""
+
+import inspect
+import itertools
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.dataset.batches import items_of, lists
+from mapreduce.dataset.operations import Items, Operation, fail, label_of, not_a_pair
+from mapreduce.errors import is_pair
+from mapreduce.snapshots import snapshot
+from mapreduce.usercode import awaiting
+
+_RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
+    "map": lambda item, returned: [returned],
+    "map_values": lambda item, returned: [(item[0], returned)],
+    "filter": lambda item, returned: [item] if returned else [],
+    "flat_map": lambda item, returned: returned,
+    "map_batches": lambda batch, returned: items_of(returned),
+}
+"""The method of `Dataset` -> the items that result from a call."""
+
+
+@dataclass(frozen=True)
+class Awaited(Operation):
+    method: str
+    function: Callable[[Any], Any]
+    concurrency: int
+    size: int = 0
+    """That of batches; 0: the function gets single items."""
+    may_grow = True  # an answer may be far larger than its request
+
+    @property
+    def label(self) -> str:
+        return label_of(self.method, self.function)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        # Calls run later, when the task may be in another file, and the item may have changed.
+        kept = map(snapshot, items)
+        given = ((one, context.input) for one in (lists(kept, self.size) if self.size else kept))
+        results = awaiting.mapped(self._results, given, self.concurrency, context.ending)
+        return itertools.chain.from_iterable(results)
+
+    async def _results(self, given: tuple[Any, str]) -> list[Any]:
+        item, path = given
+        if self.method == "map_values" and not is_pair(item):
+            raise not_a_pair(self.method, item)
+        try:
+            call = self.function(item[1] if self.method == "map_values" else item)
+            returned = [one async for one in call] if inspect.isasyncgen(call) else await call
+            return list(_RESULTS[self.method](item, returned))
+        except Exception as error:
+            fail(self.function, error, item, Context(input=path), "batch" if self.size else "item")

@@ -1,0 +1,119 @@
+"""The last operation of a job that writes files: it makes of items what their format takes."""
+
+import functools
+import itertools
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any
+
+from mapreduce.api import Context, Pair
+from mapreduce.data import formats
+from mapreduce.data.formats import arrays
+from mapreduce.data.formats.contract import fitting_pairs, shown
+from mapreduce.data.formats.separators import separator
+from mapreduce.data.locations import KEYS
+from mapreduce.data.shuffle import TextLines
+from mapreduce.dataset.operations import ExpectPairs, Items, Operation
+from mapreduce.dataset.records import Pack, as_row, flat
+from mapreduce.errors import JobError
+from mapreduce.snapshots import are_plain
+
+_PLAIN = frozenset([str, int, float, bool])
+
+
+@dataclass(frozen=True)
+class Rows(Operation):
+    """Records for a format that writes only their values: what `convert` makes of the items."""
+
+    convert: Callable[[Any], Any] | None = None
+    takes_tables: bool = False
+    """True if a table can be written as it is, instead of its rows."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        convert = self.convert
+        if convert is None:
+            return zip(itertools.repeat(None), items)
+        return ((None, convert(item)) for item in items)
+
+
+@dataclass(frozen=True)
+class Lines(Operation):
+    """A line for each item. The fields of a tuple have a separator `between` them."""
+
+    between: str
+    none: str
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return TextLines(self._blocks(items))
+
+    def _blocks(self, items: Items) -> Iterator[list[str]]:
+        line, size = self._line, 1
+        while block := [one if type(one) is str else line(one) for one in islice(items, size)]:
+            yield block
+            size = fitting_pairs(len(block), sum(map(len, block)))
+
+    def _line(self, item: Any) -> str:
+        if not isinstance(item, tuple):
+            return self._text(item)
+        if len(item) == 2 and type(item[0]) in _PLAIN and type(item[1]) in _PLAIN:
+            return f"{item[0]}{self.between}{item[1]}"
+        return self.between.join([f"{x}" if type(x) in _PLAIN else self._text(x) for x in item])
+
+    def _text(self, field: Any) -> str:
+        if field is None:
+            return self.none
+        if isinstance(field, bytes):
+            return field.decode("utf-8", "surrogateescape")
+        if type(field) in _PLAIN or not arrays.may_exist() or _is_flat(field):
+            return str(field)
+        with arrays.in_full():
+            return str(arrays.in_one_line(field))
+
+
+def _is_flat(value: Any) -> bool:
+    """True for most values that hold no array. To set numpy's options takes far longer."""
+    parts = value.values() if type(value) is dict else value
+    return type(value) in (tuple, list, dict) and are_plain(map(type, parts))
+
+
+def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[Operation, str]:
+    """What makes records of items, and the format that writes these records.
+
+    >>> [writer_for(name, "out", False)[1] for name in ("csv", "csv:header=no", "csv:keys=yes")]
+    ['csv:header=auto:keys=no', 'csv:keys=no', 'csv:keys=yes']
+    """
+    name, *options = output_format.split(":")
+    form: Any = formats.writing(output_format)
+    if name == "pickle":
+        return Pack(), output_format
+    if output.startswith(KEYS) or "keys=yes" in options or getattr(form, "key_fields", 1) > 1:
+        return ExpectPairs("write()"), output_format
+    writer = Lines(separator(form.separator), form.none) if name == "text" else Rows()
+    if is_partitioned:
+        writer = Rows(as_row)
+    elif name == "parquet":
+        convert = flat if len(form.names) > 2 else None if form.columns else as_row
+        writer = Rows(convert, takes_tables=True)
+    elif name in ("csv", "tsv") and form.header in ("", "auto"):
+        writer = Rows(_named_fields)
+        options += [] if form.header else ["header=auto"]
+    elif name in ("csv", "tsv"):
+        writer = Rows(functools.partial(_fields, form.header))
+        options = [option for option in options if option != "header=no"]
+    return writer, ":".join([name, *options, *["keys=no"] * getattr(form, "keys", False)])
+
+
+def _named_fields(item: Any) -> dict[str, Any]:
+    return as_row(flat(tuple(item) if type(item) is list else item))
+
+
+def _fields(header: str, item: Any) -> Any:
+    if not isinstance(item, dict):
+        return flat(item)
+    if header == "no":
+        return list(item.values())
+    try:
+        return [item[name] for name in header.split(",")]
+    except KeyError as missing:
+        raise JobError(f"the row {shown(item)} lacks {missing} of the header {header}") from None
