@@ -25,7 +25,7 @@ from mapreduce.api import (
     is_partition_reducer,
 )
 from mapreduce.data import formats
-from mapreduce.data.inputs import InputSpec, numbers
+from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import InputMissing, JobError
 from mapreduce.jobs import checks, graph, options, variables
 from mapreduce.jobs import requirements as requirements_file
@@ -222,7 +222,7 @@ class Job:
         the output is pickled pairs, whatever the job's own format."""
         given = self._inputs(inputs)
         files = {Path(path).name.partition(".")[0] for path in self.modules}
-        needed = {name for one in items.numbered(self.steps, given) for name in one.names}
+        needed = {name for one in items.paths_of(self.steps, given) for name in one.names}
         code, data = pickling.pickle_program(
             self._program(given), same_machine=same_machine, sent_as_files=files, needed=needed
         )
@@ -250,7 +250,7 @@ class Job:
             *requirements_file.wheels(required),
             *streaming.files_of(self.steps, graph.mappers_of(self.steps, inputs)[1:]),
         ]
-        listed = items.side_files(items.numbered(self.steps, inputs))
+        listed = items.side_files(items.paths_of(self.steps, inputs))
         return msgspec.structs.replace(
             spec,
             files=sidefiles.joined(sidefiles.given(sent), listed),
@@ -292,7 +292,7 @@ def _compiled(
 
     edges = graph.edges_of(steps, inputs, label)
     mappers = graph.mappers_of(steps, inputs)
-    lists = items.numbered(steps, inputs)
+    lists = items.paths_of(steps, inputs)
     files: dict[InputSpec, int] = {}
 
     for index, (step, own) in enumerate(zip(steps, edges)):
@@ -300,25 +300,18 @@ def _compiled(
         concurrency = async_mappers.concurrency_of(called, step.concurrency)
         specs[index] = msgspec.structs.replace(specs[index], concurrency=concurrency)
 
-    def read(step: Step, spec: StepSpec, edge: graph.Edge) -> Read:
+    def read(step: Step, edge: graph.Edge) -> Read:
         own = edge.input.mapper
         mapper, number = (step.mapper, 0) if own is None else (own, mappers.index(own, 1))
         if edge.step is not None:
             _check_tables(mapper, INTERMEDIATE_FORMAT)
             return Read(step=edge.step, mapper=number)
-        if isinstance(listed := edge.input.path, Items):
-            path = numbers.path_of(listed, lists[listed], spec.concurrency)
-            name = INTERMEDIATE_FORMAT
-        else:
-            path, name = _path_and_format(edge.input, input_format)
+        path, name = _path_and_format(edge.input, input_format, lists)
         _check_tables(mapper, name)
         file = InputSpec(path, streaming.input_format(mapper, name), number)
         return Read(input=files.setdefault(file, len(files)))
 
-    reads = [
-        tuple(read(step, spec, edge) for edge in own)
-        for step, spec, own in zip(steps, specs, edges)
-    ]
+    reads = [tuple(read(step, edge) for edge in own) for step, own in zip(steps, edges)]
     if _is_graph(steps):
         specs = [
             msgspec.structs.replace(spec, reads=own, broadcast=graph.broadcast_to(steps, at, label))
@@ -332,8 +325,12 @@ def _is_graph(steps: Sequence[Step]) -> bool:
     return any(step.inputs or step.broadcast for step in steps)
 
 
-def _path_and_format(given: Input, input_format: str) -> tuple[str, str]:
+def _path_and_format(
+    given: Input, input_format: str, lists: Mapping[Items, str]
+) -> tuple[str, str]:
     result = given.path
+    if isinstance(result, Items):
+        return lists[result], INTERMEDIATE_FORMAT
     if not isinstance(result, Result):
         return str(given.path), given.format or input_format
     # Not the whole folder: named outputs are there too, in formats of their own.

@@ -66,7 +66,7 @@ class Context:
     ending: ExitStack = field(default_factory=ExitStack, repr=False)
     """Resources to close when the task ends, also when it fails."""
     find_file: Callable[[str], Path] | None = field(default=None, repr=False)
-    find_broadcast: Callable[[int], Mapping[Any, list[Any]]] | None = field(
+    find_broadcast: Callable[[int], Mapping[Any, tuple[Any, ...]]] | None = field(
         default=None, repr=False
     )
     write_named: Callable[[str, Any, Any], None] | None = field(default=None, repr=False)
@@ -104,7 +104,7 @@ class Context:
             raise JobError(f"the job has no side file {name!r}: add it with files=[...]")
         return self.find_file(name)
 
-    def broadcast(self, index: int = 0) -> Mapping[Any, list[Any]]:
+    def broadcast(self, index: int = 0) -> Mapping[Any, tuple[Any, ...]]:
         """The output of one of the steps in `Step(broadcast=[...])`: key -> its values, in the
         order of the output. Tasks in one process share the dict, so don't modify it or its values.
 

@@ -1,9 +1,8 @@
 """`Items`: Python objects as the input of a job, and the side file that brings them to the tasks.
 
-    file   = size *offset *block
-    size   = the number of items in each block but the last (8 bytes, big-endian)
+    file   = *offset *block
     offset = where a block begins (8 bytes, big-endian), one for each block
-    block  = a pickled list
+    block  = a pickled list of `per_task` items
 
 A map task reads one block, or several if its mapper is async.
 """
@@ -13,7 +12,7 @@ import io
 import itertools
 import pickle
 import reprlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from types import FunctionType
 from typing import Any, BinaryIO
 
@@ -21,7 +20,7 @@ from mapreduce.errors import JobError
 
 TASKS = 32
 """By default the items are divided among at most so many map tasks."""
-NUMBER_BYTES = 8
+OFFSET_BYTES = 8
 
 
 class Items:
@@ -40,27 +39,16 @@ class Items:
         listed = list(items)
         self.count = len(listed)
         self.per_task = per_task or max(1, -(-self.count // TASKS))
-        self._is_open = per_task is None
         self.names: set[tuple[str, str]] = set()
         """The classes and functions that the items need, each as its module and its name there."""
         starts = range(0, self.count, self.per_task)
         blocks = [self._pickled(listed[start : start + self.per_task]) for start in starts]
-        first = NUMBER_BYTES * (1 + len(blocks))
-        head = self.per_task, *itertools.accumulate(map(len, blocks[:-1]), initial=first)
-        self.content = b"".join([*(number.to_bytes(NUMBER_BYTES) for number in head), *blocks])
+        offsets = itertools.accumulate(map(len, blocks[:-1]), initial=OFFSET_BYTES * len(blocks))
+        self.content = b"".join([*(offset.to_bytes(OFFSET_BYTES) for offset in offsets), *blocks])
         self.digest = hashlib.sha256(self.content).hexdigest()[:32]
 
     def __repr__(self) -> str:
         return f"<Items: {self.count:,}, {self.per_task:,} per task>"
-
-    def per_task_for(self, concurrency: int) -> int:
-        """The items for a task that maps so many at a time: enough to keep all its calls busy.
-
-        >>> Items(range(170)).per_task_for(0), Items(range(170)).per_task_for(50)
-        (6, 54)
-        """
-        blocks = -(-concurrency // self.per_task) if self._is_open else 1
-        return self.per_task * max(1, blocks)
 
     def _pickled(self, block: list[Any]) -> bytes:
         file = io.BytesIO()
@@ -74,14 +62,10 @@ class Items:
         return file.getvalue()
 
 
-def blocks_in(file: BinaryIO, start: int, stop: int) -> Iterator[range]:
-    """Move to each block with items from `start` up to `stop` in a file with `Items.content`, and
-    yield their indexes."""
-    size = int.from_bytes(file.read(NUMBER_BYTES))
-    for first in range(start, stop, size):
-        file.seek((1 + first // size) * NUMBER_BYTES)
-        file.seek(int.from_bytes(file.read(NUMBER_BYTES)))
-        yield range(first, min(first + size, stop))
+def seek_block(file: BinaryIO, index: int) -> None:
+    """Move to the beginning of a block in a file with `Items.content`."""
+    file.seek(index * OFFSET_BYTES)
+    file.seek(int.from_bytes(file.read(OFFSET_BYTES)))
 
 
 class _Pickler(pickle.Pickler):

@@ -1,10 +1,11 @@
 """Gives a task the whole output of the earlier steps that its step names in `broadcast`."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from mapreduce.api import Pair
-from mapreduce.canonical import canonical
+from mapreduce.canonical import CANONICAL, canonical
 from mapreduce.data import formats, outputs
 from mapreduce.data.digests import Verifier
 from mapreduce.data.locations import anchored
@@ -16,7 +17,7 @@ from mapreduce.tasks.attempt_context import AttemptEnvironment
 
 def table(
     subjob: SubjobSpec, environment: AttemptEnvironment, index: int
-) -> Mapping[Any, list[Any]]:
+) -> Mapping[Any, tuple[Any, ...]]:
     """See `Context.broadcast`. The process keeps the tables of the step that has asked last."""
     steps = subjob.step_spec.broadcast
     if not 0 <= index < len(steps):
@@ -28,11 +29,23 @@ def table(
     if steps[index] not in kept:
         for other in kept.keys() - set(steps):
             del kept[other]
-        values: dict[Any, list[Any]] = {}
-        for key, value in _pairs(subjob, environment, index):
-            values.setdefault(canonical(key), []).append(value)
-        kept[steps[index]] = values
+        kept[steps[index]] = _by_key(_pairs(subjob, environment, index))
     return kept[steps[index]]
+
+
+def _by_key(pairs: Iterator[Pair]) -> dict[Any, tuple[Any, ...]]:
+    """Most keys have one value, so only the others get a list meanwhile."""
+    values: dict[Any, tuple[Any, ...]] = {}
+    further = defaultdict(list)
+    for given, value in pairs:
+        key = given if type(given) in CANONICAL else canonical(given)
+        if key in values:
+            further[key].append(value)
+        else:
+            values[key] = (value,)
+    for key, others in further.items():
+        values[key] += tuple(others)
+    return values
 
 
 def _pairs(subjob: SubjobSpec, environment: AttemptEnvironment, index: int) -> Iterator[Pair]:

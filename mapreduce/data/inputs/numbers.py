@@ -58,8 +58,8 @@ class RangeSource:
         return iter(())
 
 
-def path_of(items: Items, number: int, concurrency: int) -> str:
-    return f"items:{items.count}:each={items.per_task_for(concurrency)}:{items.digest}-{number}"
+def path_of(items: Items, number: int) -> str:
+    return f"items:{items.count}:each={items.per_task}:{items.digest}-{number}"
 
 
 def parsed(path: str) -> Numbers:

@@ -4,6 +4,7 @@ So they are uploaded, verified and deleted like other side files. Their paths ar
 `mapreduce.data.inputs.numbers`: a task gets a range of indexes.
 """
 
+import functools
 import pickle
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -11,23 +12,24 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from mapreduce.api import Input, Items, Step, inputs_in
-from mapreduce.api.items import blocks_in
+from mapreduce.api.items import seek_block
 from mapreduce.data.formats import Batch, ReadFormat, TableBatch
+from mapreduce.data.inputs import numbers
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.jobs.specs import ITEMS_FILE, SideFile
 from mapreduce.usercode.shipping import loading
 
 
-def numbered(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, int]:
-    """All `Items` that a job reads, each with its number among those of equal content. These need
-    different paths, because a step reads each path once."""
+def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, str]:
+    """All `Items` that a job reads, with their paths. Equal ones are numbered, because a step reads
+    each path once."""
     inputs = [*(given for step in steps for given in inputs_in(step.inputs)), *job_inputs]
     equals: Counter[str] = Counter()
-    numbers = {}
+    paths = {}
     for items in dict.fromkeys(one.path for one in inputs if isinstance(one.path, Items)):
         equals[items.digest] += 1
-        numbers[items] = equals[items.digest]
-    return numbers
+        paths[items] = numbers.path_of(items, equals[items.digest])
+    return paths
 
 
 def side_files(all_items: Iterable[Items]) -> Iterator[SideFile]:
@@ -44,8 +46,9 @@ class ReadItems(ReadFormat):
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         with self._find_file(ITEMS_FILE + part.version).open("rb") as file:
-            for indexes in blocks_in(file, part.start, part.stop):
-                yield Batch(_Unpickler(file, self._run).load(), indexes.__iter__)
+            seek_block(file, part.start // numbers.parsed(part.path).each)
+            items = _Unpickler(file, self._run).load()
+        yield Batch(items, functools.partial(range, part.start, part.stop))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """The records as the columns `key` and `value`."""

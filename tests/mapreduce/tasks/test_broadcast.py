@@ -20,7 +20,7 @@ class Names(Mapper):
 def test_each_task_sees_all_values_in_order() -> None:
     join = Step(inputs=Items([2, 3, 1]), mapper=Names, broadcast=[USERS])
     result = Job("join", steps=[USERS, join]).run(runner="inline")
-    assert list(result) == [(2, ["bo"]), (3, None), (1, ["ann", "al"])]
+    assert list(result) == [(2, ("bo",)), (3, None), (1, ("ann", "al"))]
 
 
 def test_a_process_loads_it_once_and_reducers_see_it_too() -> None:
