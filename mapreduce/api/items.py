@@ -43,7 +43,8 @@ class Items:
         """The classes and functions that the items need, each as its module and its name there."""
         starts = range(0, self.count, self.per_task)
         blocks = [self._pickled(listed[start : start + self.per_task]) for start in starts]
-        offsets = itertools.accumulate(map(len, blocks[:-1]), initial=OFFSET_BYTES * len(blocks))
+        first = OFFSET_BYTES * max(1, len(blocks))  # without a block, the end of the file
+        offsets = itertools.accumulate(map(len, blocks[:-1]), initial=first)
         self.content = b"".join([*(offset.to_bytes(OFFSET_BYTES) for offset in offsets), *blocks])
         self.digest = hashlib.sha256(self.content).hexdigest()[:32]
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from mapreduce.api.items import NUMBER_BYTES
+from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
 from mapreduce.jobs.specs import ITEMS_FILE, SideFile
 from mapreduce.usercode.executables.streaming import Executable
@@ -78,8 +78,7 @@ class SentFiles:
                 return found.setdefault((module, name), super().find_class(module, name))
 
         with self._find(ITEMS_FILE + numbers.parsed(path).digest).open("rb") as file:
-            file.seek(NUMBER_BYTES)
-            file.seek(int.from_bytes(file.read(NUMBER_BYTES)))
+            seek_block(file, 0)
             while file.peek(1):
                 Unpickler(file).load()
         return [found[name] for name in sorted(found)]
