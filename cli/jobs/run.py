@@ -43,6 +43,9 @@ from mapreduce.terminal import safe_text
     callback=name_value_pairs,
     help="Spark: a setting, as for spark-submit.",
 )
+@click.option(
+    "--dry-run", is_flag=True, help="Only say what --reuse would skip, and why the rest would run."
+)
 def run(
     inputs: tuple[str, ...],
     output: str,
@@ -51,6 +54,7 @@ def run(
     processes: int | None,
     master: str | None,
     settings: dict[str, str],
+    dry_run: bool,
     **options: Any,
 ) -> None:
     """Run the classes in the Python file SOURCE over local files, on this machine; or without
@@ -64,6 +68,7 @@ def run(
     \b
     Examples:
       mapreduce run examples/wordcount.py book.txt -o out/
+      mapreduce run wc.py books/ -o out2/ --reuse
       python -P -m pdb -m mapreduce run wc.py book.txt -o out/ --runner inline --limit 100
       mapreduce run --mapper ./map.awk --reducer 'uniq -c' book.txt -o out/
       mapreduce run wc.py s3://books/ -o s3://out/wc --runner spark --master spark://host:7077
@@ -81,6 +86,13 @@ def run(
         job_description.default_name(source, options), source, inputs, output, **options
     )
     executable_description.check_here(spec)
+    if dry_run:
+        if runner == "inline":
+            raise RequestError("--dry-run needs the runner local or spark")
+        with pipes.copied(spec, progress=True) as spec:
+            for line in local.preview(spec, code, reuses_tasks=runner != "spark"):
+                click.echo(safe_text(line))
+        return
     with pipes.copied(spec, progress=True) as spec, job_bars() as progress:
         if runner == "inline":
             result = inline.run(spec, code, limit=limit, progress=progress)

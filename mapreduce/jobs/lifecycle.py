@@ -27,6 +27,8 @@ from mapreduce.jobs import journal_entries, requests, schemas
 from mapreduce.jobs.journal_entries import Entry, JournalState
 from mapreduce.jobs.procedures import Procedure, Procedures, Request, Steps
 from mapreduce.jobs.requests import Commit, StoredRun
+from mapreduce.jobs.reuse.requests import SaveWhole, WholeSubjob
+from mapreduce.jobs.reuse.reuser import Reuser, as_won
 from mapreduce.jobs.run import End, Run, digests_of
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.jobs.subjob import Subjob
@@ -57,7 +59,9 @@ class TakeOver(NamedTuple):
 
 
 class Kill(NamedTuple):
-    """The user has killed the run."""
+    """The user has killed the run; if `interrupted`, with Ctrl-C."""
+
+    interrupted: bool = False
 
 
 class Pause(NamedTuple):
@@ -93,6 +97,9 @@ class Lifecycle:
         self.run = run
         self.is_loading = False
         """True during a takeover, until the scheduler has the run's subjobs."""
+        self.reuser = Reuser(run)
+        self._whole: Mapping[str, WholeSubjob] | None = None if run.spec.reuses else {}
+        """The subjobs that are reused as a whole. Until they are known, none begins."""
         self._actions: list[Action] = []
         self._procedures = Procedures(self._emit)
         self._now = self._began_at = 0.0
@@ -109,17 +116,21 @@ class Lifecycle:
         """The actions that `event` requires. `now` is in seconds and never decreases."""
         self._now, self._actions = now, []
         match event:
+            case Begin() if self.run.spec.reuses:
+                self._began_at = now
+                self._procedures.start(self._prepare_reuse())
             case Begin():
                 self._began_at = now
                 for subjob in self.run.ready():
                     subjob.is_begun = True
+                    self.reuser.continues(subjob, 0, ())
                     self._schedule(subjob, self.run.started(subjob))
                 self._kill_if_wanted()
             case TakeOver(age_s, workers):
                 self._began_at = now - age_s
                 self._procedures.start(self._take_over(workers))
-            case Kill():
-                self.run.kill_wanted = True
+            case Kill(interrupted):
+                self.run.kill_wanted, self.run.is_interrupted = True, interrupted
                 self._kill_if_wanted()
             case Pause(paused):
                 self.run.paused = paused
@@ -130,6 +141,8 @@ class Lifecycle:
             case _:
                 self._scheduler_decided(event)
         self._procedures.wake()
+        if self.reuser.should_save and not self.run.ending:
+            self._procedures.start(self.reuser.save())
         return self._actions
 
     def _scheduler_decided(self, action: events.Action) -> None:
@@ -137,9 +150,13 @@ class Lifecycle:
         match action:
             case events.AttemptWon(attempt=attempt, result=result):
                 self._emit(action)
+                self.reuser.won(action)
                 if attempt.task.kind == "map":
                     subjobs[attempt.task.job].map_won(result)
-            case events.OutputLost() | events.FailureCounted():
+            case events.OutputLost(task=task):
+                self._emit(action)
+                self.reuser.lost(task)
+            case events.FailureCounted():
                 self._emit(action)
             case events.DiscardResult(attempt=attempt, result=result, winner=winner):
                 if winner:
@@ -161,23 +178,53 @@ class Lifecycle:
     def _advance(self) -> None:
         """Begin all subjobs whose inputs are there."""
         self._kill_if_wanted()
-        if not (self.run.ending or self.run.kill_wanted):
+        if not (self.run.ending or self.run.kill_wanted or self._whole is None):
             for subjob in self.run.ready():
                 subjob.is_begun = True
-                self._procedures.start(self._begin(subjob))
+                if whole := self._whole.get(subjob.name):
+                    subjob.layout, done = whole.layout, as_won(whole.by_task(subjob.name), 0)
+                    self._schedule(subjob, replace(self.run.started(subjob), done=done))
+                else:
+                    self._procedures.start(self._begin(subjob))
+
+    def _prepare_reuse(self) -> Procedure:
+        """Which subjobs are reused as a whole is settled once for all leaders: one of them lacks
+        its output if only others of them read it."""
+        yield from self.reuser.prepare()
+        if self._whole is None and not self.run.ending:
+            whole = yield from self.reuser.whole(self._spare_attempt)
+            try:
+                yield from SaveWhole(whole)
+            except Exception as error:
+                self._end(End(JobState.FAILED, f"the job could not be planned: {error}"))
+                return
+            yield from requests.ConfirmTerm()
+            self._whole = whole
+            self._advance()
 
     def _begin(self, subjob: Subjob) -> Procedure:
-        try:
-            subjob.layout = yield from requests.PlanSplits(subjob)
-            yield from requests.SaveLayout(subjob)
-        except Exception as error:
-            reason = f"step {subjob.step + 1} could not be planned: {error}"
-            self._end(End(JobState.FAILED, reason))
-            return
-        yield from requests.ConfirmTerm()
+        if not subjob.layout.splits:
+            try:
+                subjob.layout = yield from requests.PlanSplits(subjob)
+                yield from requests.SaveLayout(subjob)
+            except Exception as error:
+                reason = f"step {subjob.step + 1} could not be planned: {error}"
+                self._end(End(JobState.FAILED, reason))
+                return
+            yield from requests.ConfirmTerm()
+        done = yield from self.reuser.tasks(subjob, self._spare_attempt, self._now)
         if not self.run.ending:
-            self._schedule(subjob, self.run.started(subjob))
+            self._actions += done
+            started = replace(self.run.started(subjob), done=done)
+            if self.run.spec.reuses:
+                started = replace(started, first_attempt=self._spare_attempt + 1)
+            self._schedule(subjob, started)
             self._kill_if_wanted()
+
+    @property
+    def _spare_attempt(self) -> int:
+        """The number before this leader's first attempts. Results from the cache get it."""
+        return ATTEMPTS_EACH * self.run.takeovers
 
     def _schedule(self, subjob: Subjob, started: events.JobStarted) -> None:
         subjob.is_scheduled = True
@@ -202,10 +249,17 @@ class Lifecycle:
                 self._discard(won.attempt, won.result)
             return
         for subjob, (done, failed) in journals.items():
-            first_attempt = ATTEMPTS_EACH * run.takeovers + 1
+            if run.spec.reuses and not done:  # the cache may not have been asked yet
+                subjob.is_begun = False
+                continue
+            first_attempt = self._spare_attempt + 1
+            self.reuser.continues(subjob, self._spare_attempt, done)
             started = replace(run.started(subjob), resumed=True, workers=workers)
             started = replace(started, done=done, failed=failed, first_attempt=first_attempt)
             self._schedule(subjob, started)
+        if run.spec.reuses:
+            self._whole = stored.whole
+            self._procedures.start(self._prepare_reuse())
         self._advance()
 
     def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
@@ -227,6 +281,7 @@ class Lifecycle:
     def _commit(self, subjob: Subjob) -> Procedure:
         """All tasks of the subjob are done: publish its output, for users or for later steps."""
         try:
+            yield from self.reuser.finish(subjob)
             commit = yield from self._decide_commit(subjob)
             if subjob is self.run.last:
                 yield from self._publish_output(commit)
@@ -237,6 +292,7 @@ class Lifecycle:
         except Exception as error:
             self._emit(events.CommitFailed(subjob.name, str(error)))
         else:
+            self.reuser.published(subjob)
             self._emit(events.JobCommitted(subjob.name))
 
     def _decide_commit(self, subjob: Subjob) -> Steps[Commit]:
@@ -318,6 +374,14 @@ class Lifecycle:
     def _close(self, end: End, is_decided: bool) -> Procedure:
         run = self.run
         if not is_decided:
+            is_unwanted = end.state is JobState.KILLED and not (
+                run.is_interrupted or run.spec.reuses
+            )
+            if self.reuser.is_worth_keeping and not is_unwanted:
+                yield lambda: not self.reuser.is_busy
+                run.kept = yield from self.reuser.keep()
+            if run.kept and end.error:
+                end = End(end.state, f"{end.error.rstrip()}\n{run.kept}")
             yield from requests.Decide(run.last, end)
         run.end = end
         self._emit(Ended(end))
@@ -375,6 +439,6 @@ def _is_traceable(run: Run) -> bool:
         run.end == End(JobState.SUCCEEDED)
         and len(run.subjobs) == 1
         and not run.spec.output.startswith(KEYS)
-        and not (run.takeovers or run.rewritten or run.spec.skip_bad_records)
+        and not (run.takeovers or run.rewritten or run.spec.skip_bad_records or run.spec.reuses)
         and all(one.state == "succeeded" for task in run.last.tasks() for one in task.attempts)
     )

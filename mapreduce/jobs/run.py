@@ -82,6 +82,12 @@ class Run:
         """What its driver has to tell the user."""
         self.paused = False
         self.kill_wanted = False
+        self.is_interrupted = False
+        """True if it is killed by Ctrl-C. Then it keeps its finished work, as after a failure."""
+        self.kept = ""
+        """If it has not succeeded and has saved work: how to continue."""
+        self.reuses_tasks = True
+        """False if its scheduler can only skip whole subjobs."""
         self.takeovers = 0
         self.rewritten: dict[str, Part] = {}
         """Name -> the part that is published instead of a task's own (`mapreduce.jobs.schemas`)."""
@@ -118,6 +124,15 @@ class Run:
     def unfinished(self) -> list[Subjob]:
         """The subjobs whose results only the scheduler has."""
         return [one for one in self.subjobs.values() if one.is_scheduled and not one.result]
+
+    def of_step(self, step: int) -> Subjob:
+        """The subjob that writes a step's output."""
+        return self._steps[step]
+
+    def part_versions(self, step: int) -> dict[str, str]:
+        """See `SubjobResult.versions`. The step has finished."""
+        result = self._steps[step].result
+        return result.versions if result else {}
 
     def folder(self, step: int) -> str:
         """The folder that a step writes."""

@@ -293,6 +293,8 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """For each step, from a task that was `fingerprinting`."""
     reused_as: str = ""
     """The fingerprint under which the result was in the cache; "" if the task has run."""
+    despite_changes: bool = False
+    """True if it is reused although it is from other code."""
 
     @property
     def busy_seconds(self) -> float:

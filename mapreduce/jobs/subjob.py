@@ -4,6 +4,7 @@ A subjob is a step, or the sampling before a step with a total order: a small Ma
 reducer stores the split points of the partitions.
 """
 
+import hashlib
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Protocol
@@ -26,6 +27,7 @@ from mapreduce.jobs import (
 from mapreduce.jobs.map_updates import MapOutputUpdates
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.profiles import HotLine
+from mapreduce.jobs.reuse import report
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, TaskResult, TaskSpec
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.status import JobStatus, TaskStatus
@@ -70,6 +72,8 @@ class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
     """The files that it has written for later steps: name -> size in bytes."""
     partitions: int = 0
     """That of its layout."""
+    versions: dict[str, str] = {}
+    """Of the same files, a digest of the content."""
 
 
 class Subjob:
@@ -100,6 +104,10 @@ class Subjob:
         """Set when later subjobs may read its output. The last subjob never has one."""
         self.digests: dict[str, bytes] = {}
         """Those of the pickled files that this leader has published, by name."""
+        self.why_it_runs = ""
+        """With reuse: why some of its tasks were not in the cache."""
+        self.checked = 0
+        """How many of its tasks run only to be compared with the cache."""
         self.updates = MapOutputUpdates()
         self._spec = spec
         self._tables = tables
@@ -185,9 +193,16 @@ class Subjob:
             return self.result.summary
         if not self.is_scheduled:
             return {}
+        status, results = self.status(), self.results()
         if self.sampling:
-            return {"sample": summary.sample(self.status(), self.results())}
-        return summary.step(self.status(), self.results())
+            stages = {"sample": summary.sample(status, results)}
+        else:
+            stages = summary.step(status, results)
+        if self._spec.reuses:
+            maps = len(self.map_results())
+            for stage, own in zip(stages.values(), (results[:maps], results[maps:])):
+                stage |= report.stage(own)
+        return stages
 
     def counters(self) -> Counter[str]:
         """The sums over the winning attempts so far. A sampling counts nothing."""
@@ -216,9 +231,13 @@ class Subjob:
         results = self.results()
         said = [note for result in results for note in result.notes]
         said += isolation_cost.notes(results)
-        said += library_versions.notes(results)
-        if not self.sampling and len(results) == len(self.layout.splits) + self.reducers:
+        ran = [result for result in results if not result.reused_as]
+        said += library_versions.notes(ran)
+        if not self.sampling and len(ran) == len(self.layout.splits) + self.reducers:
             said += stragglers.notes(self.layout.splits, results, _seconds(self.status()))
+        if self._spec.reuses:
+            total, what = len(self.layout.splits) + self.reducers, "sampling" * self.sampling
+            said += report.notes(results, total, self.checked, self.why_it_runs, what)
         return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))
 
     def profile(self) -> tuple[HotLine, ...]:
@@ -241,6 +260,11 @@ class Subjob:
             named_parts=tuple(part for part in parts if not is_main(part.name)),
             sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
             partitions=self.layout.partitions,
+            versions={
+                part.name: hashlib.sha256(part.digests).hexdigest()[:32]
+                for part in parts
+                if is_main(part.name) and part.digests is not None
+            },
         )
 
     def finish(self, result: SubjobResult) -> None:

@@ -12,6 +12,7 @@ from mapreduce.jobs import lifecycle, store_keys
 from mapreduce.jobs.journal_entries import Entry
 from mapreduce.jobs.lifecycle import Lifecycle
 from mapreduce.jobs.procedures import Request
+from mapreduce.jobs.reuse.reuser import Reuser
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.jobs.subjob import TaskTables
@@ -95,6 +96,11 @@ class Tracker:
 
     def is_loading(self, run: Run) -> bool:
         return self._lives[run.id].is_loading
+
+    def reuser(self, run: Run) -> Reuser | None:
+        """None before the run has begun."""
+        life = self._lives.get(run.id)
+        return life.reuser if life else None
 
     def drop(self, id: str) -> None:
         """Forget a run whose takeover has failed."""

@@ -1,9 +1,10 @@
 """Drives one run whose files are on this machine or at URLs: for the inline and the local runner,
 and for Spark. It carries out the run's requests; the runner runs its tasks."""
 
+import contextlib
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Self
 
@@ -13,12 +14,18 @@ from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.data.outputs import Part
-from mapreduce.errors import JobFailed
+from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import checks, effects, lifecycle, requests, schemas, store_keys, tracker
 from mapreduce.jobs.procedures import Request
+from mapreduce.jobs.reuse import preview
+from mapreduce.jobs.reuse.effects import fingerprinting
+from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
 from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.jobs.tracker import RunEvent, TaskScheduler, Tracker
+from mapreduce.runners.fingerprinting import in_a_process
+from mapreduce.runners.local.cache import LocalCache
+from mapreduce.runners.local.cache_folder import CacheFolder
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
@@ -49,7 +56,15 @@ class Driver:
         limit: int | None = None,
         progress: Progress | None = None,
     ) -> None:
+        self._began_ns = time.time_ns()
         checks.check(spec)
+        if limit is not None and spec.reuses:
+            raise JobError("a run with a limit of records can't reuse tasks: leave out one of them")
+        self._is_partial = limit is not None
+        self._cache_folder = CacheFolder.default() if spec.reuses else None
+        self._code = code
+        self.fingerprint: Callable[[SubjobSpec, TaskSpec], TaskResult] = in_a_process
+        """Runs the task that takes the fingerprints of the code."""
         sidefiles.check_files(spec)
         self.spec = modules.zipped(spec, scratch)
         work = between or str(scratch)
@@ -72,6 +87,26 @@ class Driver:
         if kind is not None and self._summary:
             self._output.retract()
         self._output.abandon()
+        if self._cache_folder and self._cache_folder.is_used:
+            with contextlib.suppress(OSError):
+                self._cache_folder.trim()  # other runs may have added files meanwhile
+
+    @contextlib.contextmanager
+    def keeping_work(self) -> Iterator[None]:
+        """If an exception ends the block, such as Ctrl-C, save the finished tasks as a run that
+        fails would. A note on the exception says how to continue."""
+        try:
+            yield
+        except BaseException as error:
+            reuser = self._tracker.reuser(self.run)
+            is_worth_it = reuser and reuser.is_worth_keeping and not self.ended
+            if reuser and is_worth_it and (kept := preview.carry_out(reuser.keep(), self._perform)):
+                error.add_note(kept)
+            raise
+
+    def preview(self) -> list[str]:
+        """What a run would reuse, instead of the run."""
+        return preview.carry_out(preview.preview(self.run), self._perform)
 
     @property
     def ended(self) -> bool:
@@ -123,6 +158,16 @@ class Driver:
         match request:
             case requests.PlanSplits(subjob):
                 return effects.plan_splits(self._store, self.run, subjob)
+            case FingerprintCode() if self._is_partial:
+                raise JobError("the tasks have not read all their input")
+            case FingerprintCode():
+                subjob_spec, task_spec = fingerprinting(self.run, f"{self.run.id}.code")
+                subjob_spec = msgspec.structs.replace(subjob_spec, code=self._code)
+                return self.fingerprint(subjob_spec, task_spec).code_prints
+            case UseCache(effect):
+                self._cache_folder = self._cache_folder or CacheFolder.default()
+                cache = LocalCache(self._cache_folder, self._store, self.run)
+                return effect(Resources(cache, self._store, self.run, self._began_ns))
             case requests.LastEntries():
                 return ()
             case requests.Decide(_, proposal):

@@ -57,6 +57,10 @@ def run(
     Errors of user code are raised unchanged. Raises `PieceLost` for pieces that can't be read, and
     `BadRecord` for input in a wrong format.
     """
+    if task_spec.fingerprinting:
+        from mapreduce.tasks import fingerprinting  # few runs need it
+
+        return fingerprinting.run(subjob.spec, program, environment)
     started = time.perf_counter()
     if wait := environment.next_update:
         environment = environment._replace(next_update=functools.partial(meter.waiting, wait))

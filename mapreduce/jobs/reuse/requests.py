@@ -5,11 +5,14 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeVar
 
 from dynamo.store import Store
+from mapreduce.data.inputs import Split
 from mapreduce.jobs.code_prints import StepPrints
 from mapreduce.jobs.procedures import Request
 from mapreduce.jobs.reuse.contract import Cache
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
+from mapreduce.jobs.subjob import Layout
+from mapreduce.scheduling.events import TaskId
 
 T = TypeVar("T")
 
@@ -25,11 +28,13 @@ class Resources(NamedTuple):
     cache: Cache
     store: Store
     run: Run
+    began_ns: int | None = None
+    """When a run on this machine began. Local files that were changed later are not trusted."""
 
 
 @dataclass(eq=False)
 class UseCache(Request[T], Generic[T]):
-    """Return `effect(resources)`, which blocks. It is a function of `effects`."""
+    """Return `effect(resources)`, which blocks, and changes nothing of the run."""
 
     effect: Callable[[Resources], T]
 
@@ -40,6 +45,18 @@ class WholeSubjob(NamedTuple):
 
     maps: tuple[TaskResult, ...]
     reduces: tuple[TaskResult, ...]
+    partitions: int = 0
+    """That of its layout."""
+
+    @property
+    def layout(self) -> Layout:
+        """One with the right numbers of tasks, which have nothing to read."""
+        return Layout([Split(())] * len(self.maps), ((),) * len(self.reduces), self.partitions)
+
+    def by_task(self, subjob: str) -> dict[TaskId, TaskResult]:
+        return {TaskId(subjob, "map", index): one for index, one in enumerate(self.maps)} | {
+            TaskId(subjob, "reduce", index): one for index, one in enumerate(self.reduces)
+        }
 
 
 @dataclass(eq=False)

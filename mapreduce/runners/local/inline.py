@@ -10,7 +10,7 @@ from pathlib import Path
 
 from dynamo.store import MemoryStore
 from mapreduce.jobs import variables
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
@@ -68,6 +68,7 @@ def run(
                 contextlib.nullcontext() if is_running else for_pools,
                 randomness.kept(),
                 contextlib.closing(TaskCode(spec, load, is_running=is_running)) as task_code,
+                driver.keeping_work(),
             ):
                 _run_tasks(driver, task_code, environment)
     return driver.result()
@@ -76,13 +77,16 @@ def run(
 def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) -> None:
     pending: deque[events.Event] = deque()
 
-    def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
+    def attempt(subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
         with code.task(subjob, task_spec) as program:
             meter = Meter(owns_process=False)
-            result = code.with_cost(attempts.run(subjob, task_spec, program, environment, meter))
+            return code.with_cost(attempts.run(subjob, task_spec, program, environment, meter))
+
+    def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
+        result = attempt(subjob, task_spec)
         pending.append(events.AttemptSucceeded(task_spec.attempt, WORKER, result))
 
-    driver.start = start
+    driver.start, driver.fingerprint = start, attempt
     driver.kill = lambda attempt: None  # no attempt runs in the background
     driver.handle(events.WorkerReported(WORKER, "", slots=1, capacity=_ENOUGH))
     driver.begin()

@@ -43,7 +43,7 @@ class PackStore(FolderStore):
 
     def __init__(self, folder: str | Path) -> None:
         super().__init__(folder)
-        self._indexed: set[Path] = set()
+        self._indexed: set[str] = set()
         """The packs whose indexes were read."""
         self._places: dict[str, _Place] = {}
         self._remaining = Counter[Path]()
@@ -100,9 +100,11 @@ class PackStore(FolderStore):
 
     def _read_indexes(self) -> None:
         """Read the indexes of new packs."""
-        for pack in self._folder.glob(f"{_PACK}*"):
-            if pack not in self._indexed:
-                self._indexed.add(pack)
+        names = os.listdir(self._folder) if self._folder.is_dir() else ()  # noqa: PTH208 - faster
+        for name in set(names) - self._indexed:
+            if name.startswith(_PACK):
+                self._indexed.add(name)
+                pack = self._folder / name
                 places = _index(pack)
                 self._places.update(places)
                 self._remaining[pack] = len(places)

@@ -8,6 +8,7 @@ from queue import Empty, SimpleQueue
 import msgspec
 
 from dynamo.interrupts import OneLineInterrupt
+from dynamo.store import MemoryStore
 from mapreduce.jobs import checks
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
@@ -49,10 +50,22 @@ def run(
         store = PackStore(pieces)
         with Driver(spec, code, store, Path(folder), scheduler(), progress=progress) as driver:
             slots = _useful(processes or here.cpus, driver.run)
-            with Executor(slots, open_store, done.put, files="local", allowance=here) as executor:
+            with (
+                driver.keeping_work(),
+                Executor(slots, open_store, done.put, files="local", allowance=here) as executor,
+            ):
                 worker = events.WorkerReported(WORKER, "", slots, capacity=here.capacity)
                 _run_tasks(driver, executor, done, worker)
     return driver.result()
+
+
+def preview(spec: JobSpec, code: bytes, *, reuses_tasks: bool = True) -> list[str]:
+    """For each step what a run would reuse, and why the rest would run. Changes nothing, but loads
+    the job's code in another process. `reuses_tasks` is False for a run on Spark."""
+    with tempfile.TemporaryDirectory(prefix="mapreduce-") as folder:
+        driver = Driver(spec, code, MemoryStore(), Path(folder), scheduler())
+        driver.run.reuses_tasks = reuses_tasks
+        return driver.preview()
 
 
 def _useful(processes: int, run: Run) -> int:

@@ -7,8 +7,9 @@ Spark places, retries and copies tasks, and shuffles (`scheduler`). Tasks are th
 import hashlib
 import shutil
 import tempfile
+import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,13 +21,14 @@ import mapreduce.runners.spark.tasks as spark_tasks
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.data.locations import TEMPORARY, is_url
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec, SideFile
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import Common, Ended, Record
-from mapreduce.scheduling.events import AttemptId, TaskId, Tick
+from mapreduce.scheduling.events import AttemptId, AttemptWon, TaskId, Tick
 
 if TYPE_CHECKING:
     from pyspark import RDD, SparkContext
@@ -49,6 +51,7 @@ def run(
         OneLineInterrupt(),
         tempfile.TemporaryDirectory(prefix="mapreduce-") as folder,
         SparkDriver(spec, code, Path(folder), progress) as driver,
+        driver.keeping_work(),
         spark_context.opened(spec, master, settings or {}) as spark,
         spark_context.own_processes(spark, spec),
     ):
@@ -68,8 +71,7 @@ class SparkDriver(Driver):
         super().__init__(
             spec, code, MemoryStore(), scratch, scheduler, between=self._folder, progress=progress
         )
-        self._code = code
-        self._split_points: dict[str, bytes] = {}
+        self.run.reuses_tasks = False
 
     def run_on(self, spark: "SparkContext") -> None:
         """Run the job to its end. Afterwards no attempt is running."""
@@ -104,13 +106,29 @@ class SparkDriver(Driver):
             modules=tuple(map(sent, self.spec.modules)),
         )
 
-    def _launch(self, spark: "SparkContext", output: str, spec: JobSpec, name: str) -> SparkJob:
-        """Start the map and reduce tasks of a subjob."""
+    def _launch(
+        self,
+        spark: "SparkContext",
+        output: str,
+        spec: JobSpec,
+        name: str,
+        reused: Sequence[AttemptWon],
+    ) -> SparkJob:
+        """Start the map and reduce tasks of a subjob, unless all are `reused`."""
         subjob = self.run.subjobs[name]
+        stages = SparkStages(
+            spark, f"{self._id}.{name}", len(subjob.layout.splits), subjob.reducers
+        )
+        if reused:
+            done = [Ended(won.attempt.task, won.result, time.time(), {}) for won in reused]
+            return SparkJob(spark, stages, lambda: done)
+        points_key = store_keys.split_points(self.run.id, subjob.step)
+        points = self._store.get(points_key).values
+        for_tasks = {store_keys.split_points(self._id, subjob.step): one for one in points}
         subjob_spec = msgspec.structs.replace(
             self.run.subjob_spec(subjob), run=self._id, spec=spec, code=self._code
         )
-        common = Common(subjob_spec, dict(self._split_points), str(Path.cwd()), output)
+        common = Common(subjob_spec, for_tasks, str(Path.cwd()), output)
         tasks = [
             self.run.task_spec(AttemptId(TaskId(name, "map", index), 1))
             for index in range(len(subjob.layout.splits))
@@ -122,7 +140,6 @@ class SparkDriver(Driver):
             results = shuffled.mapPartitionsWithIndex(partial(spark_tasks.run_reduce, shared))
         else:
             results = mapped.values()
-        stages = SparkStages(spark, f"{self._id}.{name}", len(tasks), subjob.reducers)
 
         def compute() -> list[Ended]:
             spark.setJobGroup(stages.group, spec.name, interruptOnCancel=True)
@@ -130,8 +147,8 @@ class SparkDriver(Driver):
                 ended: list[Ended] = results.collect()
             finally:
                 shared.unpersist()
-            for task in ended:
-                self._split_points.update(task.split_points)
+            for computed in (one for task in ended for one in task.split_points.values()):
+                self._store.put(points_key, computed)
             return ended
 
         return SparkJob(spark, stages, compute)

@@ -3,9 +3,11 @@
 import contextlib
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from typing import TYPE_CHECKING, Any
+
+import msgspec
 
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.runners.spark.stages import SparkStages
@@ -55,8 +57,8 @@ class SparkJob:
 class SparkScheduler:
     """A `mapreduce.jobs.tracker.TaskScheduler`. Set `launch` before use."""
 
-    launch: Callable[[str], SparkJob]
-    """Starts the subjob of this name."""
+    launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob]
+    """Starts the subjob of this name. Either all its tasks are done, or none."""
 
     def __init__(self) -> None:
         self._jobs: dict[str, SparkJob] = {}
@@ -64,11 +66,11 @@ class SparkScheduler:
 
     def handle(self, event: events.Event, now: float) -> list[events.Action]:
         match event:
-            case events.JobStarted(job=name):
-                self._jobs[name] = self._running[name] = self.launch(name)
+            case events.JobStarted(job=name, done=reused):
+                self._jobs[name] = self._running[name] = self.launch(name, reused)
             case events.Tick():
                 done = [name for name, job in self._running.items() if job.future.done()]
-                return list(map(self._computed, done))
+                return [action for name in done for action in self._computed(name)]
             case events.JobKilled(job=name) if name in self._running:
                 self._running[name].settle()
                 del self._running[name]
@@ -79,14 +81,14 @@ class SparkScheduler:
                 return [events.JobEnded(name, JobState.FAILED, error)]
         return []
 
-    def _computed(self, name: str) -> events.Action:
+    def _computed(self, name: str) -> list[events.Action]:
         job = self._running[name]
         job.settle()
         del self._running[name]
         if error := job.future.exception():
-            return events.JobEnded(name, JobState.FAILED, _explained(error))
+            return [events.JobEnded(name, JobState.FAILED, _explained(error))]
         job.ended = sorted(job.future.result(), key=lambda task: task.task)
-        return events.CommitJob(name)
+        return [*map(_won, job.ended), events.CommitJob(name)]
 
     def wait(self) -> None:
         """Return when a subjob's tasks have ended, or when it is time to read the progress."""
@@ -112,6 +114,12 @@ class SparkScheduler:
 
     def results(self, job: str) -> list[TaskResult]:
         return [task.result for task in self._jobs[job].ended]
+
+
+def _won(ended: Ended) -> events.AttemptWon:
+    """Without its pieces, which only Spark has."""
+    result = msgspec.structs.replace(ended.result, pieces=())
+    return events.AttemptWon(events.AttemptId(ended.task, 1), "spark", events.Locality.ANY, result)
 
 
 def _explained(error: BaseException) -> str:

@@ -1,0 +1,231 @@
+"""What fingerprints consist of. Equal fingerprints mean equal results; "" means: never reuse.
+
+    whole subjob   code, options, the user's files, the fingerprints of the subjobs that it needs
+    map task       its code, options, the versions of its slices
+    reduce task    its code, options, its number, the fingerprints of all maps in order
+
+That of a whole subjob is known before anything runs. That of a map task does not depend on the
+task's number if that can't show in its result, so it stays when a file is added before its split.
+"""
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+from msgspec.structs import asdict
+
+from mapreduce.data.inputs import Slice, Split
+from mapreduce.data.locations import KEYS
+from mapreduce.jobs import options, variables
+from mapreduce.jobs.code_prints import CodePrint, StepPrints
+from mapreduce.jobs.reuse.versions import FileVersion
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.jobs.subjob import Layout, Subjob
+
+HARMLESS = {
+    *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),
+    *("slow_start", "backups", "profile", "cpus", "memory", "concurrency"),
+    *("reuse", "reuse_despite_changes", "reuse_check", "name", "output", "owner", "arguments"),
+    "skip_bad_records",  # see `is_allowed`
+}
+"""The fields of a job and its steps that can't change a result. All others count."""
+IN_CODE = {"code", "files", "modules", "python", *options.names(options.StepOptions, is_code=True)}
+"""The fingerprints of code cover these, as far as a task can reach them."""
+OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
+"""These reach a task only through its split."""
+_APART = {"inputs", "steps", "reads", "params", "env", "output_format", "merged", "partition_by"}
+
+
+def digest(*values: object) -> str:
+    """Of plain values, whose `repr` is the same in every process."""
+    return hashlib.sha256(ascii(values).encode()).hexdigest()
+
+
+class Recipe(msgspec.Struct, frozen=True):
+    """All that a subjob's results follow from, under names for people."""
+
+    code: StepPrints
+    of_maps: CodePrint
+    of_reduces: CodePrint
+    """The options that matter to these tasks."""
+    of_splits: CodePrint
+    """What is read, and how it is divided."""
+    files: dict[str, str]
+    """The name and the version of each of the user's files."""
+    needs: tuple[str, ...]
+    """The fingerprints of the subjobs that it needs."""
+    earlier_code: str
+    """A digest of the code of all earlier steps that lead to it. Equal bytes from them may be
+    objects of a class whose methods have changed."""
+
+    @property
+    def all_code(self) -> tuple[CodePrint, ...]:
+        return *self.code.maps.values(), self.code.reduce
+
+    @property
+    def fingerprint(self) -> str:
+        """That of the whole subjob."""
+        code = self.all_code
+        if any(one.never for one in code) or not all((*self.files.values(), *self.needs)):
+            return ""
+        prints = *code, self.of_maps, self.of_reduces, self.of_splits
+        return digest("whole", [one.digest for one in prints], self.files, self.needs)
+
+
+def recipe(
+    run: Run,
+    subjob: Subjob,
+    code: StepPrints,
+    files: Mapping[str, FileVersion],
+    needs: Sequence[Recipe],
+) -> Recipe:
+    """`needs` are the recipes of the subjobs that it needs."""
+    spec, step = run.spec, subjob.step
+    fields = asdict(spec) | asdict(spec.steps[step])
+    common, written = _common(run, subjob, fields), _written(run, subjob, files)
+    # Maps note the types of their columns for a Parquet output, and may write named outputs.
+    maps_write = not spec.steps[step].reducers or spec.outputs or _writes_parquet(run, step)
+    read = zip(run.inputs(step), run.plan.input_steps(step))
+    of_splits = {f"the option {name}": fields[name] for name in sorted(OF_SPLITS)}
+    of_splits["the list of inputs"] = [
+        (one.path if writer is None and not one.is_copy else writer, one.format, one.mapper)
+        for one, writer in read
+    ]
+    versions: dict[str, list[str]] = {}
+    for file in files.values():
+        versions.setdefault(file.name, []).append(file.version)
+    name = {"the job's name": spec.name}
+    maps_see_name = any(one.sees_task for one in code.maps.values())
+    return Recipe(
+        code,
+        _print(common | (written if maps_write else {}) | (name if maps_see_name else {})),
+        _print(common | written | (name if code.reduce.sees_task else {})),
+        _print(of_splits),
+        {file: digest(own)[:32] if all(own) else "" for file, own in versions.items()},
+        tuple(need.fingerprint for need in needs),
+        _earlier_code(subjob, needs),
+    )
+
+
+def _earlier_code(subjob: Subjob, needs: Sequence[Recipe]) -> str:
+    digests = [need.earlier_code for need in needs]
+    for need, recipe in zip(subjob.needs, needs):
+        if need.step < subjob.step:
+            digests += ("" if code.never else code.digest for code in recipe.all_code)
+    return digest(digests) if all(digests) else ""
+
+
+def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, Any]:
+    counted = sorted(fields.keys() - HARMLESS - IN_CODE - OF_SPLITS - _APART)
+    return {
+        **{f"the option {name}": fields[name] for name in counted},
+        **{f"the parameter {name}": value for name, value in run.spec.params.items()},
+        "the environment": variables.fingerprint(run.spec.env),
+        "the place of the step": (subjob.step, subjob.sampling),  # it seeds random numbers
+        "the runner": run.reuses_tasks,
+    }
+
+
+def _written(run: Run, subjob: Subjob, files: Mapping[str, FileVersion]) -> dict[str, Any]:
+    """What matters to tasks that write files."""
+    spec, step = run.spec, subjob.step
+    written: dict[str, Any] = {"the option merged": spec.merged}  # also for named outputs
+    if step == run.last.step:
+        keys = spec.output if spec.output.startswith(KEYS) else ""
+        written["the output format"] = spec.output_format, keys
+        written["the option partition_by"] = spec.partition_by
+    reads_parquet = any(one.format.startswith("parquet") for one in run.inputs(step))
+    if reads_parquet and _writes_parquet(run, step):  # see `mapreduce.tasks.input_types`
+        first = next((file.version for file in files.values()), "")
+        written["the first input file"] = first, [one.format for one in run.inputs(step)]
+    return written
+
+
+def _writes_parquet(run: Run, step: int) -> bool:
+    return run.plan.output_format(step).startswith("parquet")
+
+
+def _print(values: Mapping[str, Any]) -> CodePrint:
+    encoded = {name: msgspec.json.encode(value, order="sorted") for name, value in values.items()}
+    return CodePrint({name: digest(value)[:32] for name, value in encoded.items()})
+
+
+def is_allowed(result: TaskResult, run: Run) -> bool:
+    """False if the task has skipped more records than this run lets it."""
+    return result.counters.get("skipped_records", 0) <= run.spec.skip_bad_records
+
+
+class TaskPrints:
+    """Computes the fingerprints of the tasks of a planned subjob.
+
+    `files` are the user's files. `split_points` are those of the step's total order, or b"".
+    """
+
+    def __init__(
+        self,
+        run: Run,
+        subjob: Subjob,
+        layout: Layout,
+        recipe: Recipe,
+        files: Mapping[str, FileVersion],
+        split_points: bytes,
+    ) -> None:
+        self._run, self._layout, self._recipe, self._files = run, layout, recipe, files
+        self._inputs = run.inputs(subjob.step)
+        self._writers = run.plan.input_steps(subjob.step)
+        self._between = {step: run.part_versions(step) for step in run.plan.needs(subjob.step)}
+        broadcast = run.spec.steps[subjob.step].broadcast
+        read_whole = [self._between[step] for step in broadcast]
+        self._shared = digest(layout.partitions, split_points, read_whole, recipe.earlier_code)
+        self._is_sampling = subjob.sampling
+
+    def matches_files(self) -> bool:
+        """True if the splits were planned from the same files that the recipe names."""
+        slices = (part for split in self._layout.splits for part in split.slices)
+        own = {part.path: part.version for part in slices if self._writers[part.input] is None}
+        listed = {path: file.planned for path, file in self._files.items()}
+        return own.items() <= listed.items() if self._is_sampling else own == listed
+
+    def maps(self, code: StepPrints) -> list[str]:
+        common = digest("map", self._recipe.of_maps.digest, self._shared)
+        digests = {mapper: "" if one.never else one.digest for mapper, one in code.maps.items()}
+        prints = []
+        for index, split in enumerate(self._layout.splits):
+            given = self._inputs[split.slices[0].input if split.slices else 0]
+            versions = [self._version(part) for part in split.slices]
+            place = self._place(index, split, code.maps[given.mapper])
+            read = given.format, versions, list(map(_extent, split.slices))
+            is_known = digests[given.mapper] and self._recipe.earlier_code and all(versions)
+            prints.append(digest(common, digests[given.mapper], place, read) if is_known else "")
+        return prints
+
+    def reduces(self, code: StepPrints, maps: Sequence[str]) -> list[str]:
+        count = len(self._layout.reduce_nodes)
+        if code.reduce.never or not all(maps):
+            return [""] * count
+        common = digest("reduce", self._recipe.of_reduces.digest, code.reduce.digest, maps)
+        return [digest(common, index) for index in range(count)]
+
+    def _place(self, index: int, split: Split, code: CodePrint) -> tuple[object, ...]:
+        """What a map task knows of its place among the others."""
+        number = index if code.sees_task or self._is_sampling or not split.name else None
+        spec = self._run.spec
+        writes = not self._layout.reduce_nodes or spec.outputs
+        writes_header = bool(spec.merged and writes and index == 0)
+        return split.name, number, split.share, writes_header
+
+    def _version(self, part: Slice) -> str:
+        if (writer := self._writers[part.input]) is not None:
+            name = part.path.rpartition("/")[2]
+            version = self._between[writer].get(name, "")
+            return version and f"{writer} {name} {version}"
+        file = self._files.get(part.path)
+        return file.version if file and file.planned == part.version else ""
+
+
+def _extent(part: Slice) -> tuple[object, ...]:
+    """All of a slice but its file, and where that is stored."""
+    unnamed = msgspec.structs.replace(part, path="", version="", nodes=(), input=0)
+    return msgspec.structs.astuple(unnamed)

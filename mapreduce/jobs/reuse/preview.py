@@ -1,0 +1,67 @@
+"""A dry run: what a run would reuse, and why the rest would run. It changes nothing."""
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from mapreduce.jobs import effects
+from mapreduce.jobs.procedures import Request, Steps
+from mapreduce.jobs.reuse import reasons, report
+from mapreduce.jobs.reuse.lookup import Lookup
+from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.subjob import Subjob
+
+T = TypeVar("T")
+
+
+def preview(run: Run) -> Steps[list[str]]:
+    """A line for each step of a run that has not begun."""
+    code = yield from FingerprintCode()
+    return (yield from UseCache(lambda using: _lines(using, Lookup(using, code))))
+
+
+def _lines(using: Resources, lookup: Lookup) -> list[str]:
+    run, whole, lines = using.run, lookup.whole(None), []
+    for step, spec in enumerate(run.spec.steps):
+        subjob = run.of_step(step)
+        if found := whole.get(subjob):
+            results = *found.maps, *found.reduces
+            saved = report.duration(sum(result.busy_seconds for result in results))
+            text = f"no task would run: {len(results):,} are reused, which saves {saved} of work"
+        else:
+            text = _partly(using, lookup, subjob)
+        lines.append(f"{spec.label(step)}: {text}")
+    return lines
+
+
+def _partly(using: Resources, lookup: Lookup, subjob: Subjob) -> str:
+    why = reasons.of(lookup.recipes[subjob], lookup.last_recipe(subjob))
+    if using.run.spec.reuse_check:
+        why = f"a sample is checked; besides that, {why}"
+    if subjob.needs:  # its splits follow from files that only a real run has
+        return f"some or all tasks would run: {why}"
+    found = lookup.tasks(subjob, effects.plan_splits(using.store, using.run, subjob), None, 0)
+    counts = []
+    for kind in ("map", "reduce"):
+        if own := [task for task in found.fingerprints if task.kind == kind]:
+            left = sum(task not in found.results for task in own)
+            counts.append(f"{left:,} of {report.tasks(len(own), kind)}")
+    is_all = len(found.results) == len(found.fingerprints)
+    return f"{' and '.join(counts)} would run" + ("" if is_all else f": {why}")
+
+
+def carry_out(steps: Steps[T], perform: Callable[[Request[Any]], Any]) -> T:
+    """Run a procedure outside of a lifecycle. It must wait for nothing but its requests."""
+    try:
+        request = next(steps)
+        while True:
+            assert isinstance(request, Request)
+            try:
+                answer = perform(request)
+            except Exception as error:
+                request = steps.throw(error)
+            else:
+                request = steps.send(answer)
+    except StopIteration as stop:
+        result: T = stop.value
+        return result

@@ -1,0 +1,77 @@
+"""What users read about reuse."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from mapreduce.jobs.notes import Note
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.scheduling.events import TaskId
+
+CONTINUE = "to continue, run the job again with --reuse (in Python: reuse=True)"
+
+
+def stage(results: Sequence[TaskResult]) -> dict[str, Any]:
+    """What the summary of a stage gains. The saved time is that of the tasks, added up."""
+    reused = [result for result in results if result.reused_as]
+    despite = sum(result.despite_changes for result in reused)
+    saved_s = round(sum(result.busy_seconds for result in reused), 3)
+    counts = {"reused": len(reused), "saved_seconds": saved_s}
+    return counts | ({"reused_despite_changes": despite} if despite else {})
+
+
+def notes(
+    results: Sequence[TaskResult], total: int, checked: int, why: str, what: str
+) -> Iterator[Note]:
+    """About a subjob of `total` tasks. `what` tells them from other tasks of the step, or is ""."""
+    counts = stage(results)
+    reused, clauses = counts["reused"], []
+    if reused:
+        saved = duration(counts["saved_seconds"])
+        clauses.append(f"{reused:,} of {tasks(total, what)} reused, which saved {saved} of work")
+    if checked:
+        clauses.append(f"{tasks(checked, what)} checked")
+    if why:
+        clauses.append(f"{tasks(total - reused - checked, what)} had to run: {why}")
+    if clauses:
+        yield Note(topic="reuse", text="; ".join(clauses))
+    if despite := counts.get("reused_despite_changes"):
+        text = f"the results of {tasks(despite, what)} are from older code, kept despite changes"
+        yield Note(topic="warning", text=text)
+
+
+def kept(seconds: float, reuses: bool) -> str:
+    """The last line of a run that has not succeeded.
+
+    >>> kept(95, reuses=False)[:56]
+    '1 min 35 s of finished work is kept for a day: to contin'
+    """
+    how = ": the next run with reuse continues from there" if reuses else f" for a day: {CONTINUE}"
+    return f"{duration(seconds)} of finished work is kept{how}"
+
+
+def difference(task: TaskId, step: int) -> str:
+    return (
+        f"--reuse-check: {task} of step {step + 1} gave another result than the one in the cache. "
+        "It depends on something that reuse does not see, such as the time or a file that is not "
+        "sent with the job: mend that, or run the job without reuse. `mapreduce cache --help` "
+        "tells how to remove the old results"
+    )
+
+
+def tasks(count: int, what: str = "") -> str:
+    """
+    >>> tasks(1), tasks(1200, "map")
+    ('1 task', '1,200 map tasks')
+    """
+    return " ".join(filter(None, (f"{count:,}", what, "task" if count == 1 else "tasks")))
+
+
+def duration(seconds: float) -> str:
+    """
+    >>> [duration(seconds) for seconds in (0.25, 95, 7500)]
+    ['0.25 s', '1 min 35 s', '2 h 5 min']
+    """
+    minutes, rest = divmod(round(seconds), 60)
+    if minutes >= 60:
+        return f"{minutes // 60} h {minutes % 60} min"
+    return f"{minutes} min {rest} s" if minutes else f"{seconds:.2f} s"

@@ -1,0 +1,266 @@
+"""The procedures (`mapreduce.jobs.procedures`) with which a run takes and saves finished work.
+
+A run that reuses saves its tasks while it goes on. Any other run only remembers them, and saves
+them if it fails after much work. A cache that fails never fails a run.
+"""
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from msgspec.structs import replace
+
+from mapreduce.errors import JobError
+from mapreduce.jobs.notes import Note
+from mapreduce.jobs.procedures import Procedure, Steps
+from mapreduce.jobs.reuse import effects, reasons, report
+from mapreduce.jobs.reuse.contract import KEPT_S, Finished
+from mapreduce.jobs.reuse.lookup import Found, LastRun, Lookup, label
+from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache, WholeSubjob
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.subjob import Layout, Subjob
+from mapreduce.scheduling.events import AttemptId, AttemptWon, Locality, TaskId
+
+WORKER = "cache"
+"""Stands for the worker of an attempt that has never run."""
+WORTH_KEEPING_S = 60.0
+BATCH_S = 1.0
+"""Tasks are saved once they have taken so long together."""
+
+
+@dataclass
+class _Work:
+    """What a subjob has done under this leader. It stays when the subjob has finished."""
+
+    layout: Layout
+    spare_number: int
+    """No attempt that runs has this number."""
+    found: Found | None = None
+    winners: dict[TaskId, AttemptWon] = field(default_factory=dict)
+    unsaved: dict[TaskId, AttemptWon] = field(default_factory=dict)
+    is_published: bool = False
+
+
+class Reuser:
+    """Reuse in one run."""
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self._lookup: Lookup | None = None
+        self._work: dict[Subjob, _Work] = {}
+        self._exact: set[Subjob] = set()
+        """The finished subjobs whose results are those that their fingerprints stand for."""
+        self._unsaved_s = self._saved_s = 0.0
+        self._difference = ""
+        """What `reuse_check` has found."""
+        self._ttl_s = None if run.spec.reuses else KEPT_S
+        self._is_recorded = False
+        self.is_busy = False
+        """True while it waits for the fingerprints of code, or saves."""
+
+    # Taking --------------------------------------------------------------------------------------
+
+    def prepare(self) -> Procedure:
+        """Take the fingerprints of the job's code and files."""
+        self.is_busy = True
+        try:
+            code = yield from FingerprintCode()
+            self._lookup = yield from UseCache(lambda using: Lookup(using, code))
+        except Exception as error:
+            self._warn("nothing is reused or saved, as the job has no fingerprint", error)
+        self.is_busy = False
+
+    def whole(self, number: int) -> Steps[dict[str, WholeSubjob]]:
+        """Restore the subjobs of which no task has to run, as attempts with this number."""
+        whole: dict[Subjob, WholeSubjob] = {}
+        if lookup := self._lookup:
+            try:
+                whole = yield from UseCache(lambda _: lookup.whole(number))
+            except Exception as error:
+                self._warn("the cache could not be read", error)
+        self._exact.update(whole)
+        return {subjob.name: results for subjob, results in whole.items()}
+
+    def tasks(self, subjob: Subjob, number: int, now: float) -> Steps[tuple[AttemptWon, ...]]:
+        """Restore the tasks of a planned subjob that need not run, as attempts with this number."""
+        found, layout = None, subjob.layout
+        if self._run.spec.reuses:
+            yield lambda: not self.is_busy
+        if (lookup := self._lookup) and not self._run.ending:
+            try:
+                found = yield from UseCache(lambda _: lookup.tasks(subjob, layout, number, now))
+            except Exception as error:
+                self._warn("the cache could not be read", error)
+            else:
+                subjob.checked = len(found.checked)
+                if len(found.results) + len(found.checked) < len(found.fingerprints):
+                    last = lookup.last_recipe(subjob)
+                    subjob.why_it_runs = reasons.of(lookup.recipes[subjob], last)
+        done = as_won(found.results, number) if found else ()
+        self._work[subjob] = _Work(layout, number, found, {won.attempt.task: won for won in done})
+        return done
+
+    # Following the run ---------------------------------------------------------------------------
+
+    def continues(self, subjob: Subjob, number: int, done: Sequence[AttemptWon]) -> None:
+        """The subjob starts without a look at the cache, with tasks that are `done`."""
+        self._work[subjob] = _Work(subjob.layout, number)
+        for won in done:
+            self.won(won)
+
+    def won(self, won: AttemptWon) -> None:
+        task = won.attempt.task
+        if work := self._work.get(self._run.subjobs[task.job]):
+            work.winners[task] = won
+            if not won.result.reused_as:
+                work.unsaved[task] = won
+                self._unsaved_s += won.result.busy_seconds
+
+    def lost(self, task: TaskId) -> None:
+        if work := self._work.get(self._run.subjobs[task.job]):
+            work.winners.pop(task, None)
+            work.unsaved.pop(task, None)
+
+    def published(self, subjob: Subjob) -> None:
+        if work := self._work.get(subjob):
+            work.is_published = True
+
+    # Saving --------------------------------------------------------------------------------------
+
+    @property
+    def should_save(self) -> bool:
+        return self._run.spec.reuses and not self.is_busy and self._unsaved_s >= BATCH_S
+
+    @property
+    def is_worth_keeping(self) -> bool:
+        """True if a run that does not succeed should `keep` its work."""
+        return self._run.spec.reuses or self._unsaved_s > WORTH_KEEPING_S
+
+    def save(self) -> Procedure:
+        """Save all tasks that have won so far. Call it only if it is not busy."""
+        self.is_busy, self._unsaved_s = True, 0.0
+        for subjob, work in list(self._work.items()):
+            if self._lookup and (work.unsaved or not work.found):
+                try:
+                    yield from self._save(self._lookup, subjob, work)
+                except Exception as error:
+                    self._warn("finished tasks could not be saved", error)
+                    work.unsaved.clear()
+        self.is_busy = False
+
+    def finish(self, subjob: Subjob) -> Procedure:
+        """Save the rest of a subjob whose tasks are all done. Raises `JobError` if a check has
+        found a difference."""
+        if self._run.spec.reuses and subjob in self._work:
+            yield lambda: not self.is_busy
+            yield from self.save()
+            if self._difference:
+                raise JobError(self._difference)
+            yield from self._record_whole(subjob)
+        if self._run.spec.reuses and subjob is self._run.last:
+            yield from self._record_run()
+
+    def keep(self) -> Steps[str]:
+        """Save what a run has finished, which will not succeed. Returns how to continue, or ""."""
+        if not self._run.spec.reuses:
+            yield from self.prepare()
+        yield from self.save()
+        for subjob, work in self._work.items():
+            if work.is_published and subjob not in self._exact:
+                yield from self._record_whole(subjob)
+        return report.kept(self._saved_s, self._run.spec.reuses) if self._saved_s else ""
+
+    def _save(self, lookup: Lookup, subjob: Subjob, work: _Work) -> Procedure:
+        if work.found is None:
+            done = {task: won.result for task, won in work.winners.items()}
+            work.found = yield from UseCache(lambda _: lookup.own(subjob, work.layout, done))
+        found, batch = work.found, dict(work.unsaved)
+        finished = [
+            Finished(found.fingerprints[task], won.attempt, won.result, work.is_published)
+            for task, won in batch.items()
+            if found.fingerprints[task]
+        ]
+        for one in finished:
+            if one.attempt.task in found.checked:
+                yield from self._check(subjob, one, work.spare_number)
+        if finished and not self._difference:
+            count = yield from UseCache(partial(_saved, lookup, finished, self._ttl_s))
+            if count < len(finished):
+                self._warn("some tasks were not saved", "the cache has no room for them")
+            self._saved_s += (
+                sum(one.result.busy_seconds for one in finished) * count / len(finished)
+            )
+            yield from self._record_run()
+        work.unsaved = {
+            task: won for task, won in work.unsaved.items() if batch.get(task) is not won
+        }
+
+    def _check(self, subjob: Subjob, fresh: Finished, spare_number: int) -> Procedure:
+        spare = AttemptId(fresh.attempt.task, spare_number)
+        if (yield from UseCache(lambda using: effects.differs(using, fresh, spare))):
+            self._difference = report.difference(fresh.attempt.task, subjob.step)
+
+    def _record_whole(self, subjob: Subjob) -> Procedure:
+        work, lookup = self._work[subjob], self._lookup
+        found = work.found
+        if not (lookup and found and found.matches_recipe and lookup.fingerprints[subjob]):
+            return
+        if not self._exact.issuperset(subjob.needs) or not all(found.fingerprints.values()):
+            return
+        self._exact.add(subjob)
+        key, winners, ttl_s = lookup.fingerprints[subjob], dict(work.winners), self._ttl_s
+
+        def write(using: Resources) -> None:
+            results = [
+                replace(winners[task].result, pieces=(), reused_as=fingerprint)
+                for task, fingerprint in found.fingerprints.items()
+            ]
+            maps, layout = len(work.layout.splits), work.layout
+            record = WholeSubjob(tuple(results[:maps]), tuple(results[maps:]), layout.partitions)
+            if lookup.is_code_unchanged():
+                effects.write_record(using, key, record, ttl_s)
+
+        with contextlib.suppress(Exception):  # its tasks are still found one by one
+            yield from UseCache(write)
+
+    def _record_run(self) -> Procedure:
+        """Make this run the job's last one. That waits until it has finished a task, so that a run
+        which is stopped at once does not hide the one before from `reuse_despite_changes`."""
+        run, lookup = self._run, self._lookup
+        accepted = {
+            label(run, subjob): work.found.accepted
+            for subjob, work in self._work.items()
+            if work.found and work.found.accepted
+        }
+        if lookup is None or (self._is_recorded and not accepted):
+            return
+        self._is_recorded = True
+        record = LastRun({label(run, one): own for one, own in lookup.recipes.items()}, accepted)
+        with contextlib.suppress(Exception):
+            yield from UseCache(
+                lambda using: effects.write_record(using, lookup.job_key, record, self._ttl_s)
+            )
+
+    def _warn(self, what: str, reason: object) -> None:
+        if self._run.spec.reuses:
+            last_line = str(reason).strip().rpartition("\n")[2]
+            note = Note(topic="warning", text=f"{what}: {last_line}", subject=what)
+            if all(other.subject != what for other in self._run.driver_notes):
+                self._run.driver_notes.append(note)
+
+
+def _saved(
+    lookup: Lookup, finished: Sequence[Finished], ttl_s: float | None, using: Resources
+) -> int:
+    if not lookup.is_code_unchanged():
+        raise JobError("a module or side file of the job was changed while it ran")
+    return effects.save(using, finished, ttl_s)
+
+
+def as_won(results: Mapping[TaskId, object], number: int) -> tuple[AttemptWon, ...]:
+    """Restored results as the scheduler takes them."""
+    return tuple(
+        AttemptWon(AttemptId(task, number), WORKER, Locality.ANY, result)
+        for task, result in results.items()
+    )

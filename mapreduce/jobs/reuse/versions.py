@@ -1,0 +1,91 @@
+"""The versions of input files: texts that differ whenever the content may differ.
+
+A slice has a version too, which protects one run against a file that changes under it. Reuse needs
+more: a file may be rewritten between two runs with the same size and the same modification time.
+"""
+
+import hashlib
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+from dynamo import files
+from dynamo.store import Store
+from mapreduce.data import inputs
+from mapreduce.data.inputs import InputSpec, Slice
+from mapreduce.data.locations import is_url, links
+from mapreduce.jobs.run import Run
+
+_UNCUT_BYTES = 1 << 40
+_UPLOADED = re.compile(r"^/uploads/\w+/")
+
+
+class FileVersion(NamedTuple):
+    """One of the user's files, at the start of a run."""
+
+    name: str
+    """For people."""
+    version: str
+    """Includes the path, which user code can see. "" if a change would not show."""
+    planned: str
+    """The `version` of its slices, unless it has changed since."""
+
+
+def of_step(store: Store, run: Run, step: int, began_ns: int | None) -> dict[str, FileVersion]:
+    """The user's files that a step reads, by path. Raises `InputMissing`.
+
+    Local files that were changed after the time `began_ns` have no version.
+    """
+    read = zip(run.inputs(step), run.plan.input_steps(step))
+    own = [one for one, writer in read if writer is None]
+    if not own:
+        return {}
+    keeps_empty = run.spec.task_per_file or not run.spec.combine_files
+    splits = inputs.plan(
+        run.files, own, store, split_bytes=_UNCUT_BYTES, combine_files=not keeps_empty
+    )
+    slices = {part.path: part for split in splits for part in split.slices}
+    return {path: _of_file(store, own[one.input], one, began_ns) for path, one in slices.items()}
+
+
+def _of_file(store: Store, given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion:
+    if given.is_copy and part.source in ("local", "store"):
+        name = part.path.removeprefix(given.path) or Path(part.path).name
+        return FileVersion(name, f"{name} {_content_digest(store, part)}", part.version)
+    name = _UPLOADED.sub("", part.path).encode(errors="backslashreplace").decode()
+    if local := _local_path(part):
+        stamp = change_stamp(local, began_ns)
+    elif part.source == "url":
+        stamp = part.version.partition(":")[2]  # what the server tells besides the size
+    else:
+        stamp = part.source
+    return FileVersion(name, stamp and f"{part.path!a} {part.version} {stamp}", part.version)
+
+
+def _local_path(part: Slice) -> str:
+    """The local file that has the slice, also within an archive; "" if there is none."""
+    if part.source == "local":
+        return part.path
+    outermost = re.sub("^(file|local)://", "", links(part.path)[-1])
+    return outermost if part.source == "url" and not is_url(outermost) else ""
+
+
+def change_stamp(path: str, began_ns: int | None) -> str:
+    """A local file's inode and its time of change (ctime), which programs can't set back. "" if the
+    file is gone, or was changed after `began_ns`."""
+    try:
+        status = Path(path).stat()
+    except OSError:
+        return ""
+    is_later = began_ns is not None and status.st_ctime_ns > began_ns
+    return "" if is_later else f"{status.st_ino}:{status.st_ctime_ns}"
+
+
+def _content_digest(store: Store, part: Slice) -> str:
+    if part.source == "local":
+        with Path(part.path).open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    digest = hashlib.sha256()
+    for block in files.read(store, part.path):
+        digest.update(block)
+    return digest.hexdigest()

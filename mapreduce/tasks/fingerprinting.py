@@ -1,0 +1,29 @@
+"""The task that takes the fingerprints of a job's code, for reuse.
+
+Only a process that runs the job's tasks has the code, the libraries and the Python that they use.
+"""
+
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from mapreduce.jobs.code_prints import CodePrint, StepPrints
+from mapreduce.jobs.specs import JobSpec, TaskResult
+from mapreduce.tasks.attempt_context import AttemptEnvironment
+from mapreduce.usercode.fingerprints import steps
+from mapreduce.usercode.shipping.loading import Program
+
+
+def run(spec: JobSpec, program: Program, environment: AttemptEnvironment) -> TaskResult:
+    def without_copies(code: CodePrint) -> CodePrint:
+        """Nobody edits the run's own copies of modules."""
+        files = (one for one in code.files if not Path(one).is_relative_to(environment.scratch))
+        return replace(code, files=tuple(files))
+
+    prints = (
+        StepPrints(
+            {n: without_copies(one) for n, one in step.maps.items()}, without_copies(step.reduce)
+        )
+        for step in steps.of_program(spec, program, environment.side_files.find)
+    )
+    return TaskResult(code_prints=tuple(prints))

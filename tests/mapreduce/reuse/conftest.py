@@ -1,0 +1,14 @@
+from pathlib import Path
+
+import pytest
+
+from mapreduce.runners.local.cache_folder import CacheFolder
+
+pytest.register_assert_rewrite("tests.mapreduce.reuse.rows")
+
+
+@pytest.fixture(autouse=True)
+def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The folder of the local cache, which does not exist yet."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    return CacheFolder.default().path

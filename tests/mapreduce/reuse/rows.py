@@ -1,0 +1,233 @@
+"""What runs again after each kind of change: the table of docs/reuse.md, as tests for any runner.
+
+A module subclasses `Rows` and has a fixture `place`. The job has two steps, and is written with
+classes and as a pipeline. After each run with reuse, output and counters are compared with those
+that plain Python computes.
+"""
+
+import os
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, NamedTuple, Protocol
+
+import pytest
+
+FILES = 6
+
+
+class Ran(NamedTuple):
+    """`summary` is the content of `_SUCCESS`; `files` are the other files of the output."""
+
+    summary: dict[str, Any]
+    files: dict[str, bytes]
+
+    @property
+    def tasks(self) -> list[int]:
+        """How many tasks have run in each stage, in order."""
+        stages = (stage for step in self.summary["steps"] for stage in _in_order(step))
+        return [stage["tasks"] - stage.get("reused", 0) for stage in stages]
+
+    @property
+    def notes(self) -> str:
+        return "\n".join(note["text"] for note in self.summary.get("notes", ()))
+
+
+def _in_order(step: dict[str, Any]) -> list[dict[str, Any]]:
+    return [step[name] for name in ("sample", "map", "reduce") if name in step]
+
+
+class Failed(Exception):
+    """With what the command has printed."""
+
+
+class Place(Protocol):
+    def run(self, source: Path, inputs: Path, flags: Sequence[str]) -> Ran:
+        """Run a job file over a local folder into a new output, one task at a time and in their
+        order. Raises `Failed`. No test sees what another one has left in the cache."""
+
+
+COMMON = """
+import os
+from pathlib import Path
+import mapreduce
+
+def tokenize(line):
+    if "last" in line and os.path.exists({outage!r}):  # reuse does not see this file
+        raise OSError("outage")
+    return line.split()
+
+def total(counts):
+    return sum(counts)
+
+def listed(words):
+    return " ".join(sorted(words))
+"""
+CLASSES = """
+class Words(mapreduce.Mapper):
+    def map(self, key, line):
+        self.context.count("lines")
+        return [(word, 1) for word in tokenize(line)]
+
+class Sum(mapreduce.Reducer):
+    def reduce(self, word, counts):
+        yield word, total(counts)
+
+class Swap(mapreduce.Mapper):
+    def map(self, word, count):
+        yield count, word
+
+class Listed(mapreduce.Reducer):
+    def reduce(self, count, words):
+        yield count, listed(words)
+
+job = mapreduce.Job(
+    "words",
+    steps=[
+        mapreduce.Step(mapper=Words, reducer=Sum, reducers=2),
+        mapreduce.Step(mapper=Swap, reducer=Listed),
+    ],
+)
+"""
+SOURCES = {"classes": CLASSES}
+ALL = [FILES, 2, 1, 1]
+NONE = [0, 0, 0, 0]
+
+
+class Project:
+    """A job file and a folder of inputs, which a test edits between runs."""
+
+    def __init__(self, folder: Path, place: Place, source: str) -> None:
+        self._place = place
+        self.outage = folder / "outage"
+        self.source = folder / "words.py"
+        self.source.write_text(COMMON.format(outage=str(self.outage)) + source)
+        self.inputs = folder / "books"
+        self.inputs.mkdir()
+        for number in range(FILES):
+            last = "last\n" * (number == FILES - 1)
+            self.book(f"b{number}").write_text(f"to be w{number}\n" * (number + 1) + last)
+        self.times, self.separator = 1, " "
+        """What the job's code does now."""
+
+    def book(self, name: str) -> Path:
+        return self.inputs / f"{name}.txt"
+
+    def edit(self, old: str, new: str) -> None:
+        text = self.source.read_text()
+        assert old in text
+        self.source.write_text(text.replace(old, new))
+
+    def run(self, *flags: str) -> Ran:
+        """Run with reuse, and check the result."""
+        return self.checked(self.run_plainly("--reuse", *flags))
+
+    def run_plainly(self, *flags: str) -> Ran:
+        flags = "--no-combine-files", "--max-attempts", "1", *flags
+        return self._place.run(self.source, self.inputs, flags)
+
+    def checked(self, ran: Ran) -> Ran:
+        lines = [line for book in self.inputs.iterdir() for line in book.read_text().splitlines()]
+        words: dict[int, list[str]] = {}
+        for word, count in sorted(Counter(" ".join(lines).split()).items()):
+            words.setdefault(count * self.times, []).append(word)
+        rows = (f"{count}\t{self.separator.join(words[count])}\n" for count in sorted(words))
+        assert ran.files == {"part-00000": "".join(rows).encode()}
+        assert ran.summary["counters"].get("lines", len(lines)) == len(lines)
+        return ran
+
+
+class Rows:
+    @pytest.fixture(params=list(SOURCES))
+    def project(self, request: pytest.FixtureRequest, tmp_path: Path, place: Place) -> Project:
+        return Project(tmp_path, place, SOURCES[request.param])
+
+    def test_no_task_runs_if_nothing_but_comments_limits_or_the_priority_changed(
+        self, project: Project
+    ) -> None:
+        first = project.run()
+        assert first.tasks == ALL
+        again = project.run()
+        assert again.tasks == NONE
+        assert "8 of 8 tasks reused, which saved" in again.notes
+        assert _without_places(again) == _without_places(first)
+        project.edit("def total", "# A comment that moves all lines.\n\ndef total")
+        limits = "--time-limit", "500", "--priority", "3", "--max-attempts", "2"
+        assert project.run(*limits).tasks == NONE
+
+    def test_without_the_option_nothing_is_reused(self, project: Project) -> None:
+        project.run()
+        assert project.checked(project.run_plainly()).tasks == ALL
+
+    def test_after_a_failure_only_unfinished_tasks_run(self, project: Project) -> None:
+        project.outage.touch()
+        with pytest.raises(Failed, match=r"outage(.|\n)*of finished work is kept"):
+            project.run()
+        project.outage.unlink()
+        assert project.run().tasks == [1, 2, 1, 1]
+
+    def test_an_edited_reducer_runs_with_what_follows_it(self, project: Project) -> None:
+        project.run()
+        project.edit('" ".join', '",".join')
+        project.separator = ","
+        ran = project.run()
+        assert ran.tasks == [0, 0, 0, 1]
+        assert "`listed` in words.py changed" in ran.notes
+        project.edit("sum(counts)", "2 * sum(counts)")
+        project.times = 2
+        assert project.run().tasks == [0, 2, 1, 1]
+
+    def test_an_edited_function_of_the_mapper_runs_everything(self, project: Project) -> None:
+        project.run()
+        project.edit("line.split()", "3 * line.split()")
+        project.times = 3
+        ran = project.run()
+        assert ran.tasks == ALL
+        assert "`tokenize` in words.py changed" in ran.notes
+
+    def test_a_file_that_is_added_changed_or_removed_runs_only_its_map(
+        self, project: Project
+    ) -> None:
+        project.run()
+        project.book("a").write_text("first of all\n")
+        ran = project.run()
+        assert ran.tasks == [1, 2, 1, 1]
+        assert "a.txt is new" in ran.notes
+        before = project.book("b0").stat()
+        project.book("b0").write_text("to be xx\n")
+        os.utime(project.book("b0"), ns=(before.st_atime_ns, before.st_mtime_ns))
+        assert project.book("b0").stat().st_size == before.st_size
+        assert project.run().tasks == [1, 2, 1, 1]
+        project.book("b2").unlink()
+        ran = project.run()
+        assert ran.tasks == [0, 2, 1, 1]
+        assert "b2.txt is gone" in ran.notes
+
+    def test_despite_changes_a_mended_mapper_keeps_finished_tasks_and_that_is_recorded(
+        self, project: Project
+    ) -> None:
+        project.outage.touch()
+        with pytest.raises(Failed):
+            project.run()
+        project.edit('raise OSError("outage")', "pass")
+        ran = project.run("--reuse-despite-changes")
+        assert ran.tasks == [1, 2, 1, 1]
+        assert ran.summary["steps"][0]["map"]["reused_despite_changes"] == FILES - 1
+        assert project.run().tasks[:2] == [FILES - 1, 2]  # these results never pass for new ones
+
+    def test_a_check_runs_a_sample_and_finds_what_reuse_cannot_see(self, project: Project) -> None:
+        project.edit("return line.split()", f"return line.split() * (1 + {_exists(project)})")
+        project.run()
+        assert project.run("--reuse-check").tasks == [1, 1, 1, 1]
+        project.outage.with_name("unseen").touch()
+        with pytest.raises(Failed, match="of step 1 gave another result"):
+            project.run("--reuse-check")
+
+
+def _exists(project: Project) -> str:
+    return f"os.path.exists({str(project.outage.with_name('unseen'))!r})"
+
+
+def _without_places(ran: Ran) -> dict[str, int]:
+    """The counters, but for those that tell where tasks have run."""
+    return {name: n for name, n in ran.summary["counters"].items() if "_tasks_" not in name}

@@ -1,0 +1,283 @@
+"""Each change of an ingredient, and each feature of jobs: the files of a run with reuse are those
+of a fresh run. Every change here alters the output, so it would show if it were not in the
+fingerprint."""
+
+import itertools
+import os
+import random
+import threading
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import fsspec
+import msgspec
+import pytest
+
+from mapreduce import JOB_INPUTS, Input, Job, Mapper, Reducer, Step
+from mapreduce.errors import JobFailed
+from mapreduce.jobs.reuse import ingredients
+from mapreduce.jobs.specs import JobSpec, StepSpec
+from tests.mapreduce.reuse.here import read
+from tests.mapreduce.reuse.rows import Ran
+
+
+class Telling(Mapper):
+    """Its output shows all that a mapper can see, except for the number of its task."""
+
+    def map(self, key: Any, line: Any) -> Iterator[tuple[str, str]]:
+        context = self.context
+        context.count("lines")
+        seen = context.input, dict(context.params), os.environ.get("COLOUR"), random.random()
+        if "extra" in context.params:
+            context.emit(str(line), 1, to="extra")
+        for word in str(line).split():
+            yield word, repr(seen)
+
+
+class Numbered(Mapper):
+    def map(self, key: Any, line: str) -> Iterator[tuple[str, str]]:
+        yield line, self.context.task.partition(".")[0]
+
+
+class Sized(Mapper):
+    def map(self, key: Any, line: str) -> Iterator[tuple[None, dict[str, Any]]]:
+        yield None, {"size": len(line), "line": line}
+
+
+class InOrder(Reducer):
+    def reduce(self, key: Any, values: Any) -> Iterator[tuple[Any, str]]:
+        yield key, f"{list(values)} {random.random()}"
+
+
+class Picky(Mapper):
+    def map(self, key: Any, line: str) -> Iterator[tuple[str, float]]:
+        yield line, 1 / ("b1" not in line)
+
+
+class Runs:
+    def __init__(self, folder: Path) -> None:
+        self.books = folder / "books"
+        self.books.mkdir()
+        for name in ("b0", "b1", "b2"):
+            self.add(name)
+        self._outputs = (folder / f"out-{number}" for number in itertools.count())
+
+    def add(self, name: str) -> None:
+        (self.books / f"{name}.txt").write_text(f"to be\t{name}\nor not\tto be\n")
+
+    def run(self, *inputs: Any, runner: Any = "inline", **options: Any) -> Ran:
+        """Run with reuse and without, and compare."""
+        job, ran = self.job(**options), []
+        for reuse in (True, False):
+            output = next(self._outputs)
+            job.run(*inputs or [self.books], output=output, runner=runner, reuse=reuse)
+            ran.append(read(output))
+        assert ran[0].files == ran[1].files
+        for name in ("lines", "skipped_records", "map_input_records", "output_bytes"):
+            assert ran[0].summary["counters"].get(name) == ran[1].summary["counters"].get(name)
+        assert ran[0].summary.get("skipped") == ran[1].summary.get("skipped")
+        return ran[0]
+
+    def job(self, **options: Any) -> Job:
+        step = {} if "steps" in options else {"mapper": Telling, "reducer": InOrder, "reducers": 2}
+        return Job("job", **{"combine_files": False, **step, **options})
+
+
+@pytest.fixture
+def runs(tmp_path: Path) -> Runs:
+    return Runs(tmp_path)
+
+
+ONLY_MAPS = {"reducer": None, "reducers": 0}
+NAMED = {"params": {"extra": 1}, "outputs": {"extra": "text"}}
+ROWS = {**ONLY_MAPS, "mapper": Sized, "output_format": "jsonlines:keys=no"}
+TWO_STEPS = [Step(mapper=Telling, reducer=InOrder, reducers=2), Step(reducer=InOrder)]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({"params": {"a": 1}}, {"params": {"a": 2}}),
+        ({}, {"input_format": "pairs"}),
+        ({}, {"output_format": "jsonlines"}),
+        (ONLY_MAPS, {**ONLY_MAPS, "output_format": "jsonlines"}),
+        (NAMED, {**NAMED, "outputs": {"extra": "jsonlines"}}),
+        ({}, {"reducers": 3}),
+        ({}, {"descending": True}),
+        ({}, {"total_order": True}),
+        ({}, {"split_bytes": 9}),
+        ({}, {"combine_files": True}),
+        ({"output_format": "csv:header=a,b"}, {"output_format": "csv:header=a,b", "merged": True}),
+        (ROWS, {**ROWS, "partition_by": ["size"]}),
+        ({"steps": TWO_STEPS[:1]}, {"steps": TWO_STEPS}),
+        ({"steps": TWO_STEPS}, {"steps": TWO_STEPS[:1]}),
+    ],
+    ids=lambda options: ",".join(options),
+)
+def test_a_changed_option_runs_tasks_again(
+    runs: Runs, before: dict[str, Any], after: dict[str, Any]
+) -> None:
+    assert runs.run(**before).files != runs.run(**after).files
+    assert not any(runs.run(**after).tasks)
+
+
+@pytest.mark.slow
+def test_a_changed_variable_runs_tasks_again(runs: Runs) -> None:
+    red = runs.run(runner="local", env={"COLOUR": "red"})
+    blue = runs.run(runner="local", env={"COLOUR": "blue"})
+    assert red.files != blue.files
+    assert "the environment changed" in blue.notes
+
+
+def test_a_new_output_format_leaves_the_maps(runs: Runs) -> None:
+    runs.run()
+    ran = runs.run(output_format="jsonlines")
+    assert ran.tasks == [0, 2]
+    assert "the output format changed" in ran.notes
+
+
+def test_only_fields_that_exist_are_left_out_of_fingerprints() -> None:
+    fields = {one.name for kind in (JobSpec, StepSpec) for one in msgspec.structs.fields(kind)}
+    assert fields >= ingredients.HARMLESS | ingredients.IN_CODE | ingredients.OF_SPLITS
+
+
+@pytest.mark.parametrize(
+    ("options", "tasks"),
+    [
+        ({}, [1, 2]),
+        (ONLY_MAPS, [1, 0]),
+        (NAMED, [1, 2]),
+        ({**ROWS, "partition_by": ["size"]}, [1, 0]),
+        ({**ONLY_MAPS, "merged": True, "output_format": "csv:header=a,b"}, [2, 0]),
+        ({"mapper": Numbered}, [4, 2]),
+        ({"total_order": True}, None),
+        ({"steps": TWO_STEPS, **NAMED}, [1, 2, 1, 1]),
+        ({"steps": [Step(mapper=Telling, reducers=0), Step(reducer=InOrder)]}, [1, 0, 1, 1]),
+    ],
+)
+def test_a_file_before_the_others_shifts_their_tasks(
+    runs: Runs, options: dict[str, Any], tasks: list[int] | None
+) -> None:
+    runs.run(**options)
+    runs.add("a")
+    ran = runs.run(**options)
+    assert tasks in (None, ran.tasks)
+    assert not any(runs.run(**options).tasks)
+
+
+def test_a_renamed_folder_is_another_input(runs: Runs) -> None:
+    before = runs.run()
+    assert runs.run(runs.books.rename(runs.books.with_name("moved"))).files != before.files
+
+
+def test_a_total_order_keeps_its_sample_when_the_reducer_changes(runs: Runs) -> None:
+    runs.run(total_order=True)
+    assert runs.run(total_order=True, output_format="jsonlines").tasks == [0, 0, 2]
+
+
+def test_a_later_step_sees_a_change_of_its_own_files(runs: Runs, tmp_path: Path) -> None:
+    other = tmp_path / "other.txt"
+    other.write_text("to\n")
+    first = Step(mapper=Telling, reducer=InOrder)
+    steps = [first, Step(inputs=[first, Input(other, mapper=Telling)], reducer=InOrder)]
+    before = runs.run(steps=steps)
+    other.write_text("be\n")
+    ran = runs.run(steps=steps)
+    assert ran.tasks == [0, 0, 1, 1]
+    assert ran.files != before.files
+
+
+def test_a_step_sees_a_change_of_what_is_broadcast_to_it(runs: Runs, tmp_path: Path) -> None:
+    class Looking(Mapper):
+        def map(self, key: Any, line: str) -> Iterator[tuple[str, str]]:
+            yield line, repr(self.context.broadcast())
+
+    other = tmp_path / "other.txt"
+    small = Step(inputs=other, reducers=0)
+    steps = [small, Step(inputs=JOB_INPUTS, mapper=Looking, reducers=0, broadcast=[small])]
+    other.write_text("to\n")
+    before = runs.run(steps=steps)
+    other.write_text("be\n")
+    assert runs.run(steps=steps).files != before.files
+
+
+def test_parquet_parts_with_different_schemas_get_one(runs: Runs) -> None:
+    pytest.importorskip("pyarrow")
+
+    class Mixed(Mapper):
+        def map(self, key: Any, line: str) -> Iterator[tuple[str, float]]:
+            yield line, 0.5 if self.context.input.endswith("a.txt") else 1
+
+    options = {**ONLY_MAPS, "mapper": Mixed, "output_format": "parquet"}
+    runs.run(**options)
+    runs.add("a")
+    assert runs.run(**options).tasks == [1, 0]
+    assert runs.run(**options).tasks == [0, 0]
+    (runs.books / "a.txt").unlink()
+    assert runs.run(**options).tasks == [0, 0]
+
+
+@pytest.mark.slow
+def test_a_task_that_skipped_records_is_reused_only_where_that_is_allowed(runs: Runs) -> None:
+    options: dict[str, Any] = {"mapper": Picky, "max_attempts": 1, "runner": "local"}
+    assert runs.run(**options, skip_bad_records=1).summary["skipped"]
+    assert runs.run(**options, skip_bad_records=5).tasks == [0, 0]
+    with pytest.raises(JobFailed, match="ZeroDivisionError"):
+        runs.job(mapper=Picky, max_attempts=1).run(runs.books, reuse=True)
+
+
+def test_numbers_and_lists_are_inputs_like_files(runs: Runs) -> None:
+    options: dict[str, Any] = {"mapper": None, "reducer": "sum"}
+    for first, second in (("range:4", "range:5"), ([1, 2], [1, 3])):
+        assert runs.run(first, **options).files != runs.run(second, **options).files
+        assert not any(runs.run(second, **options).tasks)
+
+
+def test_a_pipe_counts_by_its_content(runs: Runs, tmp_path: Path) -> None:
+    os.mkfifo(pipe := tmp_path / "pipe")
+
+    def piped(text: str) -> tuple[list[Any], int]:
+        writer = threading.Thread(target=pipe.write_text, args=(text,))
+        writer.start()
+        result = Job("job", reducers=0, reuse=True).run(pipe, runner="inline")
+        writer.join()
+        return [line for _, line in result], result.summary["steps"][0]["map"]["reused"]
+
+    assert [piped(text) for text in "aab"] == [(["a"], 0), (["a"], 1), (["b"], 0)]
+
+
+def test_a_local_file_at_a_url_with_its_old_size_and_time_has_changed(runs: Runs) -> None:
+    book = runs.books / "b0.txt"
+    before, status = runs.run(f"file://{book}"), book.stat()
+    book.write_text(book.read_text().upper())
+    os.utime(book, ns=(status.st_atime_ns, status.st_mtime_ns))
+    assert runs.run(f"file://{book}").files != before.files
+    assert runs.run(f"file://{book}").tasks == [0, 0]
+
+
+@pytest.fixture
+def in_memory() -> Iterator[Callable[[bytes], str]]:
+    def write(data: bytes) -> str:
+        fsspec.filesystem("memory").pipe("/reused.txt", data)
+        return "memory:///reused.txt"
+
+    yield write
+    fsspec.filesystem("memory").rm("/reused.txt")
+
+
+def test_a_file_at_a_url_counts_by_the_version_that_its_server_tells(
+    runs: Runs, in_memory: Callable[[bytes], str]
+) -> None:
+    before = runs.run(in_memory(b"to\n"))
+    url = in_memory(b"be\n")
+    assert runs.run(url).files != before.files
+    assert runs.run(url).tasks == [0, 0]
+
+
+def test_a_file_at_a_url_without_a_version_is_never_reused(
+    runs: Runs, in_memory: Callable[[bytes], str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("mapreduce.data.remote._VERSION_FIELDS", ())
+    runs.run(in_memory(b"to\n"))
+    assert "a change of memory:///reused.txt would not" in runs.run(in_memory(b"be\n")).notes
