@@ -17,8 +17,8 @@ class Uses(NamedTuple):
     globals: tuple[str, ...]
     attributes: frozenset[str]
     """The names after a dot, and after `import` in `from module import name`."""
-    of_context: frozenset[str]
-    """Those of them that follow `context.`."""
+    dotted: frozenset[str]
+    """Each of them with the name before its dot."""
     texts: frozenset[str]
     """Its constants that could be names."""
 
@@ -27,17 +27,17 @@ def uses(function: CodeType) -> Uses:
     """What this code reads.
 
     >>> found = uses((lambda self: WIDTH + self.context.step).__code__)
-    >>> found.globals, sorted(found.attributes), set(found.of_context)
-    (('WIDTH',), ['context', 'step'], {'step'})
+    >>> found.globals, sorted(found.attributes), sorted(found.dotted)
+    (('WIDTH',), ['context', 'step'], ['context.step', 'self.context'])
     """
     codes = list(codes_in(function))
     steps = [one for code in codes for one in dis.get_instructions(code)]
     steps = [one for one in steps if one.opname != "EXTENDED_ARG"]
-    after_context = (one for last, one in itertools.pairwise(steps) if last.argval == "context")
+    pairs = (pair for pair in itertools.pairwise(steps) if pair[1].opname in _ATTRIBUTE)
     texts = (one for code in codes for one in code.co_consts if isinstance(one, str))
     return Uses(
         tuple(dict.fromkeys(one.argval for one in steps if one.opname in _GLOBAL)),
         frozenset(one.argval for one in steps if one.opname in _ATTRIBUTE),
-        frozenset(one.argval for one in after_context if one.opname in _ATTRIBUTE),
+        frozenset(f"{owner.argval}.{one.argval}" for owner, one in pairs),
         frozenset(filter(str.isidentifier, texts)),
     )

@@ -59,9 +59,7 @@ class Reach:
         self.libraries: set[str] = set()
         """The top-level modules that are not the user's."""
         self.attributes: set[str] = set()
-        """All attributes that the user's code reads."""
-        self.of_context: set[str] = set()
-        """Those that it reads from a context."""
+        """All attributes that the user's code reads, also with their owner: "context.step"."""
         self.texts: set[str] = set()
         """Its constants that could be names."""
         self.calls_hash = False
@@ -100,7 +98,8 @@ class Reach:
                 self.attributes.update(top.names)
                 name = f"{_place(space)} (all of it counts, because of `{top.effect}`)"
                 self._ingredient(name, name, lambda: (top.digest, self._bound(space, top.names)))
-            for name in (name for module in top.imports for name in with_packages(module)):
+            modules = space["__name__"], *top.imports
+            for name in (name for module in modules for name in with_packages(module)):
                 if name in sys.modules and is_own(name):
                     self.add_file(vars(sys.modules[name]))
 
@@ -207,23 +206,22 @@ class Reach:
 
     def _used_by(self, function: FunctionType) -> object:
         space, used = function.__globals__, uses(function.__code__)
-        self.attributes |= used.attributes
-        self.of_context |= used.of_context
+        self.attributes |= used.attributes | used.dotted
         self.texts |= used.texts
         self.calls_hash |= "hash" in used.globals and function.__name__ != "__hash__"
         names = {*used.globals, *(used.attributes - _ONLY_AS_GLOBALS)}
         aliases = (space[name] for name in used.globals if name in space)
         names |= {one.__name__ for one in aliases if _is_function_of_python(one)}
-        if computed := names & _IMPORTS:
+        imports = list(imported_by(function))
+        if hiding := names & _IMPORTS or (imports and used.dotted & {"sys.path"}):
             raise Undigestible(
-                f"`{function.__qualname__}` in {_place(space)} calls {min(computed)}(), so the "
-                "code that it runs is not known; use an import statement"
+                f"`{function.__qualname__}` in {_place(space)} uses {min(hiding)}, so the code "
+                "that it imports is not known; import it at the top of the file"
             )
-        if names & _LOOKS_UP or {"sys", "modules"} <= names:
+        if names & _LOOKS_UP or "sys.modules" in used.dotted:
             self._looks_up = True
             self._whole(space)
-        imported = [self._imported(name) for name in imported_by(function)]
-        return self._bound(space, used.globals), imported
+        return self._bound(space, used.globals), [self._imported(name) for name in imports]
 
     def _imported(self, name: str) -> str:
         """The text for a module that a function imports. One of the user is imported now; a library

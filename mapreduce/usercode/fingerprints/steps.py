@@ -114,9 +114,9 @@ class _Job:
         except (Undigestible, OSError, SyntaxError) as error:
             return CodePrint(never=str(error))
         text += " ".join(reach.texts)
-        if "run" in reach.of_context:
+        if "context.run" in reach.attributes:
             return CodePrint(never="the code reads `context.run`, which differs in each run")
-        if "job" in reach.of_context or "get_job_name" in reach.attributes or "job_name" in text:
+        if {"context.job", "get_job_name"} & reach.attributes or "job_name" in text:
             ingredients["the job's name"] = self._spec.name
         sees_task = bool(_TASK & reach.attributes or _TASK_PROPERTY.search(text))
         local = (file.path for file in self._spec.files if file.path and not file.digest)

@@ -9,6 +9,7 @@ import datetime
 import decimal
 import functools
 import hashlib
+import io
 import itertools
 import pickle
 import re
@@ -197,10 +198,16 @@ def _parts(value: Any) -> object:
         return _PARTS[kind](value)
     if name := _name_in_library(value):
         return name
+    if isinstance(value, io.IOBase) and (value.closed or _is_log(value)):
+        return None  # as `with open(...) as file` at the top of a module leaves it
     if is_own(kind.__module__):
         # Its own way to pickle may leave out attributes, and tasks may get it without a pickle.
         return _reduced(value), object.__getstate__(value)
     return str(value) if isinstance(value, PurePath) else _reduced(value)
+
+
+def _is_log(file: io.IOBase) -> bool:
+    return file.writable() and not file.readable()
 
 
 def _reduced(value: Any) -> object:

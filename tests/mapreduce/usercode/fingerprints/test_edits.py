@@ -215,6 +215,13 @@ SEEN: Mapping[str, tuple[str, Case]] = {
         "job.py (all of it",
         "import os\nZONE = os.environ.setdefault('A_ZONE', '«UTC|CET»')",
     ),
+    "file that is read at the top": (
+        "`STOP`",
+        {
+            "job.py": "STOP = []\nwith open('stop') as file:\n for line in file: STOP.append(line)",
+            "stop": "«a|b»",
+        },
+    ),
     "combiner": ("`MyCombiner`", "def MyCombiner(a, b): return a «+|*» b"),
     "do_hash": ("`do_hash`", "def do_hash(key): return «1|2»"),
 }
@@ -288,6 +295,7 @@ def test_an_edit_of_the_reducer_is_seen_on_its_side(tmp_path: Path) -> None:
         ("G = (n for n in 'ab')\nf = lambda x: G", "`G` in job.py can't be compared .*generator"),
         ("import importlib\nf = lambda x: importlib.import_module(x)", "import_module"),
         ("from importlib import import_module as load\nf = lambda x: load(x)", "import_module"),
+        ("import sys\ndef f(x):\n sys.path.append(x)\n import elsewhere", "uses sys.path"),
         ("f = lambda context: context.run", "context.run"),
         ({"job.py": "def f(x):\n import text", "text.py": "1 / 0"}, "importing text fails"),
     ],
