@@ -77,7 +77,7 @@ def _reading(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
     if part.source == "range" and part.path.startswith(ITEMS):
         from mapreduce.usercode.shipping.items import ReadItems
 
-        return ReadItems(task.environment.side_files.find, task.subjob.run)
+        return ReadItems(task.environment.side_files.find)
     return inputs.reading(part, name)
 
 

@@ -9,7 +9,6 @@ import pickle
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, BinaryIO
 
 from mapreduce.api import Input, Items, Step, inputs_in
 from mapreduce.api.items import seek_block
@@ -17,7 +16,6 @@ from mapreduce.data.formats import Batch, ReadFormat, TableBatch
 from mapreduce.data.inputs import numbers
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.jobs.specs import ITEMS_FILE, SideFile
-from mapreduce.usercode.shipping import loading
 
 
 def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, str]:
@@ -38,16 +36,15 @@ def side_files(all_items: Iterable[Items]) -> Iterator[SideFile]:
 
 
 class ReadItems(ReadFormat):
-    """Returns the items of a slice as records. `find_file` finds the side files of `run`."""
+    """Returns the items of a slice as records. `find_file` finds side files by name."""
 
-    def __init__(self, find_file: Callable[[str], Path], run: str) -> None:
+    def __init__(self, find_file: Callable[[str], Path]) -> None:
         self._find_file = find_file
-        self._run = run
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         with self._find_file(ITEMS_FILE + part.version).open("rb") as file:
             seek_block(file, part.start // numbers.parsed(part.path).each)
-            items = _Unpickler(file, self._run).load()
+            items = pickle.load(file)
         yield Batch(items, functools.partial(range, part.start, part.stop))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
@@ -56,15 +53,3 @@ class ReadItems(ReadFormat):
 
         for batch in self.read(part, reader):
             yield table_frames.as_table(list(batch.pairs), f"item {part.start}")
-
-
-class _Unpickler(pickle.Unpickler):
-    """Finds the classes of a job file, whose module has another name in each run."""
-
-    def __init__(self, file: BinaryIO, run: str) -> None:
-        super().__init__(file)
-        self._run = run
-
-    def find_class(self, module: str, name: str) -> Any:
-        own = loading.module_name(self._run) if module == loading.MODULE else module
-        return super().find_class(own, name)
