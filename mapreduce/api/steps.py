@@ -102,6 +102,7 @@ class Step:
         object.__setattr__(self, "combiner", combiner)
         for name in _CALLED:
             _check_callable(name, getattr(self, name))
+        _check_combiner(self.combiner, self.reducer)
         if self.reducer is None or self.reducers == 0:
             self._check_has_no_use_for_a_reducer()
             object.__setattr__(self, "reducers", 0)
@@ -191,6 +192,17 @@ def check_partition_reducer(step: Any, skip_bad_records: int = 0) -> None:
 
 
 _OF_KEYS = ("combiner", "sort_key", "group_key", "sort_values", "descending", "total_order")
+
+
+def _check_combiner(combiner: Any, reducer: Any) -> None:
+    """A function like `reduce` has two parameters too, and would get two values for them."""
+    if not (inspect.isfunction(combiner) and combiner.__code__.co_argcount):
+        return
+    if combiner is reducer or inspect.isgeneratorfunction(combiner):
+        raise JobError(
+            f"the combiner {place_of(combiner)} is a reducer, but a function as combiner gets two "
+            "values and returns one, as operator.add does: write it so, or as a Reducer class"
+        )
 
 
 def _check_callable(name: str, value: Any) -> None:

@@ -95,8 +95,10 @@ class WithColumns(ReadFormat):
         self._format = read_format
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        for batch in self._format.read(part, reader):
-            yield Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
+        batches, types = self._format.read(part, reader), dict(part.hive_columns)
+        if not _texts(part.path):
+            return batches
+        return (Batch(list(added(batch.pairs, part.path, types))) for batch in batches)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         from mapreduce.data.formats.tables import with_constants  # it needs pyarrow

@@ -5,6 +5,7 @@ pickles.
 """
 
 import contextlib
+import functools
 import importlib
 import io
 import linecache
@@ -187,6 +188,8 @@ def named(step: Step) -> StepSpec:
 def _name(value: Any) -> Any:
     if value is None or isinstance(value, bool):
         return value
+    if isinstance(value, functools.partial) and isinstance(value.func, FunctionType):
+        value = value.func  # its repr has an address
     return getattr(value, "__name__", repr(value))
 
 

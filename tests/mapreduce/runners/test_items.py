@@ -165,6 +165,15 @@ def test_a_function_with_too_many_parameters_is_refused() -> None:
         Job("wc", reducer=lambda a, b, c: ())
 
 
+def test_a_function_like_reduce_is_refused_as_combiner() -> None:
+    def longest(key: str, words: Iterator[str]) -> list[Pair]:
+        return [(key, max(words, key=len))]
+
+    for combiner in longest, words:
+        with pytest.raises(JobError, match="gets two values and returns one"):
+            Job("longest", reducer=longest, combiner=combiner)
+
+
 def test_an_error_names_the_function_and_the_item() -> None:
     def inverse(number: int) -> list[Pair]:
         return [(number, 1 / number)]

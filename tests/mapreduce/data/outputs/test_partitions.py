@@ -14,6 +14,7 @@ from mapreduce import Items, Job, Mapper
 from mapreduce.data import outputs
 from mapreduce.data.outputs import partitions
 from mapreduce.errors import BadPair, JobError, OutputExists
+from tests.mapreduce import s3
 
 TOWNS = ["Rome", "San Remo", "a/b=c%20", "Köln", "..", "[x]*", None]
 ROWS = [
@@ -111,9 +112,12 @@ def test_what_cannot_be_partitioned_is_refused(options: dict[str, Any], message:
         Job("rows", **{"partition_by": "year", **options})
 
 
-@pytest.mark.parametrize("place", ["local", "store", "url"])
+@pytest.mark.parametrize(
+    "place", ["local", "store", "url", pytest.param("s3", marks=pytest.mark.slow)]
+)
 def test_folders_are_replaced_restored_and_retracted(place: Any, tmp_path: Path) -> None:
-    path = {"local": f"{tmp_path}/o", "store": "/o", "url": f"local://{tmp_path}/o"}[place]
+    path = {"local": f"{tmp_path}/o", "store": "/o", "url": f"local://{tmp_path}/o"}.get(place)
+    path = path or s3.new_folder()
     output = outputs.open_output(place, path, MemoryStore(), "run")
 
     def parts(*folders: str) -> list[outputs.Part]:
@@ -121,7 +125,7 @@ def test_folders_are_replaced_restored_and_retracted(place: Any, tmp_path: Path)
 
     def folders() -> list[str]:
         found = [name.rpartition("/")[0] for name in output.names() if "/" in name]
-        if place != "store":
+        if place in ("local", "url"):
             assert sorted(one.name for one in tmp_path.glob("o/*=*")) == [n[:3] for n in found]
         return found
 

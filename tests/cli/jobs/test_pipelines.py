@@ -1,0 +1,109 @@
+"""Job files with a pipeline, and outputs as partition folders and keys, through the commands."""
+
+import json
+from collections import Counter
+from pathlib import Path
+
+import pyarrow.dataset
+import pytest
+from click.testing import CliRunner
+
+from dynamo.cli.mapreduce import main
+from dynamo.cli.options import open_store
+from dynamo.config import ClusterConfig
+from tests.cli.conftest import TEXT, Call
+
+COUNTS = Counter(TEXT.split())
+WORDS = """
+from mapreduce import Dataset
+
+job = Dataset.read().flat_map(str.split).count_by(str.lower)
+"""
+ROWS = """
+from mapreduce import Dataset
+
+def job(least: int = 1):
+    words = Dataset.read().flat_map(str.split).distinct().filter(lambda word: len(word) >= least)
+    return words.map(lambda word: {"word": word, "size": len(word)})
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name, text in {"words.py": WORDS, "rows.py": ROWS, "hamlet": TEXT}.items():
+        Path(name).write_text(text)
+
+
+def run(line: str, exit_code: int = 0) -> str:
+    result = CliRunner().invoke(main, ["run", *line.split()])
+    assert result.exit_code == exit_code, result.output
+    return result.output
+
+
+def lines_in(folder: str) -> list[str]:
+    parts = Path(folder).glob("part-*")
+    return sorted(line for part in parts for line in part.read_text().splitlines())
+
+
+def rows_in(folder: str, format: str) -> dict[str, int]:
+    rows = pyarrow.dataset.dataset(folder, format=format, partitioning="hive").to_table()
+    return {row["word"]: row["size"] for row in rows.to_pylist()}
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_a_pipeline_reads_and_writes_what_the_command_names(runner: str) -> None:
+    run(f"words.py hamlet -o out --runner {runner}")
+    assert lines_in("out") == sorted(f"{word}\t{count}" for word, count in COUNTS.items())
+
+
+def test_formats_follow_the_endings_or_the_options() -> None:
+    Path("in.jsonl").write_text('"to be"\n')
+    run("words.py in.jsonl -o out.jsonl --runner inline")
+    assert list(map(json.loads, lines_in("out.jsonl"))) == [["be", 1], ["to", 1]]
+    run("words.py in.jsonl -o out --runner inline --input-format text --output-format csv")
+    assert lines_in("out") == ['"""to",1', '"be""",1']
+
+
+@pytest.mark.parametrize("format", ["parquet", "csv:header=word"])
+def test_a_function_returns_a_pipeline_for_its_parameters(format: str) -> None:
+    options = f"--set least=3 --output-format {format} --partition-by size"
+    run(f"rows.py hamlet -o out --runner inline {options}")
+    found = rows_in("out", format.partition(":")[0])
+    assert found == {word: len(word) for word in COUNTS if len(word) >= 3}
+
+
+def test_wrong_uses_of_a_pipeline_are_explained() -> None:
+    assert "needs an input" in run("words.py -o out", 2)
+    assert "sets --reducers itself" in run("words.py hamlet -o out --reducers 2", 2)
+    assert "run the job on a cluster" in run("words.py hamlet -o keys:n:", 2)
+    Path("done.py").write_text("from mapreduce import Dataset\njob = lambda: [Dataset.read()]\n")
+    assert "a Dataset without an action" in run("done.py hamlet -o out", 2)
+
+
+@pytest.mark.slow
+def test_a_submitted_pipeline_writes_partition_folders(mapreduce: Call) -> None:
+    line = "submit rows.py hamlet -o /out/rows --output-format parquet --partition-by size"
+    for options in "--fetch got", "--fetch got --replace --set least=4":
+        result = mapreduce(*line.split(), *options.split())
+        assert result.exit_code == 0, result.output
+    assert rows_in("got", "parquet") == {word: len(word) for word in COUNTS if len(word) >= 4}
+    assert sorted(path.name for path in Path("got").iterdir()) == ["_SUCCESS", "size=4", "size=8"]
+    assert "dynamo get -r /out/rows" in mapreduce("output", "rows").output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "code", [["words.py"], ["--mapper", "awk '{for (n = 1; n <= NF; n++) print $n \"\\t\" 1}'"]]
+)
+def test_a_job_writes_keys(code: list[str], mapreduce: Call, config: ClusterConfig) -> None:
+    name = f"keys{len(code)}"
+    output = ["--input", "/texts/hamlet", "--output", f"keys:{name}:"]
+    assert mapreduce("new_job", name, *code, *output).exit_code == 0
+    result = mapreduce("run_job", name, "--wait")
+    assert result.exit_code == 0, result.output
+    with open_store(config) as store:
+        found = {key: store.get(key).value for key in store.list(f"{name}:")}
+    counts = COUNTS if code == ["words.py"] else dict.fromkeys(COUNTS, 1)
+    assert found == {f"{name}:{word}": b"%d" % count for word, count in counts.items()}
+    assert f"dynamo ls {name}:" in mapreduce("output", name).output
