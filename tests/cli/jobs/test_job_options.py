@@ -62,7 +62,11 @@ def source(tmp_path):
     return tmp_path / "job.py"
 
 
-@each(OF_JOBS)
+# partition_by needs another option, and takes lists too: see test_pipelines.py.
+ALONE = [option for option in OF_JOBS if option.name != "partition_by"]
+
+
+@each(ALONE)
 def test_an_option_of_a_job_is_stored_from_python_and_from_a_command(option, source):
     value, words = other_value(option)
     in_python = stored(Job("job", **{option.name: value}).spec(Code(), ["in"], "out"))
@@ -106,7 +110,7 @@ def test_an_option_of_lines_is_stored_from_a_command(option):
     )
 
 
-@each(OF_JOBS)
+@each(ALONE)
 def test_the_signature_of_job_has_the_declared_type_and_default(option):
     parameter = inspect.signature(Job).parameters[option.name]
     if option.kind is not dict:
@@ -116,7 +120,7 @@ def test_the_signature_of_job_has_the_declared_type_and_default(option):
 
 def test_step_has_the_declared_options_with_their_defaults():
     parameters = inspect.signature(Step).parameters
-    assert parameters.keys() == {*options.names(StepOptions), "inputs"}
+    assert parameters.keys() == {*options.names(StepOptions), "inputs", "broadcast"}
     assert [parameters[one.name].default for one in PLAIN_OF_STEPS] == [
         one.default for one in PLAIN_OF_STEPS
     ]

@@ -61,8 +61,8 @@ def test_formats_follow_the_endings_or_the_options() -> None:
     Path("in.jsonl").write_text('"to be"\n')
     run("words.py in.jsonl -o out.jsonl --runner inline")
     assert list(map(json.loads, lines_in("out.jsonl"))) == [["be", 1], ["to", 1]]
-    run("words.py in.jsonl -o out --runner inline --input-format text --output-format csv")
-    assert lines_in("out") == ['"""to",1', '"be""",1']
+    run("words.py in.jsonl -o out --runner inline --input-format text --output-format jsonlines")
+    assert list(map(json.loads, lines_in("out"))) == [['"to', 1], ['be"', 1]]
 
 
 @pytest.mark.parametrize("format", ["parquet", "csv:header=word"])
