@@ -4,6 +4,7 @@ This may run user code, so it belongs in a process that may run tasks.
 """
 
 import contextlib
+import functools
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -63,6 +64,7 @@ class _Job:
         executables = (code for code in _all_code(program) if isinstance(code, Executable))
         self._files = sent.SentFiles(spec.files, find_file, executables)
         self._seeds = randomness.common_seeds(spec)
+        self._versions = functools.cache(libraries.ingredients)
         self._reached: set[str] = set()
 
     def has_imported(self, known: int) -> bool:
@@ -108,7 +110,7 @@ class _Job:
                 **reach.ingredients,
                 **self._files.ingredients(executables, opens_files="file" in reach.attributes),
                 **sent.module_files(with_code=reads_pickles),
-                **libraries.ingredients(reach.libraries | self._files.imports(executables)),
+                **self._versions(frozenset(reach.libraries | self._files.imports(executables))),
                 **settings.ingredients(reach, has_executables=bool(executables)),
             }
         except (Undigestible, OSError, SyntaxError) as error:
