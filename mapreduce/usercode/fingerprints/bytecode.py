@@ -18,7 +18,7 @@ class Uses(NamedTuple):
     attributes: frozenset[str]
     """The names after a dot, and after `import` in `from module import name`."""
     dotted: frozenset[str]
-    """Each of them with the name before its dot."""
+    """Each of them with the name before its dot, which is "context" for any name of that."""
     texts: frozenset[str]
     """Its constants that could be names."""
 
@@ -33,11 +33,14 @@ def uses(function: CodeType) -> Uses:
     codes = list(codes_in(function))
     steps = [one for code in codes for one in dis.get_instructions(code)]
     steps = [one for one in steps if one.opname != "EXTENDED_ARG"]
-    pairs = (pair for pair in itertools.pairwise(steps) if pair[1].opname in _ATTRIBUTE)
+    pairs = list(itertools.pairwise(steps))
+    stored = (one for last, one in pairs if last.argval == "context" and "STORE" in one.opname)
+    owners = dict.fromkeys(["ctx", *(one.argval for one in stored)], "context")
+    dotted = ((last.argval, one.argval) for last, one in pairs if one.opname in _ATTRIBUTE)
     texts = (one for code in codes for one in code.co_consts if isinstance(one, str))
     return Uses(
         tuple(dict.fromkeys(one.argval for one in steps if one.opname in _GLOBAL)),
         frozenset(one.argval for one in steps if one.opname in _ATTRIBUTE),
-        frozenset(f"{owner.argval}.{one.argval}" for owner, one in pairs),
+        frozenset(f"{owners.get(str(owner), owner)}.{name}" for owner, name in dotted),
         frozenset(filter(str.isidentifier, texts)),
     )

@@ -3,6 +3,7 @@
 import ast
 import contextlib
 import functools
+import itertools
 import os
 import pickle
 import re
@@ -19,6 +20,7 @@ from mapreduce.usercode.executables.streaming import Executable
 from mapreduce.usercode.fingerprints.libraries import file_digest
 from mapreduce.usercode.fingerprints.toplevel import top_level
 from mapreduce.usercode.shipping.imports import named_by
+from mapreduce.usercode.shipping.ownership import is_own_file
 from mapreduce.usercode.shipping.source_check import parsed
 
 _SCRIPT_BYTES = 1 << 20
@@ -126,12 +128,25 @@ def _interpreter(script: str) -> str:
     return script[2:].partition("\n")[0].strip() if script.startswith("#!") else ""
 
 
-def module_files(*, with_code: bool) -> dict[str, str]:
+def module_data() -> dict[str, str]:
     """The data files in the job's sent modules, which code finds by `__file__`."""
     folders = [Path(folder) for folder in sys.path if Path(folder).parent.name == ".modules"]
     return {
         f"the file {file.relative_to(folder)}": file_digest(file)
         for folder in folders
         for file in sorted(folder.rglob("*"))
-        if file.is_file() and file.suffix != ".pyc" and (with_code or file.suffix != ".py")
+        if file.is_file() and file.suffix not in (".py", ".pyc")
     }
+
+
+def importable_modules(except_files: Iterable[str]) -> dict[str, str]:
+    """All modules of the user in Python's path: loading a pickle may import any of them."""
+    known = {Path(file).resolve() for file in except_files}
+    found: dict[str, str] = {}
+    for folder in (Path(one).resolve() for one in sys.path):
+        if is_own_file(str(folder / "module.py")):
+            packages = (file.parent.rglob("*.py") for file in folder.glob("*/__init__.py"))
+            for file in sorted({*folder.glob("*.py"), *itertools.chain(*packages)} - known):
+                name = f"{file.relative_to(folder)} (a pickle may need it)"
+                found.setdefault(name, file_digest(file))
+    return found

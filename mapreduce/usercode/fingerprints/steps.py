@@ -109,7 +109,8 @@ class _Job:
             ingredients = {
                 **reach.ingredients,
                 **self._files.ingredients(executables, opens_files="file" in reach.attributes),
-                **sent.module_files(with_code=reads_pickles),
+                **sent.module_data(),
+                **(sent.importable_modules(self._followed(reach)) if reads_pickles else {}),
                 **self._versions(frozenset(reach.libraries | self._files.imports(executables))),
                 **settings.ingredients(reach, has_executables=bool(executables)),
             }
@@ -137,6 +138,11 @@ class _Job:
             reach.complete()
         self._reached.update(str(space.get("__name__")) for space in reach.files.values())
         return reads_pickles
+
+    def _followed(self, reach: Reach) -> list[str]:
+        """The files whose classes `reach` has."""
+        files = (space.get("__file__") for space in reach.files.values())
+        return [self._spec.code.filename, *filter(None, files)]
 
 
 def _all_code(program: Program) -> list[Any]:

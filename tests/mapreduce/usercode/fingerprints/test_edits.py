@@ -296,6 +296,7 @@ def test_an_edit_of_the_reducer_is_seen_on_its_side(tmp_path: Path) -> None:
         ("import importlib\nf = lambda x: importlib.import_module(x)", "import_module"),
         ("from importlib import import_module as load\nf = lambda x: load(x)", "import_module"),
         ("import sys\ndef f(x):\n sys.path.append(x)\n import elsewhere", "uses sys.path"),
+        ("def f(self):\n here = self.context\n return here.run", "context.run"),
         ("f = lambda context: context.run", "context.run"),
         ({"job.py": "def f(x):\n import text", "text.py": "1 / 0"}, "importing text fails"),
     ],
