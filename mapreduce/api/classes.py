@@ -157,7 +157,7 @@ class PartitionReducer(TaskObject, ABC):
             raise error
 
 
-MAP_METHODS = ("map_all", "map_batch", "map", "map_table")
+MAP_METHODS = ("map_all", "map_batch", "map", "map_table", "map_tables")
 REDUCE_METHODS = ("reduce_all", "reduce")
 """The methods that process records or groups; the first that a class defines is called."""
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from mapreduce.api import Input, Step
 from mapreduce.dataset import records, sizes, sources
-from mapreduce.dataset.batches import TablesToParquet, ToRows, ToTables
+from mapreduce.dataset.batches import FromFile, TablesToParquet, ToRows, ToTables
 from mapreduce.dataset.chains import Chain
 from mapreduce.dataset.joins import LookupJoin, MergeJoin, Tag
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
@@ -136,7 +136,7 @@ class _Compiler:
 
 def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[str, Any]) -> Step:
     small_sides: list[Step] = []
-    mappers = [Chain("map_all", _numbered(stream, small_sides)) for stream in mapped]
+    mappers = [_mapper(_numbered(stream, small_sides)) for stream in mapped]
     reducer = None if reduced is None else Chain("reduce_all", _numbered(reduced, small_sides))
     inputs = [stream.origin for stream in mapped if isinstance(stream.origin, Input)]
     if len(inputs) > 1:
@@ -157,3 +157,12 @@ def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
             index = next(n for n, known in enumerate(small_sides) if known is side)
             operations[at] = replace(operation, index=index)
     return operations
+
+
+def _mapper(operations: list[Operation]) -> Chain:
+    """Files whose rows would only be made into tables are read as tables."""
+    match operations:
+        case [records.Values(table_format=name), ToTables(), *rest] if name:
+            return Chain("map_tables", [FromFile(name), *rest])
+        case _:
+            return Chain("map_all", operations)

@@ -50,7 +50,7 @@ def typed(
 ) -> tuple[Iterator[Pair], Callable[[], formats.Encoder] | None]:
     """The pairs of a reduce task, and what creates an encoder that keeps the types of the tables;
     None if there were none."""
-    if not _has_open_types(task):
+    if not _has_open_types(task) or isinstance(pairs, shuffle.Results):  # tables have types
         return pairs, None
     first = list(itertools.islice(pairs, 1))  # a reduce that started early has all pieces then
     pairs = itertools.chain(first, pairs)

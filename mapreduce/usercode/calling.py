@@ -13,7 +13,7 @@ import itertools
 import operator
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator
-from typing import Any
+from typing import Any, TypeGuard
 
 from dynamo.errors import DynamoError
 from mapreduce.api import (
@@ -53,6 +53,7 @@ _ARGUMENTS = {
     "map_batch": ("the records",),
     "map_all": ("the records",),
     "map_table": ("a table",),
+    "map_tables": ("the tables",),
     "reduce": ("a key", "its values"),
     "reduce_all": ("the groups",),
 }
@@ -74,7 +75,8 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
     """All pairs that a mapper yields, returns or emits for the records of `batches`.
 
     `map_all` is called once, `map_batch` once for every `BATCHES_PER_CALL` batches, `map_table`
-    once for each batch, which is a `TableBatch`, and `map` once for each record.
+    once for each batch, which is a `TableBatch`, and `map` once for each record. `map_tables` is
+    `map_all` with tables instead of records; only `Dataset` uses it.
     """
     name = check_methods(mapper, Mapper)
     context: Context = mapper.context
@@ -84,7 +86,7 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
     context.where = functools.partial(_where_in_batch, method, context, current)
     _set_up(mapper)
 
-    content = operator.attrgetter("table" if name == "map_table" else "pairs")
+    content = operator.attrgetter("table" if maps_tables(mapper) else "pairs")
 
     def each_batch() -> Iterator[Any]:
         for batch in batches:
@@ -97,8 +99,11 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
     each, flat = each_batch(), itertools.chain.from_iterable
     results: Iterator[Iterable[Pair]]
     match name:
-        case "map_all":
-            results = iter((call(Once.from_iterable(each)),))
+        case "map_all" | "map_tables":
+            returned = call(Once.from_iterable(each) if name == "map_all" else each)
+            if _is_whole_output(returned, mapper):
+                return returned
+            results = iter((returned,))
         case "map_batch":
             results = map(call, _joined(each))
         case "map_table":
@@ -112,8 +117,13 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
 
 
 def maps_tables(mapper: Any) -> bool:
-    """True if `map_table` is the method that is called of a mapper, a class or an object."""
-    return method_of(mapper, MAP_METHODS) == "map_table"
+    """True if a mapper, a class or an object, gets its input as tables."""
+    return method_of(mapper, MAP_METHODS) in ("map_table", "map_tables")
+
+
+def _is_whole_output(returned: Iterable[Pair], user: Any) -> TypeGuard[Results]:
+    """True for the tables or lines of a `Dataset`, which the output takes as they are."""
+    return isinstance(returned, Results) and _is_idle(user.cleanup)
 
 
 def _joined(batches: Iterator[Iterator[Pair]]) -> Iterator[Iterator[Pair]]:
@@ -158,7 +168,9 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
     if is_default and isinstance(groups, SortedGroups):
         results = groups.pairs(counters)
     elif name == "reduce_all":
-        results = map(call, [Once(each)])
+        results = [returned := call(Once(each))]
+        if _is_whole_output(returned, reducer):
+            return returned
     else:
         results = itertools.starmap(method if is_default else call, each)
     after = _closed(each), _end(reducer)
