@@ -3,6 +3,7 @@
 import contextlib
 import dataclasses
 import functools
+import inspect
 import itertools
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -22,6 +23,7 @@ Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
+_OF_JOB = inspect.signature(Job).parameters.keys() - {"steps", "output_format", "one_step"}
 MORE_SPLITS = 8
 """If `take` has found too few items, it reads so many times as many splits."""
 
@@ -36,8 +38,12 @@ def job_of(
 ) -> Job:
     """The job that writes the items of `last`. With `max_splits`, a last step that only maps the
     sources reads no more than that."""
-    if "output_format" in options:
-        raise JobError("a dataset's output has the format that write(format=...) names")
+    if wrong := sorted(options.keys() - _OF_JOB):
+        raise JobError(
+            f"an action has no option {wrong[0]}: reducers, cpus and the like belong to an "
+            f"operation, and format to write; its options are {', '.join(sorted(_OF_JOB))}, "
+            f"{', '.join(_OF_RUN)}"
+        )
     options = {"name": "pipeline", "input_format": "auto", **options}
     is_partitioned = bool(options.get("partition_by"))
     if output_format is None:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import math
 import operator
 import os
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Iterator
-from typing import Any, Generic, Literal, TypeVar, get_args, overload
+from typing import Any, Generic, Literal, NoReturn, TypeVar, get_args, overload
 
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
@@ -30,6 +29,7 @@ W = TypeVar("W")
 Many = Iterable[U] | AsyncIterable[U] | Awaitable[Iterable[U]]
 Reducers = int | Literal["auto"]
 
+MOST_TASKS = 10_000
 RANGE_TASKS = 32
 RANGE_NUMBERS = 1_000_000
 """By default a range has so many tasks, or more if each would have more than so many numbers."""
@@ -84,7 +84,7 @@ class Dataset(Generic[T_co]):
         """The numbers from 0 to `count` - 1."""
         _check_count("count", count, 0)
         if per_task is None:
-            per_task = max(1, min(math.ceil(count / RANGE_TASKS), RANGE_NUMBERS))
+            per_task = max(1, min(-(-count // RANGE_TASKS), RANGE_NUMBERS), -(-count // MOST_TASKS))
         _check_count("per_task", per_task, 1)
         return Dataset(Source((), (f"range:{count}:each={per_task}",)))
 
@@ -397,6 +397,9 @@ class Dataset(Generic[T_co]):
         so a side of a join that comes from files is sent to the tasks only with `broadcast`."""
         options["name"] = name
         return actions.job_of(self._node, output, format, sources.known_bytes, options)
+
+    def __iter__(self) -> NoReturn:
+        raise TypeError("a Dataset has no items before a job has run: call collect() or take(n)")
 
     def __repr__(self) -> str:
         return f"<Dataset>\n{actions.explained(self.to_job(format='pickle'))}"

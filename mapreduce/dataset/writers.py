@@ -89,19 +89,27 @@ def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[O
         return Pack(), output_format
     if output.startswith(KEYS) or "keys=yes" in options or getattr(form, "key_fields", 1) > 1:
         return ExpectPairs("write()"), output_format
-    writer = Lines(separator(form.separator), form.none) if name == "text" else Rows()
-    if is_partitioned:
-        writer = Rows(as_row)
-    elif name == "parquet":
-        convert = flat if len(form.names) > 2 else None if form.columns else as_row
-        writer = Rows(convert, takes_tables=True)
-    elif name in ("csv", "tsv") and form.header in ("", "auto"):
-        writer = Rows(_named_fields)
-        options += [] if form.header else ["header=auto"]
-    elif name in ("csv", "tsv"):
-        writer = Rows(functools.partial(_fields, form.header))
-        options = [option for option in options if option != "header=no"]
-    return writer, ":".join([name, *options, *["keys=no"] * getattr(form, "keys", False)])
+    if getattr(form, "header", None) == "":
+        options.append("header=auto")
+    options = [option for option in options if option != "header=no"]
+    options += ["keys=no"] if getattr(form, "keys", False) else []
+    return Rows(as_row) if is_partitioned else _writer(name, form), ":".join([name, *options])
+
+
+def _writer(name: str, form: Any) -> Operation:
+    match name:
+        case "text":
+            return Lines(separator(form.separator), form.none)
+        case "csv" | "tsv" if form.header in ("", "auto"):
+            return Rows(_named_fields)
+        case "csv" | "tsv":
+            return Rows(functools.partial(_fields, form.header))
+        case "parquet" if form.columns:
+            return Rows(flat if len(form.names) > 2 else None, takes_tables=True)
+        case "parquet":
+            return Rows(as_row, takes_tables=True)
+        case _:
+            return Rows()
 
 
 def _named_fields(item: Any) -> dict[str, Any]:

@@ -55,7 +55,8 @@ def divided(
     """The folders in order, each with its pairs as the format takes them. Read these before the
     next folder. `scratch` is a folder for the temporary file."""
     columns = partition_by.split(",")
-    header = [name for name in getattr(written, "header", "").split(",") if name]
+    names = getattr(written, "header", "")
+    header = [] if names in ("", "auto") else names.split(",")
     with tempfile.TemporaryFile(dir=scratch) as file:
         waiting = _Waiting(file)
         for pair in pairs:

@@ -13,14 +13,14 @@ import pytest
 from dynamo import config
 from dynamo import files as store_files
 from dynamo.net.client import Client
-from mapreduce import JOB_INPUTS, Cluster, Input, Job, Mapper, Reducer, Step
+from mapreduce import JOB_INPUTS, Cluster, Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.api import Pair
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.data import formats
 from mapreduce.data.outputs import open_output
 from mapreduce.job import Runner
 from mapreduce.runners.result import RunResult
-from tests.mapreduce.battery import sequential, traces
+from tests.mapreduce.battery import pipelines, sequential, traces
 from tests.mapreduce.battery.jobs import BATTERY, ON_CLUSTER, ON_LOCAL
 from tests.mapreduce.battery.jobs.common import SPILLING, Case, Sum, Words
 from tests.mapreduce.battery.jobs.orders import TEXT, Swap, Unswap
@@ -211,6 +211,17 @@ def test_a_cluster_writes_the_same_bytes(case: Case, ini: Path, store: Client) -
 
     # The master cleans up after it has told that the job has succeeded.
     wait_until(lambda: not left(), "the run's keys to go")
+
+
+@pytest.mark.slow
+def test_pipelines_run_on_a_cluster(ini: Path, store: Client) -> None:
+    store_files.write(store, "/lines", io.BytesIO(pipelines.TEXT))
+    for pipeline in pipelines.PIPELINES:
+        pipelines.check(pipeline, "/lines", f"/{pipeline.name}", runner="cluster", cluster=ini)
+    pipelines.check_actions("/lines", runner="cluster", cluster=ini)
+    counts = Dataset.read("/lines").flat_map(str.split).count_by()
+    counts.persist(runner="cluster", cluster=ini).write("keys:count-")
+    assert store.get("count-w7").value == b"%d" % pipelines.COUNTS["w7"]
 
 
 @pytest.mark.slow

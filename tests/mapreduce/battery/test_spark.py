@@ -9,6 +9,7 @@ import pytest
 from examples import hadoop_wordcount
 from mapreduce import Executable, Job, Mapper
 from mapreduce.errors import JobError
+from tests.mapreduce.battery import pipelines
 from tests.mapreduce.battery.jobs import BATTERY
 from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
@@ -31,6 +32,15 @@ def spark() -> Iterator[None]:
 @pytest.mark.parametrize("case", BATTERY, ids=lambda case: case.name)
 def test_spark_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "spark")
+
+
+def test_pipelines_run_on_spark(tmp_path: Path) -> None:
+    (tmp_path / "given").write_bytes(pipelines.TEXT)
+    for pipeline in pipelines.PIPELINES:
+        pipelines.check(
+            pipeline, f"{tmp_path}/given", f"{tmp_path}/{pipeline.name}", runner="spark"
+        )
+    pipelines.check_actions(f"{tmp_path}/given", runner="spark")
 
 
 TEXT = b"to be or not to be\nthat is the question\n" * 50

@@ -1,0 +1,78 @@
+"""Pipelines for all runners, each with the lines that plain Python computes for it."""
+
+import asyncio
+import random
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from mapreduce import Dataset
+
+_draw = random.Random(7)
+LINES = [" ".join(f"w{_draw.randrange(40)}" for _ in range(6)) for _ in range(200)]
+TEXT = "".join(f"{line}\n" for line in LINES).encode()
+COUNTS = Counter(TEXT.decode().split())
+PRICES = {f"w{n}": n for n in range(30, 50)}
+SPLIT_BYTES = 1500
+
+
+class Pipeline(NamedTuple):
+    """`make` gets the lines of `TEXT`, and the options with which to persist."""
+
+    name: str
+    make: Callable[[Dataset[str], dict[str, Any]], Dataset[Any]]
+    expected: list[str]
+
+
+@dataclass(frozen=True)
+class Price:
+    word: str
+    cents: int
+
+
+def commonest(lines: Dataset[str], _: Any) -> Dataset[Any]:
+    counts = lines.flat_map(str.split).count_by(reducers=3)
+    return counts.top(25, key=lambda pair: pair[::-1]).sort(reducers=2)
+
+
+def joins(lines: Dataset[str], _: Any) -> Dataset[Any]:
+    """A side that is sent to the tasks, one that is shuffled, and a dataset that is read twice."""
+    prices = Dataset.from_items([Price(*pair) for pair in PRICES.items()], per_task=10)
+    by_word = prices.map(lambda price: (price.word, price))
+    words = lines.flat_map(lambda line: [(word, 1) for word in line.split()])
+    spent = words.join(by_word).map_values(lambda both: both[1].cents).reduce_by_key("sum")
+    rows = spent.join(by_word, "outer", reducers=2).map_values(lambda both: both[0])
+    return rows.sort(lambda pair: pair[0])
+
+
+def rounds(lines: Dataset[str], options: dict[str, Any]) -> Dataset[Any]:
+    async def halved(number: int) -> int:
+        return await asyncio.sleep(0, number // 2)
+
+    numbers = lines.map_batches(lambda batch: map(len, batch), size=7)
+    for _ in range(2):
+        numbers = numbers.map(halved).distinct().persist(**options)
+    return numbers.union(Dataset.range(2)).sort()
+
+
+_TOP = sorted(sorted(COUNTS.items(), key=lambda pair: pair[::-1])[-25:])
+PIPELINES = [
+    Pipeline("commonest", commonest, [f"{word}\t{count}" for word, count in _TOP]),
+    Pipeline("joins", joins, [f"{word}\t{COUNTS[word] * n or None}" for word, n in PRICES.items()]),
+    Pipeline("rounds", rounds, list(map(str, [0, 1, *sorted({len(line) // 4 for line in LINES})]))),
+]
+
+
+def check(pipeline: Pipeline, path: str, output: str, **options: Any) -> None:
+    """Run a pipeline over the file `path`, which has `TEXT`."""
+    options["split_bytes"] = SPLIT_BYTES
+    result = pipeline.make(Dataset.read(path), options).write(output, **options)
+    assert [line for _, line in result] == pipeline.expected
+
+
+def check_actions(path: str, **options: Any) -> None:
+    lines, options["split_bytes"] = Dataset.read(path), SPLIT_BYTES
+    assert lines.filter(LINES[150:].__contains__).take(2, **options) == LINES[150:152]
+    sample = Dataset.range(100, per_task=50).sample(0.2)
+    assert sample.collect(**options) == sample.collect(runner="inline")
