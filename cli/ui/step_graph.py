@@ -120,7 +120,7 @@ def _lines(names: Sequence[str]) -> list[str]:
     >>> _lines(["flat_map(str.split) > count_by(str.lower)", "sum"])
     ['flat_map(str.split)', 'count_by(str.lower)', 'sum']
     """
-    lines = [part for name in names for part in name.split(" > ")]
+    lines = [part for name in names for part in re.split(" [>|] ", name)]
     if len(lines) > NAME_LINES:
         lines[NAME_LINES - 2 : -1] = [f"… {len(lines) - NAME_LINES + 1} more"]
     return [

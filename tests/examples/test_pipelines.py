@@ -1,0 +1,88 @@
+"""The examples that are pipelines, against DuckDB and against exact similarities."""
+
+import itertools
+import random
+import subprocess
+import sys
+from pathlib import Path
+
+import duckdb
+import pytest
+
+from benchmarks import examples as benchmark
+from benchmarks.contest import any_order, python
+from examples import near_duplicates
+from mapreduce import Dataset
+from tests.examples.running import EXAMPLES, run
+
+VISITS = """
+    with marked as (
+        select *, coalesce(time - lag(time) over (partition by name order by time) > 1800, true) new
+        from read_csv($log, delim='\t', names=['name', 'time', 'page'], header=false)
+    ), numbered as (
+        select *, sum(new::int) over (partition by name order by time) visit from marked
+    )
+    select name, country, min(time), max(time) - min(time), count(*)
+    from numbered join read_csv($users, delim='\t', names=['name', 'country'], header=false)
+    using (name) group by name, country, visit
+"""
+
+
+def test_visits_are_those_that_duckdb_finds(tmp_path: Path) -> None:
+    log, users = benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)
+    with log.open("a") as file:  # out of order, at the same time, and at the limit of a visit
+        file.writelines(f"user000001\t{time}\t/\n" for time in (3601, 0, 1800, 0))
+    ran = run(
+        "visits", log, output=tmp_path / "out", split_bytes=20_000, params={"users": str(users)}
+    )
+    expected = duckdb.execute(VISITS, {"log": str(log), "users": str(users)}).fetchall()
+    assert sorted(ran.lines) == sorted("\t".join(map(str, row)) for row in expected)
+    assert "user000001\tcountry1\t0\t1800\t3" in ran.lines
+
+
+def similarity(one: list[str], other: list[str]) -> float:
+    runs, other_runs = (set(zip(words, words[1:], words[2:])) for words in (one, other))
+    return len(runs & other_runs) / len(runs | other_runs)
+
+
+def test_groups_are_the_texts_that_chains_of_similar_ones_connect() -> None:
+    chance = random.Random(1)
+    families = []
+    for size in (1, 1, 2, 3, 40):
+        family = [[f"w{chance.randrange(10**6)}" for _ in range(200)]]
+        while len(family) < size:
+            family.append([*family[-1][6:], *(f"w{chance.randrange(10**6)}" for _ in range(6))])
+        assert all(similarity(*neighbours) > 0.9 for neighbours in itertools.pairwise(family))
+        families.append(family)
+    assert similarity(families[-1][0], families[-1][-1]) == 0  # so one round is not enough
+    names = iter(chance.sample(range(100, 999), 47))
+    named = [{str(next(names)): " ".join(words) for words in family} for family in families]
+
+    lines = [f"{name}\t{text}" for family in named for name, text in family.items()]
+    found = near_duplicates.groups(Dataset.from_items(lines), runner="inline").collect()
+    assert sorted(found) == sorted((name, min(one)) for one in named[2:] for name in one)
+
+
+def test_texts_without_near_duplicates_give_no_group() -> None:
+    texts = Dataset.from_items(["a\tto be or not to be", "b\tthat is", "c\t"])
+    assert near_duplicates.groups(texts, runner="inline").collect() == []
+
+
+@pytest.mark.slow
+def test_the_command_of_near_duplicates_works(tmp_path: Path) -> None:
+    (tmp_path / "texts.tsv").write_text("b\tTo be or not\na\tto be or NOT\nc\tthe question\n")
+    command = [sys.executable, str(EXAMPLES / "near_duplicates.py"), "texts.tsv", "out/"]
+    subprocess.run(command, cwd=tmp_path, check=True)
+    assert sorted(Dataset.read(tmp_path / "out").collect(runner="inline")) == ["a\ta", "b\ta"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["visits", "near_duplicates"])
+def test_dask_writes_the_same_and_needs_no_fewer_lines(name: str, tmp_path: Path) -> None:
+    inputs = [benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)]
+    inputs = inputs if name == "visits" else [benchmark.texts(200, tmp_path)]
+    for who, program in (("ours", python("our_examples", name)), ("dask", python(f"dask_{name}"))):
+        subprocess.run([*program, tmp_path / who, *inputs], cwd=EXAMPLES.parent, check=True)
+    assert any_order(tmp_path / "ours") == any_order(tmp_path / "dask") != (0, 0)
+    dask_program = EXAMPLES.parent / "benchmarks" / "programs" / f"dask_{name}.py"
+    assert benchmark.lines_of_code(EXAMPLES / f"{name}.py") <= benchmark.lines_of_code(dask_program)
