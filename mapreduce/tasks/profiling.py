@@ -36,6 +36,7 @@ _ENGINE = tuple(f"{Path(__file__).parents[1] / name}{os.sep}" for name in ("data
 """Time in these folders is the engine's, even if a loop of the user reads records from there."""
 _GENERATED = "<frozen ", "<string>"
 """Names in the place of a file, for code that the user has not written."""
+_LONGEST_QUEUE_S = 0.1
 _ONE_AT_A_TIME = threading.Lock()
 """vmprof has one timer for the process, and threads may run inline jobs."""
 
@@ -84,7 +85,7 @@ class Profiler:
     @contextlib.contextmanager
     def _noting_waits(self) -> Iterator[None]:
         done = threading.Event()
-        thread = threading.Thread(target=self._note_waits, args=(threading.get_ident(), done))
+        thread = threading.Thread(target=self._note_waits, args=(threading.current_thread(), done))
         thread.start()
         try:
             yield
@@ -92,15 +93,17 @@ class Profiler:
             done.set()
             thread.join()
 
-    def _note_waits(self, task_thread: int, done: threading.Event) -> None:
-        """Give the time in which this process has not computed to the task's current line."""
-        before_s = _idle_s()
+    def _note_waits(self, task: threading.Thread, done: threading.Event) -> None:
+        """Give the time in which the task has waited to its current line."""
+        noted_s = _blocked_s(task)
         while not done.wait(WAITS_PERIOD_S):
-            now_s = _idle_s()
-            stack = traceback.walk_stack(sys._current_frames()[task_thread])
+            now_s = _blocked_s(task)
+            stack = traceback.walk_stack(sys._current_frames()[task.ident or 0])
             frames = (Frame(f.f_code.co_filename, n or 0, f.f_code.co_name) for f, n in stack)
-            self._add(frames, max(0.0, now_s - before_s))
-            before_s = now_s
+            self._add(frames, max(0.0, now_s - noted_s))
+            # The clock steps back when the kernel books a wait for a processor, which cancels what
+            # was noted. It also runs backwards while several threads compute, which must not.
+            noted_s = min(max(noted_s, now_s), now_s + _LONGEST_QUEUE_S)
 
 
 class _Samples(LogReader):  # type: ignore[misc]  # vmprof has no types
@@ -125,9 +128,15 @@ class _Samples(LogReader):  # type: ignore[misc]  # vmprof has no types
             yield stack[::-1], periods * PERIOD_S
 
 
-def _idle_s() -> float:
-    """A clock that runs while this process does not."""
-    return time.perf_counter() - time.process_time()
+def _blocked_s(thread: threading.Thread) -> float:
+    """A clock that runs while this process does not compute. On Linux it also stands still while
+    `thread` waits for a processor: that time would go to whatever line releases the GIL."""
+    queued_s = 0.0
+    with contextlib.suppress(OSError):
+        queued_s = (
+            int(Path(f"/proc/self/task/{thread.native_id}/schedstat").read_text().split()[1]) / 1e9
+        )
+    return time.perf_counter() - time.process_time() - queued_s
 
 
 def _is_users(file: str) -> bool:
