@@ -34,6 +34,7 @@ BENCHMARKS = {
     "index": "an inverted index, beside the same",
     "join": "a join of two tables, beside the same",
     "events": "a secondary sort with group_key, beside Dask",
+    "examples": "visits from logs and near-duplicates by MinHash, beside Dask",
     "large_sort": "a sort of 200 MB and of 2 GB, beside GNU sort",
 }
 
