@@ -30,8 +30,8 @@ class WithTown(Mapper):
         yield sale.number, town.ljust(30_000)
 
 
-def sales_job():
-    towns = Step(inputs=Items(["Rome", "San Remo"]))
+def sales_job(names=("Rome", "San Remo"), **options):
+    towns = Step(inputs=Items(names))
     sales = Items([Sale(number, number % 2) for number in range(50)], per_task=20)
     joined = Step(inputs=sales, mapper=WithTown, broadcast=[towns])
     rows = Step(
@@ -40,7 +40,9 @@ def sales_job():
         total_order=True,
     )
     steps = [towns, joined, rows]
-    return Job("sales", steps=steps, output_format="jsonlines:keys=no", partition_by="town")
+    return Job(
+        "sales", steps=steps, output_format="jsonlines:keys=no", partition_by="town", **options
+    )
 
 
 def check_sales(**how):
@@ -60,6 +62,14 @@ def test_on_this_machine(runner, tmp_path: Path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "scratch"))
     check_sales(output=tmp_path / "out", runner=runner)
     assert not list((tmp_path / "scratch").iterdir())
+
+
+def test_reuse_notices_a_change_of_a_list_that_is_broadcast(tmp_path: Path):
+    for number, (names, reused) in enumerate([("ab", 0), ("ab", 3), ("ac", 0)]):
+        job = sales_job(list(names), reuse=True)
+        result = job.run(output=tmp_path / str(number), runner="inline")
+        assert {row["town"] for _, row in result} == set(names)
+        assert result.summary["steps"][1]["map"]["reused"] == reused
 
 
 @pytest.fixture(scope="module")
