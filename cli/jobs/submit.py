@@ -294,8 +294,10 @@ def _refuse(master: Connection, name: str) -> None:
 
 def _check_fetch(output: str, target: Path, replace: bool) -> None:
     """Check that the output can be downloaded into a new folder, or can replace an older output."""
-    if is_url(output) or output.startswith(KEYS):
-        raise RequestError(f"--fetch downloads files from the store, but the output is {output}")
+    if is_url(output):
+        raise RequestError(f"--fetch downloads from the store, but the output is at {output}")
+    if output.startswith(KEYS):
+        raise RequestError(f"--fetch downloads files, but the output is {output}: leave it out")
     if not (replace and (target / SUCCESS).is_file()):
         FolderOutput(target).check_absent()
 
