@@ -42,8 +42,9 @@ def notes(
 
 
 def _straggler(tasks: Sequence[TaskResult], step_seconds: float) -> int | None:
-    """The index of the task that has held the step up, if there is one."""
-    if not tasks or step_seconds < LEAST_S:
+    """The index of the task that has held the step up, if there is one. A stage with reused tasks
+    has none: their times are those of another run."""
+    if not tasks or step_seconds < LEAST_S or any(task.reused_as for task in tasks):
         return None
     times = [task.busy_seconds for task in tasks]
     index = times.index(max(times))

@@ -233,7 +233,7 @@ class Subjob:
         said += isolation_cost.notes(results)
         ran = [result for result in results if not result.reused_as]
         said += library_versions.notes(ran)
-        if not self.sampling and len(ran) == len(self.layout.splits) + self.reducers:
+        if not self.sampling and len(results) == len(self.layout.splits) + self.reducers:
             said += stragglers.notes(self.layout.splits, results, _seconds(self.status()))
         if self._spec.reuses:
             total, what = len(self.layout.splits) + self.reducers, "sampling" * self.sampling

@@ -106,12 +106,13 @@ def sample(status: JobStatus, results: Sequence[TaskResult]) -> dict[str, Any]:
 
 def stage(stage: StageStatus, results: Sequence[TaskResult]) -> dict[str, Any]:
     """The summary of the map, the reduce or the sampling tasks of a step. "usage" is that of the
-    winning attempts, which have these `results`."""
+    winning attempts of this run, among these `results`."""
+    used = usage.total(result.usage for result in results if not result.reused_as)
     return {
         "tasks": stage.total,
         "seconds": round(stage.seconds or 0.0, 3),
         "failed_attempts": stage.failed_attempts,
         "lost_attempts": stage.lost_attempts,
         "localities": stage.localities,
-        "usage": msgspec.structs.asdict(usage.total(result.usage for result in results)),
+        "usage": msgspec.structs.asdict(used),
     }

@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.jobs import stragglers
@@ -98,6 +99,12 @@ def test_a_file_with_slow_records_is_named():
 )
 def test_no_false_alarm(job):
     assert judged(**job) == []
+
+
+def test_only_a_stage_without_reused_tasks_is_judged():
+    maps = [replace(one, reused_as="earlier") for one in (task(1), task(90, 9000), task(1))]
+    [text] = judged(maps, [task(2), task(40, 9000, key_values=8000)], step_seconds=40)
+    assert text.startswith("the key")
 
 
 def test_no_alarm_if_times_and_sizes_scatter_as_usual():

@@ -70,6 +70,11 @@ def test_programs_count_also_after_a_larger_one(line):
     assert second["cpu_seconds"] >= 0.2
 
 
+def test_reused_tasks_use_nothing(line):
+    job = Job("reused", mapper=Words, reducer=Count, reuse=True)
+    assert [used(job.run(line, runner="inline"))[0]["records"] for _ in range(2)] == [1, 0]
+
+
 # Hot keys ----------------------------------------------------------------------------------------
 
 
