@@ -42,11 +42,13 @@ def describe(
     code, defined = _read(source)
     if source_check.JOB in defined and "mapper" not in given:
         code_spec = Code(filename=str(source), job=source_check.JOB)
-        job = _complete_job(code, code_spec, given)
-        if loading.is_pipeline(job):
-            code_spec = msgspec.structs.replace(code_spec, pipeline=_for_pipeline(given, output))
-            job = loading.compiled(job, code_spec)
-        spec = job.spec(code_spec, inputs, output, given.get("input_format"))
+        with variables.applied(variables.resolved(given.get("env", ()))):
+            job = _complete_job(code, code_spec, given)
+            if loading.is_pipeline(job):
+                pipeline = _for_pipeline(given, output)
+                code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
+                job = loading.compiled(job, code_spec)
+            spec = job.spec(code_spec, inputs, output, given.get("input_format"))
     else:
         spec = _one_step(code, source, inputs, output, given)
     spec = _changed(spec, name, given)
@@ -102,7 +104,9 @@ def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
             sidefiles.given(given.get("modules", ())), source, Path(code.filename)
         )
         with importable_here(included):
-            return _with_needs(given, partial(_loaded_job, source, code, given.get("params", {})))
+            return _with_requirements(
+                given, partial(_loaded_job, source, code, given.get("params", {}))
+            )
     except DynamoError:
         raise
     except ModuleNotFoundError as error:
@@ -126,23 +130,20 @@ def _loaded_job(source: bytes, code: Code, params: Mapping[str, str]) -> Any:
     return loading.job_in(loading.load_source(source, code.filename, loading.MODULE), code, params)
 
 
-def _with_needs(given: Mapping[str, Any], load: Callable[[], Any]) -> Any:
-    """Call `load` with the variables of --env. Only if it misses a library are the --requirements
-    installed here too."""
-    env = variables.resolved(given.get("env", ()))
-    with variables.applied(env):
-        try:
-            return load()
-        except ModuleNotFoundError:
-            if "requirements" not in given:
-                raise
-        from mapreduce.usercode.shipping import installing  # few jobs need it
+def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any:
+    """Call `load`. Only if it misses a library are the --requirements installed here too."""
+    try:
+        return load()
+    except ModuleNotFoundError:
+        if "requirements" not in given:
+            raise
+    from mapreduce.usercode.shipping import installing  # few jobs need it
 
-        text = requirements.read(given["requirements"])
-        wheels = {Path(path).name: path for path in requirements.wheels(text)}
-        needs = JobSpec(name="job", inputs=(), output="", env=env, requirements=text)
-        with installing.activated(needs, wheels.__getitem__):
-            return load()
+    text, env = requirements.read(given["requirements"]), variables.resolved(given.get("env", ()))
+    wheels = {Path(path).name: path for path in requirements.wheels(text)}
+    needs = JobSpec(name="job", inputs=(), output="", env=env, requirements=text)
+    with installing.activated(needs, wheels.__getitem__):
+        return load()
 
 
 def _one_step(

@@ -52,6 +52,10 @@ def wheels(text: str) -> list[str]:
     return _SENT_WHEEL.findall(text)
 
 
+def has_local_files(text: str) -> bool:
+    return "  # sha256 " in text
+
+
 def with_wheels_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -> str:
     """A result of `read` with the paths that its wheels, given by file name, have elsewhere."""
     return _SENT_WHEEL.sub(lambda found: str(path_of(Path(found[0]).name)), text)

@@ -116,6 +116,8 @@ def _build(text: str, complete: Path, lock: int, tell: Tell) -> None:
     try:
         listed.write_text(text + "\n", encoding="utf-8")
         name, command = _installer()
+        if name == "uv" and requirements.has_local_files(text):
+            command.append("--refresh")  # it takes a wheel of a known name from its own cache
         tell(f"installing them with {name} into {complete}")
         _run(name, [*command, "--target", str(target), "-r", str(listed)], lock, tell)
         building.rename(complete)

@@ -1,0 +1,223 @@
+"""Resources, variables and requirements of jobs on this machine, as users give them."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import psutil
+import pytest
+from click.testing import CliRunner
+
+from dynamo.cli.mapreduce import main
+from mapreduce import Job, Step
+from mapreduce.errors import JobError, JobFailed
+from mapreduce.jobs import requirements
+from mapreduce.usercode.shipping import installing
+from tests.mapreduce.wheels import wheel
+from tests.waiting import DEADLINE_S, wait_until
+
+slow = pytest.mark.slow
+SECRET = "correct horse"
+
+
+@pytest.fixture(autouse=True)
+def own_folders(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    Path("in.txt").write_text("a\n")
+
+
+def reading(name: str):
+    return lambda key, value: [(name, os.environ.get(name))]
+
+
+def version_of_greet(key, value):
+    import greet
+
+    return [(greet.__version__, getattr(greet, "EDITION", 1))]
+
+
+def run(*words: str, **env: str):
+    return CliRunner().invoke(main, ["run", *words, "in.txt", "-o", "out"], env=env)
+
+
+def output() -> str:
+    return "".join(path.read_text() for path in sorted(Path("out").glob("part-*")))
+
+
+def installations() -> list[str]:
+    return [path.name for path in installing.cache_folder().iterdir() if path.is_dir()]
+
+
+# Resources ---------------------------------------------------------------------------------------
+
+
+def test_the_local_runner_has_the_visible_gpus(monkeypatch):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "5,6")
+    job = Job("gpu", mapper=reading("CUDA_VISIBLE_DEVICES"), gpus=2, cpus=1, memory="10MB")
+    assert list(job.run("in.txt")) == [("CUDA_VISIBLE_DEVICES", "5,6")]
+
+
+def test_a_request_that_this_machine_can_not_meet_is_refused_but_can_be_debugged():
+    result = run("--mapper", "cat", "--gpus", "2", "--memory", "1GiB", CUDA_VISIBLE_DEVICES="0")
+    assert "step 1 (cat) asks for 1 GiB, 2 GPUs, but this machine has " in result.stderr
+    assert not Path("out").exists()
+    assert list(Job("gpu", mapper=reading("X"), gpus=99).run("in.txt", runner="inline"))
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"cpus": -1}, {"cpus": 1.5}, {"gpus": 0.5}, {"memory": 4}, {"memory": "much"}]
+)
+def test_a_wrong_request_is_refused(wrong):
+    with pytest.raises(JobError, match=f"{next(iter(wrong))} must be "):
+        Job("wrong", steps=[Step(**wrong)])
+
+
+# Variables ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_python_tasks_get_variables_and_this_program_keeps_its_own(runner):
+    job = Job("env", mapper=reading("TOKEN"), env={"TOKEN": SECRET})
+    assert list(job.run("in.txt", runner=runner)) == [("TOKEN", SECRET)]
+    assert "TOKEN" not in os.environ
+
+
+def test_programs_get_variables_and_no_message_has_the_values():
+    program = """sh -c 'read line; echo "$A/$B"; echo "is $A" >&2'"""
+    result = run("--mapper", program, "--env", f"A={SECRET}", "--env", "B", B="from here")
+    assert output().strip() == f"{SECRET}/from here"
+    assert "is ***" in result.stderr
+    assert SECRET not in result.stderr + Path("out/_SUCCESS").read_text()
+
+
+def test_a_job_file_names_a_variable_and_the_command_gives_its_value():
+    Path("job.py").write_text(
+        "import os, mapreduce\n"
+        "job = mapreduce.Job('a', env=['A'], mapper=lambda k, v: [(v, os.environ['A'])])"
+    )
+    assert "variable A from here, but it is not set" in run("job.py").stderr
+    run("job.py", "--env", "A=1", "--runner", "inline")
+    assert output() == "a\t1\n"
+
+
+@pytest.mark.parametrize(
+    ("env", "error"),
+    [
+        ([f"{SECRET}"], "number 1 of the job has no valid name"),
+        ({"A": f"{SECRET}\0"}, "without a zero byte"),
+        ({"CUDA_VISIBLE_DEVICES": SECRET}, "ask for gpus instead"),
+        ({"A": SECRET * 10_000}, "send large data as a side file"),
+    ],
+)
+def test_wrong_variables_are_refused_without_their_values(env, error):
+    with pytest.raises(JobError, match=error) as raised:
+        Job("wrong", env=env)
+    assert SECRET not in str(raised.value)
+
+
+# Requirements ------------------------------------------------------------------------------------
+
+
+def test_the_text_of_requirements_changes_with_every_local_file(tmp_path):
+    Path("needs").mkdir()
+    Path("needs/all.txt").write_text("-r base.txt  # shared\n-f links\n./greet-1-py3-none-any.whl")
+    texts = set()
+    for base, linked, named in ("a", "", ""), ("b", "", ""), ("b", "#", ""), ("b", "#", "#"):
+        Path("needs/base.txt").write_text(base)
+        wheel(tmp_path / "needs/links", "other", "1", linked)
+        path = wheel(tmp_path / "needs", "greet", "1", named)
+        texts.add(text := requirements.read("needs/all.txt"))
+    assert len(texts) == 4
+    assert requirements.wheels(text) == [str(path)]
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [("-r gone.txt", "gone.txt: No such"), ("-r r.txt", "includes itself"), ("-e .", "a wheel")],
+)
+def test_wrong_requirements_are_refused(text, error):
+    Path("r.txt").write_text(text)
+    assert error in run("--mapper", "cat", "--requirements", "r.txt").stderr
+
+
+@pytest.fixture(params=["pip", "uv"])
+def installer(request, monkeypatch):
+    which = shutil.which
+    if request.param == "pip":  # new processes look for uv again, so only the inline runner obeys
+        monkeypatch.setattr(shutil, "which", lambda name, **kw: name != "uv" and which(name, **kw))
+    elif installing._installer()[0] != "uv":
+        pytest.skip("uv is not installed")
+    return request.param
+
+
+@slow
+def test_requirements_are_installed_once_for_each_content(installer, tmp_path, capfd):
+    def result(edition):
+        wheel(tmp_path / "links", "greet", "1.0", f"EDITION = {edition}")
+        path = wheel(tmp_path, "front", "1.0", requires="greet")
+        lines = ["--no-index", "--find-links links", path.name]
+        job = Job("needs", mapper=version_of_greet, requirements=lines)
+        return list(job.run("in.txt", runner="inline")), capfd.readouterr().err
+
+    pairs, said = result(1)
+    assert (pairs, f"installing them with {installer}" in said) == ([("1.0", 1)], True)
+    assert result(1) == (pairs, "")
+    assert result(2)[0] == [("1.0", 2)]
+    assert "greet" not in sys.modules
+
+
+@slow
+def test_tasks_share_one_installation_and_other_jobs_do_not_see_it(tmp_path, capfd):
+    lines = ["--no-index", str(wheel(tmp_path, "greet", "2.0"))]
+    job = Job("needs", mapper=version_of_greet, requirements=lines, task_per_file=True)
+    inputs = [shutil.copy("in.txt", f"{number}.txt") for number in range(2)]
+    assert list(job.run(*inputs, processes=2)) == 2 * [("2.0", 1)]
+    assert capfd.readouterr().err.count("installing them with") == 1
+    with pytest.raises(JobFailed, match="No module named 'greet'"):
+        Job("other", mapper=version_of_greet, max_attempts=1).run("in.txt")
+
+
+@slow
+def test_programs_and_job_files_find_the_requirements(tmp_path):
+    Path("r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '3.0').name}\n")
+    run("--mapper", "sh -c 'read line; greet'", "--requirements", "r.txt")
+    assert output().strip() == "3.0"
+    shutil.rmtree("out")
+    Path("job.py").write_text(
+        "import greet, mapreduce\n"
+        "job = mapreduce.Job('a', mapper=lambda k, v: [(v, greet.__version__)])"
+    )
+    run("job.py", "--requirements", "r.txt")
+    assert (output(), len(installations())) == ("a\t3.0\n", 1)
+
+
+@slow
+def test_a_failed_installation_shows_why_and_leaves_nothing():
+    job = Job(
+        "needs", mapper=version_of_greet, requirements=["--no-index", "greet"], max_attempts=1
+    )
+    with pytest.raises(JobFailed, match=r"(?s)could not install the job's requirements.*greet"):
+        job.run("in.txt")
+    assert installations() == []
+
+
+@slow
+def test_after_a_killed_installation_the_next_one_starts_afresh(tmp_path):
+    Path("r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '3.0').name}\n")
+    os.mkfifo("never")  # the installer waits for these constraints
+    words = ["--mapper", "sh -c 'read line; greet'", "--requirements", "r.txt"]
+    command = [sys.executable, "-m", "mapreduce", "run", *words, "in.txt", "-o", "killed"]
+    stuck = {"PIP_CONSTRAINT": str(tmp_path / "never"), "UV_CONSTRAINT": str(tmp_path / "never")}
+    with subprocess.Popen([*command, "--runner", "inline"], env=os.environ | stuck) as killed:
+        [child] = wait_until(psutil.Process(killed.pid).children, "the installer")
+        killed.kill()
+        child.send_signal(signal.SIGKILL)
+        killed.wait(DEADLINE_S)
+    [left] = installations()
+    (installing.cache_folder() / left / "site-packages/greet.py").write_text("half a modu")
+    run(*words)
+    assert (output().strip(), installations()) == ("3.0", [left.removesuffix(".building")])
