@@ -93,7 +93,7 @@ def test_a_task_runs_on_the_worker_that_has_what_it_asks_for(cluster):
     assert "64 CPUs, 1024 GiB, 2 GPUs" in types(cluster, "status").stdout
     create(cluster, "gpus", "--gpus", "2", "--cpus", "50", "--memory", "1TB", "--env", "TOKEN=x")
     assert types(cluster, "run_job", "gpus", "--wait").exit_code == 0
-    assert types(cluster, "output", "gpus", "--merged").stdout == "X\t0,1\n"
+    assert types(cluster, "output", "gpus").stdout == "X\t0,1\n"
 
 
 def test_a_request_that_no_worker_can_meet_is_refused(cluster):
@@ -109,7 +109,7 @@ def test_no_other_user_can_read_a_value_anywhere(cluster):
     restart(cluster, "master-m1")
     for words in ("--wait",), ("--wait", "--update"):
         assert "using ***" in types(cluster, "run_job", "hers", *words).output
-        assert types(cluster, "output", "hers", "--merged").stdout.strip() == SECRET.upper()
+        assert types(cluster, "output", "hers").stdout.strip() == SECRET.upper()
     with as_person(cluster, "eve") as eve:
         stored = eve.store.multi_get(list(eve.store.list("")))
     seen = [value for reading in stored.values() for value in reading.values]
