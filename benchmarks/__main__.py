@@ -36,6 +36,7 @@ BENCHMARKS = {
     "events": "a secondary sort with group_key, beside Dask",
     "examples": "visits from logs and near-duplicates by MinHash, beside Dask",
     "large_sort": "a sort of 200 MB and of 2 GB, beside GNU sort",
+    "reuse": "what --reuse costs a first run and saves after a new file; planning 100,000 files",
 }
 
 

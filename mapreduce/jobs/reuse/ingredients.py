@@ -27,11 +27,18 @@ from mapreduce.jobs.subjob import Layout, Subjob
 HARMLESS = {
     *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),
     *("slow_start", "backups", "profile", "cpus", "memory", "concurrency"),
-    *("reuse", "reuse_despite_changes", "reuse_check", "name", "output", "owner", "arguments"),
+    *("reuse", "reuse_despite_changes", "reuse_check", "output", "owner", "arguments"),
     "skip_bad_records",  # see `is_allowed`
 }
 """The fields of a job and its steps that can't change a result. All others count."""
-IN_CODE = {"code", "files", "modules", "python", *options.names(options.StepOptions, is_code=True)}
+IN_CODE = {
+    "name",
+    "code",
+    "files",
+    "modules",
+    "python",
+    *options.names(options.StepOptions, is_code=True),
+}
 """The fingerprints of code cover these, as far as a task can reach them."""
 OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
 """These reach a task only through its split."""
@@ -96,12 +103,10 @@ def recipe(
     versions: dict[str, list[str]] = {}
     for file in files.values():
         versions.setdefault(file.name, []).append(file.version)
-    name = {"the job's name": spec.name}
-    maps_see_name = any(one.sees_task for one in code.maps.values())
     return Recipe(
         code,
-        _print(common | (written if maps_write else {}) | (name if maps_see_name else {})),
-        _print(common | written | (name if code.reduce.sees_task else {})),
+        _print(common | (written if maps_write else {})),
+        _print(common | written),
         _print(of_splits),
         {file: digest(own)[:32] if all(own) else "" for file, own in versions.items()},
         tuple(need.fingerprint for need in needs),

@@ -89,7 +89,17 @@ job = mapreduce.Job(
     ],
 )
 """
-SOURCES = {"classes": CLASSES}
+PIPELINE = """
+job = (
+    mapreduce.Dataset.read()
+    .flat_map(lambda line: [(word, 1) for word in tokenize(line)])
+    .group_by_key(reducers=2)
+    .map(lambda group: (total(group[1]), group[0]))
+    .group_by_key(reducers=1)
+    .map_values(listed)
+)
+"""
+SOURCES = {"classes": CLASSES, "pipeline": PIPELINE}
 ALL = [FILES, 2, 1, 1]
 NONE = [0, 0, 0, 0]
 
@@ -98,7 +108,7 @@ class Project:
     """A job file and a folder of inputs, which a test edits between runs."""
 
     def __init__(self, folder: Path, place: Place, source: str) -> None:
-        self._place = place
+        self.place = place
         self.outage = folder / "outage"
         self.source = folder / "words.py"
         self.source.write_text(COMMON.format(outage=str(self.outage)) + source)
@@ -124,7 +134,7 @@ class Project:
 
     def run_plainly(self, *flags: str) -> Ran:
         flags = "--no-combine-files", "--max-attempts", "1", *flags
-        return self._place.run(self.source, self.inputs, flags)
+        return self.place.run(self.source, self.inputs, flags)
 
     def checked(self, ran: Ran) -> Ran:
         lines = [line for book in self.inputs.iterdir() for line in book.read_text().splitlines()]

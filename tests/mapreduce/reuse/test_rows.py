@@ -1,7 +1,9 @@
+from pathlib import Path
+
 import pytest
 
 from tests.mapreduce.reuse.here import Here
-from tests.mapreduce.reuse.rows import Rows
+from tests.mapreduce.reuse.rows import PIPELINE, Project, Rows
 
 
 class TestInline(Rows):
@@ -15,3 +17,7 @@ class TestInProcesses(Rows):
     @pytest.fixture
     def place(self) -> Here:
         return Here("--processes", "1")
+
+    @pytest.fixture
+    def project(self, tmp_path: Path, place: Here) -> Project:  # type: ignore[override]
+        return Project(tmp_path, place, PIPELINE)

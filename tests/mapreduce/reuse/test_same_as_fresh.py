@@ -15,11 +15,10 @@ import msgspec
 import pytest
 
 from mapreduce import JOB_INPUTS, Input, Job, Mapper, Reducer, Step
-from mapreduce.errors import JobFailed
 from mapreduce.jobs.reuse import ingredients
 from mapreduce.jobs.specs import JobSpec, StepSpec
-from tests.mapreduce.reuse.here import read
-from tests.mapreduce.reuse.rows import Ran
+from tests.mapreduce.reuse.here import Here, read
+from tests.mapreduce.reuse.rows import CLASSES, NONE, Failed, Project, Ran
 
 
 class Telling(Mapper):
@@ -50,11 +49,6 @@ class InOrder(Reducer):
         yield key, f"{list(values)} {random.random()}"
 
 
-class Picky(Mapper):
-    def map(self, key: Any, line: str) -> Iterator[tuple[str, float]]:
-        yield line, 1 / ("b1" not in line)
-
-
 class Runs:
     def __init__(self, folder: Path) -> None:
         self.books = folder / "books"
@@ -66,12 +60,12 @@ class Runs:
     def add(self, name: str) -> None:
         (self.books / f"{name}.txt").write_text(f"to be\t{name}\nor not\tto be\n")
 
-    def run(self, *inputs: Any, runner: Any = "inline", **options: Any) -> Ran:
+    def run(self, *inputs: Any, **options: Any) -> Ran:
         """Run with reuse and without, and compare."""
         job, ran = self.job(**options), []
         for reuse in (True, False):
             output = next(self._outputs)
-            job.run(*inputs or [self.books], output=output, runner=runner, reuse=reuse)
+            job.run(*inputs or [self.books], output=output, runner="inline", reuse=reuse)
             ran.append(read(output))
         assert ran[0].files == ran[1].files
         for name in ("lines", "skipped_records", "map_input_records", "output_bytes"):
@@ -122,10 +116,9 @@ def test_a_changed_option_runs_tasks_again(
     assert not any(runs.run(**after).tasks)
 
 
-@pytest.mark.slow
 def test_a_changed_variable_runs_tasks_again(runs: Runs) -> None:
-    red = runs.run(runner="local", env={"COLOUR": "red"})
-    blue = runs.run(runner="local", env={"COLOUR": "blue"})
+    red = runs.run(env={"COLOUR": "red"})
+    blue = runs.run(env={"COLOUR": "blue"})
     assert red.files != blue.files
     assert "the environment changed" in blue.notes
 
@@ -219,12 +212,49 @@ def test_parquet_parts_with_different_schemas_get_one(runs: Runs) -> None:
 
 
 @pytest.mark.slow
-def test_a_task_that_skipped_records_is_reused_only_where_that_is_allowed(runs: Runs) -> None:
-    options: dict[str, Any] = {"mapper": Picky, "max_attempts": 1, "runner": "local"}
-    assert runs.run(**options, skip_bad_records=1).summary["skipped"]
-    assert runs.run(**options, skip_bad_records=5).tasks == [0, 0]
-    with pytest.raises(JobFailed, match="ZeroDivisionError"):
-        runs.job(mapper=Picky, max_attempts=1).run(runs.books, reuse=True)
+def test_a_task_that_skipped_records_is_reused_only_where_that_is_allowed(tmp_path: Path) -> None:
+    project = Project(tmp_path, Here("--processes", "1"), CLASSES)
+    project.outage.touch()
+    first = project.run_plainly("--reuse", "--skip-bad-records", "1")
+    again = project.run_plainly("--reuse", "--skip-bad-records", "5")
+    assert again.tasks == NONE
+    assert (again.files, again.summary["skipped"]) == (first.files, first.summary["skipped"])
+    with pytest.raises(Failed, match="outage"):
+        project.run()
+
+
+def test_a_later_step_sees_new_methods_of_objects_with_the_same_bytes(tmp_path: Path) -> None:
+    project = Project(tmp_path, Here("--runner", "inline"), CLASSES)
+    project.edit("total(counts)\n\nclass", "Count(total(counts))\n\nclass")
+    project.edit("yield count, word", "yield count.number(), word")
+    project.edit("class Sum", "class Count(int):\n    number = lambda self: +self\n\nclass Sum")
+    project.run()
+    project.edit("+self", "2 * self")
+    project.times = 2
+    assert project.run().tasks == [0, 2, 1, 1]
+
+
+def test_a_job_that_reads_its_name_depends_on_it(runs: Runs) -> None:
+    class Signing(Reducer):
+        def reduce(self, key: Any, values: Any) -> Iterator[tuple[Any, str]]:
+            yield key, self.context.job
+
+    for name in ("one", "other"):
+        result = Job(name, reducer=Signing, reuse=True).run(runs.books, runner="inline")
+        assert {value for _, value in result} == {name}
+
+
+def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs) -> None:
+    arrow, parquet = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")
+
+    def write(name: str, kind: str) -> None:
+        parquet.write_table(arrow.table({"n": arrow.array([1], kind)}), runs.books / name)
+
+    options = {"input_format": "parquet", "output_format": "parquet:keys=no", "mapper": None}
+    write("b.parquet", "int32")
+    runs.run(f"{runs.books}/*.parquet", **options, **ONLY_MAPS)
+    write("a.parquet", "int16")
+    runs.run(f"{runs.books}/*.parquet", **options, **ONLY_MAPS)
 
 
 def test_numbers_and_lists_are_inputs_like_files(runs: Runs) -> None:
