@@ -1,4 +1,4 @@
-"""Runs the task that takes the fingerprints of a job's code, in a new process on this machine."""
+"""Runs the task that takes the fingerprints of a job's code, in a process on this machine."""
 
 from queue import SimpleQueue
 
@@ -12,8 +12,15 @@ def in_a_process(subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
     """`subjob` has the job's code. Raises `JobError` if that can't be loaded."""
     done: SimpleQueue[Outcome] = SimpleQueue()
     with Executor(1, MemoryStore, done.put, files="local") as executor:
-        executor.start(subjob, task_spec)
-        outcome = done.get()
+        return alone(executor, done, subjob, task_spec)
+
+
+def alone(
+    executor: Executor, done: "SimpleQueue[Outcome]", subjob: SubjobSpec, task_spec: TaskSpec
+) -> TaskResult:
+    """The same in an idle executor, which reports to `done`. The code stays loaded for tasks."""
+    executor.start(subjob, task_spec)
+    outcome = done.get()
     if outcome.result is None:
         raise JobError(outcome.error)
     return outcome.result

@@ -20,6 +20,7 @@ from mapreduce.jobs.reuse.requests import Resources
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.usage import Usage
 
 T = TypeVar("T")
 
@@ -69,7 +70,7 @@ def restore(using: Resources, wanted: Sequence[Wanted]) -> list[TaskResult | Non
 
 
 def as_reused(result: TaskResult, wanted: Wanted) -> TaskResult:
-    """A saved result with the numbers of its new attempt, and without advice about the old one."""
+    """A saved result with the numbers of its new attempt, and without measures of the old one."""
     index, number = wanted.attempt.task.index, wanted.attempt.number
     return replace(
         result,
@@ -79,6 +80,7 @@ def as_reused(result: TaskResult, wanted: Wanted) -> TaskResult:
             for part in result.parts
         ),
         notes=tuple(note for note in result.notes if note.topic == "warning"),
+        usage=Usage(),
         profile=(),
         isolation=None,
         reused_as=wanted.fingerprint,

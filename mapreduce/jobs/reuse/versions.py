@@ -40,10 +40,12 @@ def of_step(store: Store, run: Run, step: int, began_ns: int | None) -> dict[str
     own = [one for one, writer in read if writer is None]
     if not own:
         return {}
-    keeps_empty = run.spec.task_per_file or not run.spec.combine_files
-    splits = inputs.plan(
-        run.files, own, store, split_bytes=_UNCUT_BYTES, combine_files=not keeps_empty
-    )
+    splits = () if run.plan.needs(step) else run.of_step(step).layout.splits
+    if not any(split.slices for split in splits):  # it is not planned yet, or no longer
+        keeps_empty = run.spec.task_per_file or not run.spec.combine_files
+        splits = inputs.plan(
+            run.files, own, store, split_bytes=_UNCUT_BYTES, combine_files=not keeps_empty
+        )
     slices = {part.path: part for split in splits for part in split.slices}
     return {path: _of_file(store, own[one.input], one, began_ns) for path, one in slices.items()}
 

@@ -14,6 +14,7 @@ from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.processes import machine
 from mapreduce.processes.executor import Executor, Outcome
+from mapreduce.runners import fingerprinting
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.local.packstore import PackStore
@@ -86,6 +87,8 @@ def _run_tasks(
         printed.show(step, str(attempt), output, has_ended=has_ended)
 
     driver.start, driver.kill = executor.start, executor.kill
+    if driver.spec.reuses:  # other runs need fingerprints only when this executor is not idle
+        driver.fingerprint = functools.partial(fingerprinting.alone, executor, done)
     driver.handle(worker)
     driver.begin()
     while not driver.ended:
