@@ -8,25 +8,21 @@ unless that code computes names.
 import dataclasses
 import functools
 import importlib
-import linecache
 import sys
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 from importlib.machinery import EXTENSION_SUFFIXES
-from pathlib import Path
-from types import BuiltinFunctionType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any
 
+from mapreduce.usercode.fingerprints import origins
 from mapreduce.usercode.fingerprints.bytecode import uses
 from mapreduce.usercode.fingerprints.libraries import file_digest
+from mapreduce.usercode.fingerprints.origins import Namespace, place
 from mapreduce.usercode.fingerprints.toplevel import top_level
 from mapreduce.usercode.fingerprints.values import CODE, Digests
 from mapreduce.usercode.shipping.imports import imported_by, location_of_name, with_packages
-from mapreduce.usercode.shipping.loading import MODULE
 from mapreduce.usercode.shipping.ownership import is_own, is_own_file
-
-Namespace = dict[str, Any]
-"""The global names of a module."""
 
 _LOOKS_UP = {
     *("getattr", "eval", "exec", "globals", "vars", "dir", "attrgetter", "methodcaller"),
@@ -42,8 +38,6 @@ _OF_PYTHON = {
     *("__warningregistry__", "__annotations__"),
 }
 """What Python itself notes in modules and classes."""
-_HEAP_TYPE = 1 << 9
-"""The flag of classes that were created at run time."""
 
 
 class Undigestible(Exception):
@@ -87,16 +81,16 @@ class Reach:
         if id(space) in self.files:
             return
         self.files[id(space)] = space
-        file = _file_of(space)
+        file = origins.file_of(space)
         if file and space["__spec__"].loader is not None:
             self.paths.append(file)
         if file.endswith(tuple(EXTENSION_SUFFIXES)):
-            self.add(_place(space), file_digest(file))
-        elif source := _source(space, file):
+            self.add(f"the compiled module {space['__name__']}", file_digest(file))
+        elif source := origins.source_of(space, file):
             top = top_level(source, space.get("__package__") or "")
             if top.effect:
                 self.attributes.update(top.names)
-                name = f"{_place(space)} (all of it counts, because of `{top.effect}`)"
+                name = f"{place(space)} (all of it counts, because of `{top.effect}`)"
                 self._ingredient(name, name, lambda: (top.digest, self._bound(space, top.names)))
             modules = space["__name__"], *top.imports
             for name in (name for module in modules for name in with_packages(module)):
@@ -144,32 +138,32 @@ class Reach:
             return "hash"
         if isinstance(code, ModuleType):
             label = self._module(code)
-            if _is_users(vars(code)):  # any code may get it, also that of a library
+            if origins.is_users(vars(code)):  # any code may get it, also that of a library
                 self._whole(vars(code))
             return label
         module = str(code.__module__)
-        if _is_of_library(code):
+        if origins.is_of_library(code):
             self.libraries.add(module.partition(".")[0])
             return f"{module}:{code.__qualname__}"
         name = code.__qualname__.replace(".<locals>", "")
         if isinstance(code, FunctionType):
             space, parts = code.__globals__, functools.partial(self._function, code)
         else:
-            space, parts = _space_of(code), functools.partial(_class, code)
-        if _is_users(space):
+            space, parts = origins.space_of(code), functools.partial(_class, code)
+        if origins.is_users(space):
             self.add_file(space)
         else:
             self.libraries.add(space["__name__"].partition(".")[0])
-        return self._ingredient(id(code), f"`{name}` in {_place(space)}", parts)
+        return self._ingredient(id(code), f"`{name}` in {place(space)}", parts)
 
     def _module(self, module: ModuleType) -> str:
         space = vars(module)
-        if not _is_users(space):
+        if not origins.is_users(space):
             self.libraries.add(module.__name__.partition(".")[0])
             return module.__name__
         self._modules[id(space)] = space
         self.add_file(space)
-        return _place(space)
+        return place(space)
 
     def _global(self, space: Namespace, name: str, *, is_attribute: bool = False) -> str:
         """The text that stands for the value of a global name."""
@@ -179,10 +173,10 @@ class Reach:
         elif issubclass(type(value), CODE):
             text = self._refer(value)
         else:
-            label = f"`{name}` in {_place(space)}"
+            label = f"`{name}` in {place(space)}"
             return self._ingredient((id(space), name), label, lambda: value)
         if is_attribute:  # no function's digest says what this name is bound to
-            self._ingredient((id(space), name), f"the name `{name}` in {_place(space)}", text.strip)
+            self._ingredient((id(space), name), f"the name `{name}` in {place(space)}", text.strip)
         return text
 
     def _bound(self, space: Namespace, names: Iterable[str]) -> list[tuple[str, str]]:
@@ -201,7 +195,7 @@ class Reach:
             *(function.__code__, function.__name__, function.__doc__, function.__closure__),
             *(function.__defaults__, function.__kwdefaults__, function.__annotations__),
             vars(function),
-            self._used_by(function) if _is_users(function.__globals__) else None,
+            self._used_by(function) if origins.is_users(function.__globals__) else None,
         )
 
     def _used_by(self, function: FunctionType) -> object:
@@ -211,11 +205,11 @@ class Reach:
         self.calls_hash |= "hash" in used.globals and function.__name__ != "__hash__"
         names = {*used.globals, *(used.attributes - _ONLY_AS_GLOBALS)}
         aliases = (space[name] for name in used.globals if name in space)
-        names |= {one.__name__ for one in aliases if _is_function_of_python(one)}
+        names |= {one.__name__ for one in aliases if origins.is_function_of_python(one)}
         imports = list(imported_by(function))
         if hiding := names & _IMPORTS or (imports and used.dotted & {"sys.path"}):
             raise Undigestible(
-                f"`{function.__qualname__}` in {_place(space)} uses {min(hiding)}, so the code "
+                f"`{function.__qualname__}` in {place(space)} uses {min(hiding)}, so the code "
                 "that it imports is not known; import it at the top of the file"
             )
         if names & _LOOKS_UP or "sys.modules" in used.dotted:
@@ -247,62 +241,3 @@ def _class(kind: type) -> object:
 
 def _names(space: Iterable[str]) -> list[str]:
     return sorted(set(space) - _OF_PYTHON)
-
-
-# Whose code it is --------------------------------------------------------------------------------
-
-
-def _is_users(space: Namespace) -> bool:
-    name = space.get("__name__") or ""
-    return is_own(name) or vars(sys.modules[name]) is not space
-
-
-def _is_of_library(code: Any) -> bool:
-    """True if a library has this function or class under its name."""
-    if isinstance(code, type) and not code.__flags__ & _HEAP_TYPE:
-        return code.__module__ not in sys.modules or not is_own(code.__module__)
-    if is_own(str(code.__module__)):
-        return False
-    found: Any = sys.modules[code.__module__]
-    for name in code.__qualname__.split("."):
-        found = getattr(found, name, None)
-    is_replaced = isinstance(code, FunctionType) and _is_users(code.__globals__)
-    return getattr(found, "__func__", found) is code and not is_replaced
-
-
-def _is_function_of_python(value: Any) -> bool:
-    is_function = type(value) in (FunctionType, BuiltinFunctionType)
-    return is_function and value.__module__ in sys.stdlib_module_names
-
-
-def _space_of(kind: type) -> Namespace:
-    """The module of a class. If both came in a pickle, only its methods know that module."""
-    spaces = (one.__globals__ for one in vars(kind).values() if isinstance(one, FunctionType))
-    own = (space for space in spaces if space.get("__name__") == kind.__module__)
-    module = sys.modules.get(kind.__module__)
-    return next(own, vars(module) if module else {"__name__": kind.__module__})
-
-
-def _place(space: Namespace) -> str:
-    """A module for people, the same in every folder and run."""
-    name = str(space.get("__name__"))
-    if name == "__main__":
-        return "the main program"
-    if name == MODULE:
-        return Path(space.get("__file__", "job.py")).name
-    return name.replace(".", "/") + ("/__init__.py" if "__path__" in space else ".py")
-
-
-def _file_of(space: Namespace) -> str:
-    """The file that has run as this module in this process, or ""."""
-    module = sys.modules.get(space.get("__name__") or "")
-    has_run = module is not None and vars(module) is space and space["__name__"] != "__main__"
-    return str(space.get("__file__") or "") if has_run and space.get("__spec__") else ""
-
-
-def _source(space: Namespace, file: str) -> bytes:
-    if not file:
-        return b""
-    if space["__spec__"].loader is None:  # the job's source, which has no file here
-        return ("#\n#\n" + "".join(linecache.getlines(file))).encode()  # hides a coding line
-    return Path(file).read_bytes() if file.endswith(".py") else b""

@@ -222,6 +222,50 @@ SEEN: Mapping[str, tuple[str, Case]] = {
             "stop": "«a|b»",
         },
     ),
+    "operator": ("`f`", "def f(x): return x «+|-» x"),
+    "name of a method": ("`f`", "def f(x): return x.«lower|upper»()"),
+    "names of parameters": ("`h`", "def h(«a, b|b, a»): return «a|b»\nf = lambda x: h(a=1, b=2)"),
+    "docstring that is set later": (
+        "`f`",
+        "def d(f): f.__doc__ = N; return f\nN = '«a|b»'\n@d\ndef f(x): ...",
+    ),
+    "annotation": ("`f`", "def f(x: «int|str»): ..."),
+    "annotation of a class": ("`f`", "class f: n: «int|str»"),
+    "class of an object": ("`f`", "from functools import *\nf = «classmethod|staticmethod»(len)"),
+    "items of a deque": ("`D`", "from collections import *\nD = deque([«1|2»])\nf = lambda x: D"),
+    "items of a defaultdict": (
+        "`D`",
+        "from collections import *\nD = defaultdict(int, a=«1|2»)\nf = lambda x: D",
+    ),
+    "path": ("`P`", "import pathlib\nP = pathlib.Path('«a|b»')\nf = lambda x: P"),
+    "module in a list": (
+        "`tokenize` in text.py",
+        {
+            "job.py": "import text\nL = [text]\nf = lambda x: '{0.tokenize}'.format(*L)",
+            "text.py": TEXT,
+        },
+    ),
+    "hasattr": (
+        "`N` in text.py",
+        {"job.py": "import text\nf = lambda x: hasattr(text, 'N')", "text.py": "«M|N» = 1"},
+    ),
+    "__getattr__ of a module": (
+        "`__getattr__` in text.py",
+        {
+            "job.py": "import text\nf = lambda x: text.N",
+            "text.py": "def __getattr__(n): return «1|2»",
+        },
+    ),
+    "sys.modules": ("`N`", "import sys\nN = «1|2»\nf = lambda x: sys.modules[__name__].N"),
+    "setting in the package of a module": (
+        "pack/__init__.py (all of it",
+        {
+            "job.py": "def h():\n from pack.text import other\n return other\nf = h()",
+            "pack/__init__.py": "print(end='' * «1|2»)",
+            "pack/text.py": "def other(): ...",
+        },
+    ),
+    "setting that is assigned to _": ("job.py (all of it", "_ = print(end='' * «1|2»)"),
     "combiner": ("`MyCombiner`", "def MyCombiner(a, b): return a «+|*» b"),
     "do_hash": ("`do_hash`", "def do_hash(key): return «1|2»"),
 }
@@ -307,8 +351,11 @@ def test_what_cannot_be_compared_is_never_reused(tmp_path: Path, case: Case, rea
     assert prints.reduce.never == ""
 
 
-def test_code_that_reads_its_task_or_job_depends_on_them(tmp_path: Path) -> None:
-    prints = taken(tmp_path, "f = lambda context: (context.task, context.job)")
+@pytest.mark.parametrize(
+    "reads", ["context.task, context.job", "context.get_task_attempt_id(), context.get_job_name()"]
+)
+def test_code_that_reads_its_task_or_job_depends_on_them(tmp_path: Path, reads: str) -> None:
+    prints = taken(tmp_path, f"f = lambda context: ({reads})")
     assert (prints.maps[0].sees_task, prints.reduce.sees_task) == (True, False)
     assert prints.maps[0].ingredients["the job's name"] == "job"
     assert "the job's name" not in prints.reduce.ingredients

@@ -8,13 +8,14 @@ import sys
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
 import pytest
 
 from mapreduce.jobs.code_prints import CodePrint, StepPrints
-from mapreduce.usercode.fingerprints import libraries
+from mapreduce.usercode.fingerprints import libraries, settings
 from mapreduce.usercode.fingerprints.values import Digests
 from tests.mapreduce.usercode.fingerprints.taking import of_source, write
 
@@ -158,6 +159,7 @@ SCRIPTS = {
     [
         ("mapped", ["the side file map.py changed"], []),
         ("For", [], []),
+        ("/usr/bin/env python3", ["the side file map.py changed"], []),
         ("listed", ["the side file words.py changed"], ["the side file words.py changed"]),
         ("folded", [], ["the side file fold.sh changed"]),
         ("installed", [], ["the program our-tool changed"]),
@@ -168,14 +170,65 @@ def test_executables_count_with_their_scripts_and_programs(
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=os.pathsep)
     options = {"mapper": "./map.py", "reducer": "./fold.sh", "files": ["words.py"]}
-    assert changes(tmp_path, SCRIPTS, old, "edited", **options) == [maps, reduce]
+    found = changes(tmp_path, SCRIPTS, old, "edited", **options)
+    assert [[one for one in side if "is gone" not in one] for side in found] == [maps, reduce]
 
 
 def test_a_command_counts_and_may_read_its_task(tmp_path: Path) -> None:
-    commands = ("cut -f 1", "printenv mapreduce_task_partition")
+    commands = ("cut -f 1", "printenv mapreduce_task_partition mapreduce_job_name")
     cut, printenv = (of_source(tmp_path, {}, mapper=one, reducer="cat")[0] for one in commands)
     assert "the mapper changed" in printenv.maps[0].changes(cut.maps[0])
     assert (cut.maps[0].sees_task, printenv.maps[0].sees_task) == (False, True)
+    assert "the job's name is new" in printenv.maps[0].changes(cut.maps[0])
+
+
+def test_a_command_counts_with_its_locale_and_the_files_that_it_names(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    taken = []
+    for name in ("C", "POSIX"):
+        monkeypatch.setenv("LC_COLLATE", name)
+        taken += of_source(tmp_path, {"stop": name}, mapper=f"grep -vf {tmp_path}/stop", reducers=0)
+    expected = [f"the file {tmp_path}/stop changed", "the locale changed"]
+    assert taken[1].maps[0].changes(taken[0].maps[0]) == expected
+
+
+def test_a_script_counts_for_a_class_that_may_open_it(tmp_path: Path) -> None:
+    source = """
+        from mapreduce import Executable, Job, Mapper
+        class Reads(Mapper):
+            def setup(self): self.context.file("fold.sh")
+        job = Job("job", mapper=Reads, reducer=Executable("./fold.sh"))
+    """
+    [maps, _] = changes(tmp_path, {**SCRIPTS, "job.py": source}, "folded", "edited")
+    assert maps == ["the side file fold.sh changed"]
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        PLAIN + "print(end='' * 77)",
+        "import decimal, mapreduce\ndef job():\n decimal.getcontext().Emax = 77\n"
+        " return mapreduce.Job('job', mapper=mapreduce.Mapper)",
+    ],
+)
+def test_the_side_effects_of_a_job_file_count_if_no_code_is_from_it(
+    tmp_path: Path, source: str
+) -> None:
+    with decimal.localcontext():
+        [[change, *_], _] = changes(tmp_path, {"job.py": source}, "77", "78")
+    assert change.startswith("job.py (all of it counts")
+
+
+def test_maps_that_only_copy_depend_on_whether_all_others_do(tmp_path: Path) -> None:
+    source = """
+        from mapreduce import JOB_INPUTS, Input, Job, Mapper, Step
+        class Other(Mapper): ...
+        inputs = [JOB_INPUTS, Input("other", mapper=Mapper or Other)]
+        job = Job("job", steps=[Step(inputs=inputs)])
+    """
+    [copying, *_] = changes(tmp_path, {"job.py": source}, "Mapper or ", "")
+    assert copying
 
 
 # Versions and settings ---------------------------------------------------------------------------
@@ -207,6 +260,23 @@ def test_a_library_counts_with_those_that_it_needs(site: Path, name: str, counts
     [new] = of_source(site.parent / "job", USES_A_LIBRARY)
     assert new.maps[0].changes(old.maps[0]) == [f"the library {name} changed"] * counts
     assert new.reduce == old.reduce
+
+
+@pytest.mark.parametrize(
+    ("source", "options"),
+    [
+        ("import click\ndo_hash = lambda key: click.unstyle(key)", {}),
+        ("from click import unstyle as do_hash", {}),
+        ("from zmq import zmq_version_info as do_hash", {}),
+        ("", {"mapper": "./map.py", "reducers": 0}),
+    ],
+)
+def test_a_library_is_found_however_it_is_used(
+    tmp_path: Path, source: str, options: Mapping[str, Any]
+) -> None:
+    files = {"job.py": PLAIN + source} if source else {"map.py": "#!/bin/python\nimport click"}
+    [step] = of_source(tmp_path, files, **options)
+    assert {"the library click", "the library pyzmq"} & step.maps[0].ingredients.keys()
 
 
 def test_a_library_from_a_repository_counts_by_its_files(site: Path) -> None:
@@ -258,8 +328,8 @@ def test_versions_and_settings_count(tmp_path: Path, patch: pytest.MonkeyPatch) 
     with decimal.localcontext(prec=3):
         new = maps()
     names = ("the version of Python", "the version of dynamo-mapreduce")
-    settings = ("the time zone", "the locale", "the context of decimal")
-    assert new.changes(old) == [f"{name} changed" for name in (*names, *settings)]
+    others = ("the time zone", "the locale", "the context of decimal")
+    assert new.changes(old) == [f"{name} changed" for name in (*names, *others)]
     assert "the library pyarrow" in new.ingredients
 
 
@@ -268,6 +338,35 @@ def test_the_seed_of_hash_counts_where_it_is_called(tmp_path: Path, source: str)
     [step] = of_source(tmp_path, {"job.py": PLAIN + source})
     assert step.maps[0].ingredients["the seed of hash()"] == str(hash("seed"))
     assert step.reduce.ingredients["the seed of hash()"] != str(hash("seed"))
+
+
+def test_inline_runs_share_nothing_with_task_processes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Sets have another order there."""
+    taken = []
+    for is_random in (0, 1):
+        flags = SimpleNamespace(flags=SimpleNamespace(hash_randomization=is_random))
+        monkeypatch.setattr(settings, "sys", flags)
+        taken += of_source(tmp_path, {"job.py": PLAIN})
+    assert taken[1].reduce.changes(taken[0].reduce) == ["the seed of hash() changed"]
+
+
+def test_a_compiled_module_of_the_user_counts_by_its_bytes(tmp_path: Path) -> None:
+    """Any extension will do, in a package of the user."""
+    compiled = Path(pytest.importorskip("_bisect").__spec__.origin)
+    if not compiled.is_file():
+        pytest.skip("does not apply: this Python has the module built in")
+    files = {
+        "job.py": PLAIN + "from pack._bisect import bisect_left as do_hash",
+        "pack/__init__.py": "",
+    }
+    write(tmp_path, files)
+    taken = []
+    for ending in (b"", b"rebuilt"):
+        (tmp_path / "pack" / compiled.name).write_bytes(compiled.read_bytes() + ending)
+        taken += of_source(tmp_path, files)
+    assert "the compiled module pack._bisect changed" in taken[1].maps[0].changes(taken[0].maps[0])
 
 
 def test_large_plain_values_are_not_walked_item_by_item(monkeypatch: pytest.MonkeyPatch) -> None:
