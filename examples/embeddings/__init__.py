@@ -1,0 +1,1 @@
+"""Embeddings of paragraphs with a model: see embed.py."""

@@ -1,0 +1,83 @@
+"""A vector for each paragraph, from the model all-MiniLM-L6-v2: similar texts get similar vectors.
+
+    pip install huggingface-hub onnxruntime pyarrow tokenizers
+    mapreduce run examples/embeddings/embed.py 'books/*.txt' -o vectors/
+
+Input: text files with empty lines between paragraphs; each file goes to one task. Output: Parquet
+with the columns file, paragraph (its number, from 0), text and vector. A vector is 384 float32 and
+has the length 1, so the dot product of two is their cosine. The model reads the first 256 tokens.
+
+The model (90 MB) is downloaded from Hugging Face, once for each machine. `--set model=` names
+another one, or a folder that has tokenizer.json and onnx/model.onnx on every machine. Each process
+loads it once, however many tasks it runs. (Reimers & Gurevych, "Sentence-BERT", 2019.)
+"""
+
+import functools
+import os
+import re
+from pathlib import Path
+
+import numpy
+
+from mapreduce import Dataset, Job, per_process
+
+MODEL = "Xenova/all-MiniLM-L6-v2"
+TOKENS = 256
+BATCH = 32
+SPLIT_BYTES = 32 << 10
+"""About a second of work. By default a small input would be one task, on one core."""
+
+
+def paragraphs(file):
+    name, content = file
+    texts = (" ".join(text.split()) for text in re.split(r"\n\s*\n", content))
+    for number, text in enumerate(filter(None, texts)):
+        yield {"file": name, "paragraph": number, "text": text}
+
+
+def file_of(model, name):
+    if Path(model).is_dir():
+        return str(Path(model, name))
+    from huggingface_hub import hf_hub_download
+
+    return hf_hub_download(model, name)
+
+
+@per_process
+def loaded(model):
+    import onnxruntime
+    from tokenizers import Tokenizer
+
+    tokenizer = Tokenizer.from_file(file_of(model, "tokenizer.json"))
+    tokenizer.enable_truncation(TOKENS)
+    tokenizer.enable_padding()  # to the longest text of a batch
+    options = onnxruntime.SessionOptions()
+    # The task's share of the cores. ONNX Runtime would take them all, in each process.
+    options.intra_op_num_threads = int(os.environ.get("OMP_NUM_THREADS", 0))
+    return tokenizer, onnxruntime.InferenceSession(file_of(model, "onnx/model.onnx"), options)
+
+
+def vectors(model, texts):
+    """A row for each text: the mean of the vectors of its tokens, scaled to the length 1."""
+    tokenizer, session = loaded(model)
+    encoded = tokenizer.encode_batch(texts)
+    ids = numpy.array([one.ids for one in encoded])
+    mask = numpy.array([one.attention_mask for one in encoded])
+    given = {"input_ids": ids, "attention_mask": mask, "token_type_ids": numpy.zeros_like(ids)}
+    tokens = session.run(None, {one.name: given[one.name] for one in session.get_inputs()})[0]
+    sums = (tokens * mask[:, :, None].astype("float32")).sum(axis=1)
+    return sums / numpy.linalg.norm(sums, axis=1, keepdims=True)
+
+
+def with_vectors(model, table):
+    columns = {name: table[name] for name in table.column_names}
+    return columns | {"vector": vectors(model, table["text"].to_pylist())}
+
+
+def job(model: str = MODEL) -> Job:
+    return (
+        Dataset.read(format="whole")
+        .flat_map(paragraphs)
+        .map_batches(functools.partial(with_vectors, model), size=BATCH, format="arrow")
+        .to_job("embed", format="parquet", split_bytes=SPLIT_BYTES)
+    )

@@ -1,0 +1,84 @@
+"""The embeddings example with the real model, which is downloaded into a temporary folder."""
+
+import importlib.util
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy
+import pyarrow
+import pyarrow.parquet
+import pytest
+
+from tests.examples.running import EXAMPLES
+from tests.waiting import DEADLINE_S
+
+pytestmark = pytest.mark.slow
+
+SOURCE = EXAMPLES / "embeddings" / "embed.py"
+BOOKS = {
+    "a.txt": "This is an example\nsentence\n\n\nA kitten sleeps on the sofa.\n",
+    "b.txt": "The bank raised its interest rate.\n \nThe cat is napping on a couch.\n\n"
+    + "Loans have become more expensive. " * 1200,
+    "empty.txt": "",
+}
+EXAMPLE_SENTENCE = [0.0677, 0.0635, 0.0487, 0.0793, 0.0374]
+"""How the vector of the first paragraph begins with the library sentence-transformers."""
+
+
+def run(folder: Path, *more: str) -> pyarrow.Table:
+    """Run the command at the top of the example."""
+    command = shlex.split(re.search(r"mapreduce run .*", SOURCE.read_text())[0])
+    environment = os.environ | {"HF_HOME": str(folder / "hub"), "HF_HUB_CACHE": str(folder / "hub")}
+    done = subprocess.run(
+        [sys.executable, "-m", *command, *more],
+        cwd=folder, env=environment, capture_output=True, text=True, timeout=2 * DEADLINE_S,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stderr
+    return pyarrow.parquet.read_table(sorted((folder / "vectors").glob("part-*")))
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    # Not at the top: `make test` collects this file without these libraries.
+    for library in ("huggingface_hub", "onnxruntime", "tokenizers"):
+        if importlib.util.find_spec(library) is None:
+            pytest.skip(f"needs {library}: pip install '.[embeddings]'")
+    here = tmp_path_factory.mktemp("embeddings")
+    (here / "examples").symlink_to(EXAMPLES)
+    (here / "books").mkdir()
+    for name, text in BOOKS.items():
+        (here / "books" / name).write_text(text)
+    return here
+
+
+@pytest.fixture(scope="module")
+def table(folder: Path) -> pyarrow.Table:
+    return run(folder)
+
+
+def test_each_paragraph_is_a_row_with_a_vector_of_float32(table: pyarrow.Table) -> None:
+    places = [(Path(row["file"]).name, row["paragraph"]) for row in table.to_pylist()]
+    assert places == [("a.txt", 0), ("a.txt", 1), ("b.txt", 0), ("b.txt", 1), ("b.txt", 2)]
+    assert table["text"][0].as_py() == "This is an example sentence"
+    assert table["vector"].type.value_type == pyarrow.float32()
+
+
+def test_the_vectors_are_those_of_the_model(table: pyarrow.Table) -> None:
+    vectors = numpy.array(table["vector"].to_pylist())
+    assert vectors.shape == (5, 384)
+    assert vectors[0, :5] == pytest.approx(EXAMPLE_SENTENCE, abs=2e-4)
+    cosines = vectors @ vectors.T
+    assert cosines.diagonal() == pytest.approx(1, abs=1e-5)
+    assert (cosines - numpy.eye(5)).argmax(axis=1)[1:].tolist() == [3, 4, 1, 2]
+
+
+def test_the_model_may_be_a_folder(table: pyarrow.Table, folder: Path, tmp_path: Path) -> None:
+    [model] = (folder / "hub").glob("*/snapshots/*")
+    for name in ("examples", "books"):
+        (tmp_path / name).symlink_to(folder / name)
+    assert run(tmp_path, "--set", f"model={model}") == table
+    assert not (tmp_path / "hub").exists()
