@@ -35,6 +35,7 @@ BENCHMARKS = {
     "join": "a join of two tables, beside the same",
     "events": "a secondary sort with group_key, beside Dask",
     "examples": "visits from logs and near-duplicates by MinHash, beside Dask",
+    "embeddings": "vectors of paragraphs from a model, beside a process pool by hand",
     "large_sort": "a sort of 200 MB and of 2 GB, beside GNU sort",
     "reuse": "what --reuse costs a first run and saves after a new file; planning 100,000 files",
 }

@@ -22,10 +22,11 @@ KeyError
 └── ParameterMissing    user code reads a parameter that the job does not have
 """
 
+import functools
 import traceback
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, cast
 
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.terminal import safe_text
@@ -235,8 +236,8 @@ def is_placed(error: BaseException) -> bool:
 
 def place_of(function: object) -> str:
     """The name, file and line of a user's function, for messages."""
-    while (within := getattr(function, "__wrapped__", None)) is not None:
-        function = within
+    while isinstance(function, functools.partial) or hasattr(function, "__wrapped__"):
+        function = getattr(function, "__wrapped__", None) or cast(Any, function).func
     code = getattr(function, "__code__", None)
     where = f" ({code.co_filename}, line {code.co_firstlineno})" if code else ""
     return f"{getattr(function, '__qualname__', repr(function))}{where}"

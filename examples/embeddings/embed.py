@@ -1,6 +1,6 @@
 """A vector for each paragraph, from the model all-MiniLM-L6-v2: similar texts get similar vectors.
 
-    pip install huggingface-hub onnxruntime pyarrow tokenizers
+    pip install huggingface-hub onnxruntime pyarrow 'tokenizers>=1'
     mapreduce run examples/embeddings/embed.py 'books/*.txt' -o vectors/
 
 Input: text files with empty lines between paragraphs; each file goes to one task. Output: Parquet
@@ -46,15 +46,16 @@ def file_of(model, name):
 @per_process
 def loaded(model):
     import onnxruntime
-    from tokenizers import Tokenizer
+    from tokenizers import Padding, Tokenizer, Truncation
 
     tokenizer = Tokenizer.from_file(file_of(model, "tokenizer.json"))
-    tokenizer.enable_truncation(TOKENS)
-    tokenizer.enable_padding()  # to the longest text of a batch
+    tokenizer.truncation = Truncation(TOKENS)
+    tokenizer.padding = Padding()  # to the longest text of a batch
     options = onnxruntime.SessionOptions()
     # The task's share of the cores. ONNX Runtime would take them all, in each process.
     options.intra_op_num_threads = int(os.environ.get("OMP_NUM_THREADS", 0))
-    return tokenizer, onnxruntime.InferenceSession(file_of(model, "onnx/model.onnx"), options)
+    session = onnxruntime.InferenceSession(file_of(model, "onnx/model.onnx"), options)
+    return tokenizer.compile(), session
 
 
 def vectors(model, texts):

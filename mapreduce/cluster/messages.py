@@ -47,6 +47,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     prefetch: int = 0
     """How many attempts may wait there for a slot: see `mapreduce.processes.prefetch`."""
     progress: tuple[AttemptProgress, ...] = ()
+    kept_for: tuple[str, ...] = ()
+    """The runs for which it keeps results of `per_process`, until a reply has them as `ended`."""
     draining: bool = False
     """True if it must get no further tasks, because a master has asked it to drain."""
     goodbye: bool = False
@@ -75,6 +77,8 @@ class ReportReply(msgspec.Struct, frozen=True, kw_only=True):
     run: tuple[TaskSpec, ...] = ()
     map_output_updates: tuple[MapOutputUpdate, ...] = ()
     """Further pieces for reduce attempts that started early."""
+    ended: tuple[str, ...] = ()
+    """Those of the report's `kept_for` that have ended."""
     drain: bool | None = None
     """The value that the worker must report as `draining` from now on; None for no change."""
 

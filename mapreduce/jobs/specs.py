@@ -317,6 +317,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     spent: bool = False
     """True: its process can't run further attempts. If there is neither a result nor an error, the
     attempt has not begun and must run in another process."""
+    keeps_results: bool = False
+    """True: its process has results of `per_process`, which later tasks of the run will need."""
 
 
 # Messages to a child process ---------------------------------------------------------------------

@@ -10,7 +10,7 @@ import functools
 import os
 import pickle
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 from queue import Empty, SimpleQueue
@@ -84,7 +84,7 @@ class Executor:
         """Protects the tables below."""
         self._slots = Slots(allowance)
         self._inboxes: dict[Slot, SimpleQueue[_Attempt | None]] = {}
-        """The next attempt of each slot; None ends its thread."""
+        """The next attempt of each slot; None only wakes its thread."""
         self._waiting: dict[AttemptId, _Attempt] = {}
         self._running: dict[AttemptId, _Attempt] = {}
         self._progress: dict[AttemptId, AttemptProgress] = {}
@@ -194,6 +194,18 @@ class Executor:
                 running.slot.kill()
             self._dispatch()
 
+    @property
+    def kept_for(self) -> tuple[str, ...]:
+        """The runs whose results of `per_process` are in processes here."""
+        with self._lock:
+            return tuple({run for slot in self._inboxes for run in slot.kept_for})
+
+    def forget(self, runs: Collection[str]) -> None:
+        """Free the results of `per_process` of runs that have ended."""
+        with self._lock:
+            for slot in self._slots.forget(runs):
+                self._inboxes[slot].put(None)
+
     def close(self) -> None:
         """Stop all child processes. Blocks until they have exited."""
         with self._lock:
@@ -235,7 +247,7 @@ class Executor:
             slot.end()
 
     def _next(self, slot: Slot) -> _Attempt | None:
-        """Wait for a task. Returns None when the executor is closed, or after `IDLE_S`."""
+        """Wait for a task. Returns None if the thread was woken without one, or after `IDLE_S`."""
         inbox = self._inboxes[slot]
         with self._lock:
             self._slots.release(slot)

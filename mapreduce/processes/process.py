@@ -112,6 +112,8 @@ class TaskProcess:
         """The last subjob that was sent to the child."""
         self.spent = False
         """True if the process can't run further attempts."""
+        self.kept_for = ""
+        """The run whose results of `per_process` it has, if any. It runs no task of another."""
         self._fail_reason = ""
         """The reason passed to `fail`, if that has killed the process."""
         with contextlib.suppress(OSError):  # it has died already; the first attempt reports it
@@ -164,9 +166,9 @@ class TaskProcess:
 
     def may_run(self, run: str) -> bool:
         """False for a sandbox that has run the code of another run: it must not see what that has
-        left in memory or in the scratch folder."""
+        left in memory or in the scratch folder. Also False if it is kept for another run."""
         last = self._subjob.run if self.allowance.is_sandboxed and self._subjob else ""
-        return last in ("", run)
+        return (last or self.kept_for) in ("", run)
 
     def run(
         self,
@@ -195,7 +197,8 @@ class TaskProcess:
             return self._died(subjob.spec, task_spec)
         finally:
             self._channel.clear()
-        self.spent = message.spent
+        self.spent |= message.spent
+        self.kept_for = subjob.run if message.keeps_results else ""
         return msgspec.structs.replace(
             message, output=self._tail.text(), error=shortened(message.error)
         )

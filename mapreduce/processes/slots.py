@@ -3,10 +3,13 @@
 Libraries read their threads and devices once, and a process can't forget a secret or unload a
 library. So a warm process serves only tasks with the same `Setup`. While it is idle it still has
 its model in memory and on its GPUs; it is killed when another task needs these.
+
+A process with results of `per_process` belongs to its run, and is killed when that has ended. If a
+slot serves several runs in turn, such a process is parked, so that its model is not loaded again.
 """
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
@@ -29,6 +32,8 @@ THREAD_COUNTS = (
     "RAYON_NUM_THREADS",
     "POLARS_MAX_THREADS",
 )
+PARKED = 2
+"""How many processes a slot keeps for other runs than that of its task."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,25 +75,42 @@ class Slot:
         self._monitor = monitor
         self._open_gate = open_gate
         self.process: TaskProcess | None = None
+        self._parked: list[TaskProcess] = []
+        """The one that was used last comes first."""
         self.setup = PLAIN
         self.claim = ONE_SLOT
         self.devices: tuple[str, ...] = ()
 
     def change(self, setup: Setup, claim: Claim = ONE_SLOT, devices: tuple[str, ...] = ()) -> None:
         """Kill the process. The next one is started for `setup`."""
-        if self.process is not None:
-            self.process.spent = True
-        self.kill()
+        for process in self._processes():
+            process.spent = True
+            process.kill()
         self.setup, self.claim, self.devices = setup, claim, devices
+
+    @property
+    def kept_for(self) -> set[str]:
+        """The runs whose results of `per_process` it has."""
+        return {one.kept_for for one in self._processes() if one.kept_for and not one.spent}
+
+    def forget(self, runs: Collection[str]) -> None:
+        """Kill the processes that are kept for these runs."""
+        for process in self._processes():
+            if process.kept_for in runs:
+                process.spent = True
+                process.kill()
+
+    def _processes(self) -> list[TaskProcess]:
+        return [one for one in (self.process, *self._parked) if one is not None]
 
     def ready_process(self, run: str = "") -> TaskProcess:
         """A live process that may load the code of `run`; a new one if needed. Raises OSError if
         none can be started."""
-        process = self.process
-        if process is not None and (
-            process.spent or not process.alive or (run and not process.may_run(run))
-        ):
-            self.end()
+        for process in self._processes():
+            if process.spent or not process.alive:
+                self._end(process)
+        if run:
+            self._switch_to(run)
         if self.process is None:
             limits = msgspec.structs.replace(self._config.allowance, task_slots=self.claim.slots)
             config = msgspec.structs.replace(self._config, allowance=limits)
@@ -96,6 +118,17 @@ class Slot:
             if self._monitor is not None:
                 self._monitor.add(self.process)
         return self.process
+
+    def _switch_to(self, run: str) -> None:
+        """Choose the best process for `run`, if there is one, and park the others."""
+        processes = self._processes()
+        usable = (one for one in processes if one.may_run(run))
+        self.process = max(usable, key=lambda one: one.kept_for == run, default=None)
+        self._parked = [one for one in processes if one is not self.process]
+        # A parked process would take memory or GPUs that the scheduler has given to this task.
+        is_counted = self._monitor is not None or self.claim.memory_bytes or self.claim.gpus
+        for process in self._parked[PARKED if self.kept_for and not is_counted else 0 :]:
+            self._end(process)
 
     def _variables(self) -> dict[str, str]:
         limits, env = self._config.allowance, self.setup.env
@@ -108,11 +141,17 @@ class Slot:
             self.process.kill()
 
     def end(self) -> None:
-        if self.process is not None:
-            if self._monitor is not None:
-                self._monitor.remove(self.process)
-            self.process.end()
+        for process in self._processes():
+            self._end(process)
+
+    def _end(self, process: TaskProcess) -> None:
+        if self._monitor is not None:
+            self._monitor.remove(process)
+        process.end()
+        if process is self.process:
             self.process = None
+        else:
+            self._parked.remove(process)
 
 
 class Slots:
@@ -157,6 +196,15 @@ class Slots:
             self._busy.remove(slot)
             self._free = self._free.plus(slot.claim)
         self._idle.append(slot)
+
+    def forget(self, runs: Collection[str]) -> list[Slot]:
+        """Kill the processes that are kept for these runs. Returns the idle slots that had one:
+        they get no task until they have a new process and are released."""
+        idle = [slot for slot in self._idle if not slot.kept_for.isdisjoint(runs)]
+        for slot in (*self._idle, *self._busy):
+            slot.forget(runs)
+        self._idle = [slot for slot in self._idle if slot not in idle]
+        return idle
 
     def withdraw(self, slot: Slot) -> None:
         """An idle slot gives up what it has for a job, and gets no task until it is released."""

@@ -143,6 +143,8 @@ class Child:
                         outcome = msgspec.structs.replace(outcome, usage=meter.usage)
                         if not self._clean_up():
                             outcome = msgspec.structs.replace(outcome, spent=True)
+                        elif self._code.has_results:
+                            outcome = msgspec.structs.replace(outcome, keeps_results=True)
                         _flush()
                         self._send(outcome)
                         self._updates.clear()

@@ -101,6 +101,11 @@ class CodeLoader:
             self._loaded = Loaded(run, task_code, side_files, imports.pop_all(), libraries)
         return self._loaded
 
+    @property
+    def has_results(self) -> bool:
+        """True if the loaded run has results of `per_process` here."""
+        return self._loaded is not None and self._loaded.code.has_results
+
     def unload(self) -> None:
         if self._loaded:
             loaded, self._loaded = self._loaded, None

@@ -18,7 +18,7 @@ from mapreduce.data.shuffle import Results
 from mapreduce.errors import JobError, is_placed, place_of
 from mapreduce.jobs.options import CONCURRENCY
 from mapreduce.snapshots import snapshot
-from mapreduce.usercode import awaiting, calling
+from mapreduce.usercode import awaiting, calling, functions
 from mapreduce.usercode.shipping.source_check import not_async
 
 
@@ -45,9 +45,7 @@ def _is_plain(mapper: Any) -> bool:
     may return an async mapper, and `map_all` may use `mapreduce.usercode.awaiting` itself."""
     if isinstance(mapper, type):
         return method_of(mapper, MAP_METHODS) != "map_all"
-    if inspect.isfunction(mapper):
-        return mapper.__code__.co_argcount > len(mapper.__defaults__ or ())
-    return mapper is None
+    return mapper is None or functions.required_parameters(mapper) > 0
 
 
 def map_pairs(mapper: Any, batches: Iterable[Batch], concurrency: int) -> Iterator[Pair]:

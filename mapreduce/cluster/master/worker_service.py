@@ -63,7 +63,12 @@ class WorkerService:
             self._handle(msgspec.structs.replace(heartbeat, complete=report.term == term))
         reply = mailbox.collect(hold_s)
         journaled = mailbox.journaled(self._dispatcher.journal.kept)
-        return msgspec.structs.replace(reply, term=term, journaled=journaled)
+        ended = tuple(filter(self._has_ended, report.kept_for))
+        return msgspec.structs.replace(reply, term=term, journaled=journaled, ended=ended)
+
+    def _has_ended(self, id: str) -> bool:
+        run = self._dispatcher.tracker.run(id)
+        return self._dispatcher.knows_all_jobs if run is None else run.end is not None
 
     def connection_closed(self, closed: int) -> None:
         """Run the attempts of workers elsewhere if their processes have ended."""

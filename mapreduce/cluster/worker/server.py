@@ -339,6 +339,7 @@ class TaskServer:
             missed_updates=tuple(missed_updates),
             prefetch=0 if goodbye else self._executor.prefetch,
             progress=() if goodbye else self._executor.progress,
+            kept_for=() if goodbye else self._executor.kept_for,
             draining=self._draining,
             goodbye=goodbye,
             has_joined=self._has_joined,
@@ -355,6 +356,8 @@ class TaskServer:
             self._executor.kill(attempt)
             self._active.discard(attempt)
             self._log(attempt, "killed on the master's request")
+        if reply.ended:
+            self._executor.forget(reply.ended)
         subjobs = {subjob.name: subjob for subjob in reply.phases}
         for task in reply.run:
             if task.attempt not in self._active:

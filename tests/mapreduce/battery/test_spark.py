@@ -14,6 +14,7 @@ from tests.mapreduce.battery.jobs import BATTERY
 from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
 from tests.mapreduce.battery.test_lists import check_sales
+from tests.mapreduce.usercode.isolation import model_job
 from tests.spark import needs_spark, stop_java
 
 pytestmark = [pytest.mark.slow, needs_spark]
@@ -82,3 +83,8 @@ def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:
     result = job.run(tmp_path / "given", runner="spark")
     assert "time.sleep(0.2)" in [line.source for line in result.profile]
     assert result.summary["steps"][0]["map"]["usage"]["records"] == TEXT.count(b"\n")
+
+
+def test_each_run_makes_its_own_results_once_in_a_process() -> None:
+    one, two = (model_job.check(model_job.job.run("range:4", runner="spark")) for _ in range(2))
+    assert one.isdisjoint(two)

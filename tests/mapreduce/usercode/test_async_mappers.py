@@ -10,7 +10,7 @@ from collections import Counter
 import pytest
 
 from dynamo.cli.jobs.job_description import describe
-from mapreduce import Input, Job, Mapper, Reducer, Step
+from mapreduce import Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError, JobFailed, NotAPair
 from mapreduce.jobs.options import CONCURRENCY
 from mapreduce.usercode import awaiting
@@ -22,6 +22,7 @@ from tests.mapreduce.usercode.service import (
     Asks,
     AsksInOneSession,
     serving,
+    session,
 )
 from tests.waiting import wait_until
 
@@ -301,3 +302,34 @@ def test_other_wrong_uses_are_refused():
         Job("reducer", mapper=Mapper, reducer=turns)
     with pytest.raises(JobError, match="concurrency must be from 0"):
         Job("negative", mapper=Picky, reducer=Reducer, concurrency=-1)
+
+
+async def with_key(key, word):
+    await turns(hash(word) % 50)
+    yield word, word.upper()
+
+
+async def of_value(word):
+    await turns(hash(word) % 50)
+    return [(word, word.upper())]
+
+
+@pytest.mark.parametrize("function", [with_key, of_value, functools.partial(of_value)])
+def test_a_plain_async_function_is_a_mapper(function, words):
+    assert list(Job("function", mapper=function).run(words, runner="inline")) == ANSWERS
+
+
+async def asked(url, word):
+    async with session(url).get(f"/{word}") as response:
+        return word, await response.text()
+
+
+def test_170_items_of_a_dataset_make_170_calls():
+    with serving(together=50) as service:
+        answers = Dataset.from_items(WORDS).map(
+            functools.partial(asked, service.url), concurrency=50
+        )
+        assert answers.collect(processes=1) == ANSWERS
+    assert (service.calls, service.most_at_once) == (Counter(WORDS), 50)
+    spec, _ = answers.to_job().pickled(output="out", as_objects=True, same_machine=True)
+    assert not spec.has_backups(spec.steps[0])

@@ -11,7 +11,7 @@ import pytest
 
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec, TaskSpec
+from mapreduce.jobs.specs import JobSpec, StepSpec, TaskSpec
 from mapreduce.runners.spark import context as spark_context
 from mapreduce.runners.spark import tasks as spark_tasks
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -57,6 +57,8 @@ class Conf(dict[str, str]):
         ({}, {"spark.master": "local[*]"}, ""),
         ({"backups": False}, {"spark.master": "yarn", "spark.speculation": "true"}, "backups"),
         ({"backups": False}, {"spark.master": "yarn"}, ""),
+        ({"steps": (StepSpec(concurrency=4),)}, {"spark.speculation": "true"}, "async mapper"),
+        ({"steps": (StepSpec(concurrency=4),), "backups": True}, {"spark.speculation": "true"}, ""),
     ],
 )
 def test_a_context_that_contradicts_the_job_is_refused(asked, conf, error) -> None:
