@@ -25,14 +25,14 @@ def test_runs_that_take_turns_in_a_slot_keep_their_processes_until_they_end(benc
     first = one, two, plain = round_of_tasks()
     assert round_of_tasks() == first
     assert len({process for process, _ in first}) == 3
-    assert sorted(bench.executor.kept_for) == ["one", "two"]
+    first_run, second_run = sorted(bench.executor.kept_for)
 
-    bench.executor.forget(["one"])
+    bench.executor.forget([first_run])
     wait_until(lambda: not alive(one[0]), "the end of the first run's process")
-    assert bench.executor.kept_for == ("two",)
+    assert bench.executor.kept_for == (second_run,)
     assert used(bench, "two") == two
 
-    bench.executor.forget(["two"])
+    bench.executor.forget([second_run])
     wait_until(lambda: not alive(two[0]), "the end of the second run's process")
     assert used(bench, "plain", PLAIN) == plain
 
