@@ -296,7 +296,7 @@ def _compiled(
     files: dict[InputSpec, int] = {}
 
     for index, (step, own) in enumerate(zip(steps, edges)):
-        called = [edge.input.mapper or step.mapper for edge in own] or [step.mapper]
+        called = [edge.input.mapper or step.mapper for edge in own]
         concurrency = async_mappers.concurrency_of(called, step.concurrency)
         specs[index] = msgspec.structs.replace(specs[index], concurrency=concurrency)
 

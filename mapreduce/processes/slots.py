@@ -111,6 +111,8 @@ class Slot:
                 self._end(process)
         if run:
             self._switch_to(run)
+        elif self.process is None and self._parked:
+            self.process = self._parked.pop(0)
         if self.process is None:
             limits = msgspec.structs.replace(self._config.allowance, task_slots=self.claim.slots)
             config = msgspec.structs.replace(self._config, allowance=limits)

@@ -35,7 +35,7 @@ def concurrency_of(mappers: Sequence[Any], given: int) -> int:
     """The concurrency of a step with these mappers. Raises `JobError` for a useless one."""
     if any(map(is_async, mappers)):
         return given or CONCURRENCY
-    if given and all(map(_is_plain, mappers)):
+    if given and mappers and all(map(_is_plain, mappers)):
         raise not_async(given)
     return given
 

@@ -94,7 +94,7 @@ def test_an_option_of_a_step_is_stored_from_a_command(option, source):
     assert getattr(from_command(words, source).steps[0], option.name) == value
 
 
-@each(PLAIN_OF_STEPS)
+@each([option for option in PLAIN_OF_STEPS if option.name != "concurrency"])  # it needs async
 def test_an_option_of_a_step_is_stored_from_python_and_for_programs(option):
     value, words = other_value(option)
     job = Job("job", reducer=Reducer, **{option.name: value})

@@ -281,7 +281,7 @@ def test_a_mapper_that_was_not_seen_to_be_async_needs_a_concurrency():
 
 def test_concurrency_without_an_async_mapper_is_refused(tmp_path):
     with pytest.raises(JobError, match="concurrency of 5, but no async mapper"):
-        Job("plain", mapper=Plain, concurrency=5)
+        Job("plain", mapper=Plain, concurrency=5).run("range:1", runner="inline")
     (tmp_path / "job.py").write_text("class MyMapper:\n    def map(self, key, value): ...")
     with pytest.raises(JobError, match="concurrency of 5, but no async mapper"):
         describe("job", tmp_path / "job.py", ("in",), "out", reducers=0, concurrency=5)
