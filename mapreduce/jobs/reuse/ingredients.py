@@ -9,12 +9,14 @@ task's number if that can't show in its result, so it stays when a file is added
 """
 
 import hashlib
+import itertools
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
-from msgspec.structs import asdict
+from msgspec.structs import asdict, astuple, replace
 
+from mapreduce.data.formats.by_ending import format_of
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.data.locations import KEYS
 from mapreduce.jobs import options, variables
@@ -31,14 +33,8 @@ HARMLESS = {
     "skip_bad_records",  # see `is_allowed`
 }
 """The fields of a job and its steps that can't change a result. All others count."""
-IN_CODE = {
-    "name",
-    "code",
-    "files",
-    "modules",
-    "python",
-    *options.names(options.StepOptions, is_code=True),
-}
+IN_CODE = {"name", "code", "files", "modules", "python"}
+IN_CODE.update(options.names(options.StepOptions, is_code=True))
 """The fingerprints of code cover these, as far as a task can reach them."""
 OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
 """These reach a task only through its split."""
@@ -63,9 +59,6 @@ class Recipe(msgspec.Struct, frozen=True):
     """The name and the version of each of the user's files."""
     needs: tuple[str, ...]
     """The fingerprints of the subjobs that it needs."""
-    earlier_code: str
-    """A digest of the code of all earlier steps that lead to it. Equal bytes from them may be
-    objects of a class whose methods have changed."""
 
     @property
     def all_code(self) -> tuple[CodePrint, ...]:
@@ -86,14 +79,16 @@ def recipe(
     subjob: Subjob,
     code: StepPrints,
     files: Mapping[str, FileVersion],
-    needs: Sequence[Recipe],
+    earlier: Mapping[Subjob, Recipe],
 ) -> Recipe:
-    """`needs` are the recipes of the subjobs that it needs."""
+    """`earlier` has the recipes of the subjobs before this one."""
     spec, step = run.spec, subjob.step
     fields = asdict(spec) | asdict(spec.steps[step])
-    common, written = _common(run, subjob, fields), _written(run, subjob, files)
-    # Maps note the types of their columns for a Parquet output, and may write named outputs.
-    maps_write = not spec.steps[step].reducers or spec.outputs or _writes_parquet(run, step)
+    common, output = _common(run, subjob, fields), _output(run, step)
+    of_writers = common | output | _first_file(run, step, files)
+    # Maps before a reducer may write named outputs, and note column types for a Parquet output.
+    maps_see_output = spec.outputs or _writes_parquet(run, step)
+    of_maps = common | output if maps_see_output else common
     read = zip(run.inputs(step), run.plan.input_steps(step))
     of_splits = {f"the option {name}": fields[name] for name in sorted(OF_SPLITS)}
     of_splits["the list of inputs"] = [
@@ -104,22 +99,30 @@ def recipe(
     for file in files.values():
         versions.setdefault(file.name, []).append(file.version)
     return Recipe(
-        code,
-        _print(common | (written if maps_write else {})),
-        _print(common | written),
+        _with_earlier_code(run, step, code, earlier),
+        _print(of_maps if spec.steps[step].reducers else of_writers),
+        _print(of_writers),
         _print(of_splits),
         {file: digest(own)[:32] if all(own) else "" for file, own in versions.items()},
-        tuple(need.fingerprint for need in needs),
-        _earlier_code(subjob, needs),
+        tuple(earlier[need].fingerprint for need in subjob.needs),
     )
 
 
-def _earlier_code(subjob: Subjob, needs: Sequence[Recipe]) -> str:
-    digests = [need.earlier_code for need in needs]
-    for need, recipe in zip(subjob.needs, needs):
-        if need.step < subjob.step:
-            digests += ("" if code.never else code.digest for code in recipe.all_code)
-    return digest(digests) if all(digests) else ""
+def _with_earlier_code(
+    run: Run, step: int, code: StepPrints, earlier: Mapping[Subjob, Recipe]
+) -> StepPrints:
+    """A mapper depends on the code of the steps that it reads: equal bytes from them may be objects
+    of a class whose methods have changed."""
+    maps = dict(code.maps)
+    read = zip(run.inputs(step), run.plan.input_steps(step))
+    writers = [(one.mapper, writer) for one, writer in read if writer is not None]
+    writers += itertools.product(maps, run.spec.steps[step].broadcast)
+    for mapper, writer in writers:
+        own, theirs = maps[mapper], earlier[run.of_step(writer)].all_code
+        added = {f"the code of step {writer + 1}": digest([one.digest for one in theirs])[:32]}
+        never = f"step {writer + 1} can't be reused" if any(one.never for one in theirs) else ""
+        maps[mapper] = replace(own, ingredients=own.ingredients | added, never=own.never or never)
+    return replace(code, maps=maps)
 
 
 def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -133,19 +136,24 @@ def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, An
     }
 
 
-def _written(run: Run, subjob: Subjob, files: Mapping[str, FileVersion]) -> dict[str, Any]:
-    """What matters to tasks that write files."""
-    spec, step = run.spec, subjob.step
-    written: dict[str, Any] = {"the option merged": spec.merged}  # also for named outputs
+def _output(run: Run, step: int) -> dict[str, Any]:
+    spec = run.spec
+    output: dict[str, Any] = {"the option merged": spec.merged}  # also for named outputs
     if step == run.last.step:
         keys = spec.output if spec.output.startswith(KEYS) else ""
-        written["the output format"] = spec.output_format, keys
-        written["the option partition_by"] = spec.partition_by
-    reads_parquet = any(one.format.startswith("parquet") for one in run.inputs(step))
-    if reads_parquet and _writes_parquet(run, step):  # see `mapreduce.tasks.input_types`
-        first = next((file.version for file in files.values()), "")
-        written["the first input file"] = first, [one.format for one in run.inputs(step)]
-    return written
+        output["the output format"] = spec.output_format, keys
+        output["the option partition_by"] = spec.partition_by
+    return output
+
+
+def _first_file(run: Run, step: int, files: Mapping[str, FileVersion]) -> dict[str, Any]:
+    """A Parquet output may take its column types from there (`mapreduce.tasks.input_types`)."""
+    if step or not files or not _writes_parquet(run, step):
+        return {}
+    path, file = next(iter(files.items()))
+    names = [one.format for one in run.inputs(step)]
+    may_be_parquet = any(name.startswith("parquet") for name in (*names, format_of(path)))
+    return {"the first input file": (file.version, names)} if may_be_parquet else {}
 
 
 def _writes_parquet(run: Run, step: int) -> bool:
@@ -183,7 +191,7 @@ class TaskPrints:
         self._between = {step: run.part_versions(step) for step in run.plan.needs(subjob.step)}
         broadcast = run.spec.steps[subjob.step].broadcast
         read_whole = [self._between[step] for step in broadcast]
-        self._shared = digest(layout.partitions, split_points, read_whole, recipe.earlier_code)
+        self._shared = digest(layout.partitions, split_points, read_whole)
         self._is_sampling = subjob.sampling
 
     def matches_files(self) -> bool:
@@ -202,7 +210,7 @@ class TaskPrints:
             versions = [self._version(part) for part in split.slices]
             place = self._place(index, split, code.maps[given.mapper])
             read = given.format, versions, list(map(_extent, split.slices))
-            is_known = digests[given.mapper] and self._recipe.earlier_code and all(versions)
+            is_known = digests[given.mapper] and all(versions)
             prints.append(digest(common, digests[given.mapper], place, read) if is_known else "")
         return prints
 
@@ -232,5 +240,5 @@ class TaskPrints:
 
 def _extent(part: Slice) -> tuple[object, ...]:
     """All of a slice but its file, and where that is stored."""
-    unnamed = msgspec.structs.replace(part, path="", version="", nodes=(), input=0)
-    return msgspec.structs.astuple(unnamed)
+    unnamed = replace(part, path="", version="", nodes=(), input=0)
+    return astuple(unnamed)

@@ -71,10 +71,8 @@ class Lookup:
         self.recipes: dict[Subjob, Recipe] = {}
         self.fingerprints: dict[Subjob, str] = {}
         for subjob in run.subjobs.values():
-            needs = [self.recipes[need] for need in subjob.needs]
-            own = ingredients.recipe(
-                run, subjob, code[subjob.step], self._files[subjob.step], needs
-            )
+            step = subjob.step
+            own = ingredients.recipe(run, subjob, code[step], self._files[step], self.recipes)
             self.recipes[subjob], self.fingerprints[subjob] = own, own.fingerprint
         self.job_key = digest("last run", run.spec.name)
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()

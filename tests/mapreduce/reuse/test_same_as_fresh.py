@@ -101,6 +101,7 @@ TWO_STEPS = [Step(mapper=Telling, reducer=InOrder, reducers=2), Step(reducer=InO
         ({}, {"descending": True}),
         ({}, {"total_order": True}),
         ({}, {"split_bytes": 9}),
+        ({"split_bytes": 9}, {"split_bytes": 15}),
         ({}, {"combine_files": True}),
         ({"output_format": "csv:header=a,b"}, {"output_format": "csv:header=a,b", "merged": True}),
         (ROWS, {**ROWS, "partition_by": ["size"]}),
@@ -234,6 +235,47 @@ def test_a_later_step_sees_new_methods_of_objects_with_the_same_bytes(tmp_path: 
     assert project.run().tasks == [0, 2, 1, 1]
 
 
+def test_despite_changes_a_later_step_keeps_tasks_although_shared_code_changed(
+    tmp_path: Path,
+) -> None:
+    project = Project(tmp_path, Here("--runner", "inline"), CLASSES)
+    project.edit("yield count, word", "yield count, *tokenize(word)")
+    project.edit("sorted(words)", "sortde(words)")
+    with pytest.raises(Failed):
+        project.run()
+    project.edit("sortde", "sorted")
+    project.edit("line.split()", "line.strip().split()")
+    assert project.run("--reuse-despite-changes").tasks == [0, 0, 0, 1]
+
+
+def test_random_numbers_follow_from_the_place_of_a_step_and_the_name_of_a_split(runs: Runs) -> None:
+    own = Step(inputs=JOB_INPUTS, mapper=Telling, reducers=0)
+    other = Step(inputs="range:1", reducers=0)
+    last = Step(inputs=[own, other], reducers=0)
+    assert runs.run(steps=[own, other, last]).files != runs.run(steps=[other, own, last]).files
+    assert runs.run(runs.books).files != runs.run(runs.books.parent / "bo*" / "*").files
+
+
+def test_a_file_that_changes_before_its_step_begins_is_not_taken_for_the_old_one(
+    runs: Runs, tmp_path: Path
+) -> None:
+    (others := tmp_path / "others").mkdir()
+    (others / "a.txt").write_text("a\n")
+    added, marker = str(others / "b.txt"), str(tmp_path / "marker")
+
+    def adding(key: Any, line: str) -> list[Any]:
+        if not os.path.exists(marker):  # noqa: PTH110
+            for path in (marker, added):
+                Path(path).write_text("b\n")
+        return []
+
+    first = Step(mapper=adding, reducers=0)
+    steps = [first, Step(inputs=[first, others], reducers=0)]
+    before = runs.run(steps=steps)
+    Path(added).unlink()
+    assert runs.run(steps=steps).files != before.files
+
+
 def test_a_job_that_reads_its_name_depends_on_it(runs: Runs) -> None:
     class Signing(Reducer):
         def reduce(self, key: Any, values: Any) -> Iterator[tuple[Any, str]]:
@@ -244,13 +286,14 @@ def test_a_job_that_reads_its_name_depends_on_it(runs: Runs) -> None:
         assert {value for _, value in result} == {name}
 
 
-def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs) -> None:
+@pytest.mark.parametrize("read", ["parquet", "auto"])
+def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs, read: str) -> None:
     arrow, parquet = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")
 
     def write(name: str, kind: str) -> None:
         parquet.write_table(arrow.table({"n": arrow.array([1], kind)}), runs.books / name)
 
-    options = {"input_format": "parquet", "output_format": "parquet:keys=no", "mapper": None}
+    options = {"input_format": read, "output_format": "parquet:keys=no", "mapper": None}
     write("b.parquet", "int32")
     runs.run(f"{runs.books}/*.parquet", **options, **ONLY_MAPS)
     write("a.parquet", "int16")
