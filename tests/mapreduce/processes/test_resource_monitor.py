@@ -18,6 +18,7 @@ class Task:
     """A process that sleeps."""
 
     scratch = ""
+    allowance = WorkerLimits()
 
     def __init__(self) -> None:
         self._process = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
