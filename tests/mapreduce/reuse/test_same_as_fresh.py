@@ -235,7 +235,7 @@ def test_a_later_step_sees_new_methods_of_objects_with_the_same_bytes(tmp_path: 
     assert project.run().tasks == [0, 2, 1, 1]
 
 
-def test_despite_changes_a_later_step_keeps_tasks_although_shared_code_changed(
+def test_despite_changes_of_shared_code_a_later_step_keeps_its_tasks(
     tmp_path: Path,
 ) -> None:
     project = Project(tmp_path, Here("--runner", "inline"), CLASSES)
