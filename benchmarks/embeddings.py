@@ -1,4 +1,4 @@
-"""Embeddings of about 1,000 paragraphs with all-MiniLM-L6-v2 into Parquet: examples/embeddings,
+"""Embeddings of 1,024 paragraphs with all-MiniLM-L6-v2 into Parquet: examples/embeddings,
 beside a process pool by hand that calls the same functions. It needs the extra `embeddings`."""
 
 from pathlib import Path
@@ -7,7 +7,7 @@ from benchmarks import cache, zipf
 from benchmarks.contest import Aim, Answer, Contestant, hold, python
 
 FILES = 32
-SIZE_BYTES = 400 << 10
+PARAGRAPHS = 1024
 NEEDS = ("huggingface_hub", "onnxruntime", "pyarrow", "tokenizers")
 BY_HAND = Contestant("by hand, multiprocessing", python("embeddings", "by-hand"), NEEDS)
 OURS = Contestant("`local` runner, Dataset", python("embeddings", "ours"), NEEDS)
@@ -18,11 +18,11 @@ def books() -> Path:
 
     def write(folder: Path) -> None:
         folder.mkdir(exist_ok=True)
-        lines = zipf.documents(SIZE_BYTES).read_text().splitlines()
+        lines = zipf.documents(1 << 20).read_text().splitlines()[:PARAGRAPHS]
         for number in range(FILES):
             (folder / f"{number:02}.txt").write_text("\n\n".join(lines[number::FILES]))
 
-    return cache.made(f"paragraphs-{SIZE_BYTES}-in-{FILES}", write)
+    return cache.made(f"paragraphs-{PARAGRAPHS}-in-{FILES}", write)
 
 
 def same_vectors(folder: Path) -> Answer:
@@ -40,9 +40,10 @@ def main() -> None:
         return
     from examples.embeddings import embed
 
-    model = Path(embed.file_of(embed.MODEL, "tokenizer.json")).parent
-    embed.file_of(embed.MODEL, "onnx/model.onnx")
-    hold((BY_HAND, OURS), [books(), model], [Aim(OURS.name, BY_HAND.name, 1.1)], same_vectors)
+    model = [
+        Path(embed.file_of(embed.MODEL, name)) for name in ("tokenizer.json", "onnx/model.onnx")
+    ]
+    hold((BY_HAND, OURS), [books(), *model], [Aim(OURS.name, BY_HAND.name, 1.1)], same_vectors)
 
 
 if __name__ == "__main__":

@@ -37,4 +37,5 @@ def ours(output: str, books: str, model: str) -> None:
 
 if __name__ == "__main__":
     os.environ |= {"OMP_NUM_THREADS": "1", "RAYON_NUM_THREADS": "1"}  # on any number of cores
-    {"by-hand": by_hand, "ours": ours}[sys.argv[1]](*sys.argv[2:])
+    name, output, books, tokenizer, _ = sys.argv[1:]
+    {"by-hand": by_hand, "ours": ours}[name](output, books, str(Path(tokenizer).parent))
