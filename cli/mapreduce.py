@@ -61,6 +61,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     """
     me = config.master(name)
     from dynamo.net.client import Client
+    from mapreduce.cluster.cache.entries import DAY_S, Limits
     from mapreduce.cluster.description import describe
     from mapreduce.cluster.master import server as master
 
@@ -76,6 +77,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
             trusted_network=config.trusted_network,
             sandboxed=description.sandboxed,
             description=description,
+            cache_limits=Limits(config.cache_mb << 20, config.cache_days * DAY_S),
             cluster=config.name,
         )
 
@@ -97,6 +99,7 @@ for command in (
     ("history", "jobs.control:history", "Show past runs of a job, with the time of each task."),
     ("replay", "jobs.submit:replay", "Run a task of a job again here, to debug it."),
     ("rm", "jobs.control:rm", "Remove jobs and their logs and history."),
+    ("cache", "jobs.cache:cache", "List or clear the finished work that is kept for reuse."),
     ("drain", "jobs.control:drain", "Assign no further tasks to a worker."),
     ("run", "jobs.run:run", "Run a job without our cluster: on this machine, or on Spark."),
     ("examples", "jobs.examples:examples", "List the examples, or print one."),

@@ -6,7 +6,7 @@ So `run_job` can report files that have changed, and can create the job again fr
 
 import contextlib
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -100,8 +100,10 @@ def send(
     *,
     replace: bool = False,
     start: bool = False,
+    reuse_options: Sequence[str] = (),
 ) -> None:
-    """Create a job on the master, and start it with `start`."""
+    """Create a job on the master, and start it with `start`. `reuse_options` are for that run of a
+    job that replaces another."""
     spec, code = job
     with open_store(config) as store, tempfile.TemporaryDirectory() as folder:
         sidefiles.check_files(spec)
@@ -115,13 +117,27 @@ def send(
             sidefiles.remove(store, sent)
             raise
     if start and replace:
-        master.run_job(spec.name)
+        master.run_job(spec.name, reuse_options)
+
+
+def preview(config: ClusterConfig, master: Connection, job: NewJob) -> list[str]:
+    """Lines on what a job would reuse. Its side files are in the store only meanwhile."""
+    spec, code = job
+    with open_store(config) as store, tempfile.TemporaryDirectory() as folder:
+        sidefiles.check_files(spec)
+        sent = sidefiles.uploaded(modules.zipped(spec, Path(folder)), store)
+        try:
+            return master.preview_job(sent, code)
+        finally:
+            sidefiles.remove(store, sent)
 
 
 # Starting again ----------------------------------------------------------------------------------
 
 
-def unchanged(config: ClusterConfig, master: Connection, name: str) -> Start:
+def unchanged(
+    config: ClusterConfig, master: Connection, name: str, reuse_options: Sequence[str] = ()
+) -> Start:
     """Start a job as it was created, and report files that have changed since."""
     arguments = _arguments(config, name)
     changed = [
@@ -131,7 +147,7 @@ def unchanged(config: ClusterConfig, master: Connection, name: str) -> Start:
     ]
 
     def start(name: str) -> None:
-        master.run_job(name)
+        master.run_job(name, reuse_options)
         if changed:
             click.echo(
                 f"{', '.join(changed)} changed after job {name} was created; this run uses the old "
@@ -142,8 +158,19 @@ def unchanged(config: ClusterConfig, master: Connection, name: str) -> Start:
     return start
 
 
-def updated(config: ClusterConfig, master: Connection, name: str) -> Start:
+def updated(
+    config: ClusterConfig, master: Connection, name: str, reuse_options: Sequence[str] = ()
+) -> Start:
     """Create a job again, from its files as they are now, and start it."""
+    job = described_again(config, master, name)
+    return lambda _: send(
+        config, master, job, replace=True, start=True, reuse_options=reuse_options
+    )
+
+
+def described_again(config: ClusterConfig, master: Connection, name: str) -> NewJob:
+    """A job with its files as they are now. --reuse-despite-changes was meant for the changes of
+    that time, so only --reuse is left of it."""
     master.job_status(name)  # raises if there is no such job
     given = _arguments(config, name)
     if given is None:
@@ -155,15 +182,16 @@ def updated(config: ClusterConfig, master: Connection, name: str) -> Start:
     stored = _stored(config, name)  # with tokens, for which the master keeps the values
     kept = [f"{secret}={stored.env[secret]}" for secret in given.secrets if stored]
     options = {**given.options, "env": (*given.options.get("env", ()), *kept)}
+    if options.pop("reuse_despite_changes", False):
+        options["reuse"] = True
     try:
         with contextlib.chdir(given.folder):
-            job = described(name, source, given.inputs, given.output, options)
+            return described(name, source, given.inputs, given.output, options)
     except FileNotFoundError:
         raise RequestError(
             f"job {name!r} was created in the folder {given.folder}, which is not on this "
             "machine: run the command where it is, or create the job with --replace"
         ) from None
-    return lambda name: send(config, master, job, replace=True, start=True)
 
 
 def run_and_wait(config: ClusterConfig, master: Connection, name: str, start: Start) -> None:
@@ -172,18 +200,20 @@ def run_and_wait(config: ClusterConfig, master: Connection, name: str, start: St
     try:
         wait_and_tell(config, master, name, start)
     except CommandError as error:
-        if not _can_be_updated(config, master, name):
-            raise
-        raise CommandError(
-            f"{error.message}; `mapreduce run_job {name} --wait --update` runs it again with "
-            "corrected files"
-        ) from error
+        if advice := _how_to_update(config, master, name):
+            raise CommandError(f"job {name} failed; {advice}") from error
+        raise
 
 
-def _can_be_updated(config: ClusterConfig, master: Connection, name: str) -> bool:
+def _how_to_update(config: ClusterConfig, master: Connection, name: str) -> str:
     with contextlib.suppress(DynamoError):  # it would hide how the job ended
-        return master.job_status(name)["state"] == "failed" and bool(_arguments(config, name))
-    return False
+        record, command = master.job_status(name), f"mapreduce run_job {name} --wait --update"
+        if record["state"] != "failed" or not _arguments(config, name):
+            return ""
+        if record["has_kept_work"]:
+            return f"its finished work is kept: `{command} --reuse` continues with corrected files"
+        return f"`{command}` runs it again with corrected files"
+    return ""
 
 
 def _arguments(config: ClusterConfig, name: str) -> Arguments | None:

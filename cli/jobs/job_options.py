@@ -4,14 +4,16 @@ A size `NAME_bytes` is given in MiB, as `--NAME-mib`. A switch that is on by def
 with `--no-NAME`. An option that is not given is None or empty, so a job file's own value stays.
 """
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
 
 import click
 
 from mapreduce import sizes
 from mapreduce.jobs import options
 from mapreduce.jobs.options import MIB, Declared, JobOptions, LineOptions, StepOptions
+
+Command = TypeVar("Command", bound=Callable[..., None])
 
 SHOWN_LIMIT = 10_000
 """A larger upper limit would only clutter the help. It is checked with the job."""
@@ -70,6 +72,15 @@ def flag_of(name: str) -> str:
     ('--input-for', '--sort-key')
     """
     return next(option.opts[0] for option in _OPTIONS if option.name == name)
+
+
+def reuse_flags(command: Command) -> Command:
+    """Give a command only the options of reuse."""
+    for one in reversed(options.declared(JobOptions)):
+        if one.about.topic == options.REUSE:
+            flag = f"--{one.name.replace('_', '-')}"
+            command = click.option(flag, is_flag=True, help=one.about.help)(command)
+    return command
 
 
 def _option(declared: Declared) -> JobOption:

@@ -16,7 +16,7 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs import input_copies, job_creation
 from dynamo.cli.jobs.job_creation import NewJob, run_and_wait
 from dynamo.cli.jobs.job_description import default_name, source_in
-from dynamo.cli.jobs.job_options import JobCommand
+from dynamo.cli.jobs.job_options import JobCommand, reuse_flags
 from dynamo.cli.options import config_option, local_files, open_master, open_store
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
@@ -31,6 +31,9 @@ from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
+dry_run_option = click.option(
+    "--dry-run", is_flag=True, help="Only tell which tasks --reuse would skip, and why others run."
+)
 trust_option = click.option(
     "--trust", is_flag=True, help="Let another person's job run code and read files here."
 )
@@ -88,15 +91,27 @@ def new_job(
 @click.option("--wait", is_flag=True, help="Show progress until the job ends, then a summary.")
 @click.option("--update", is_flag=True,
               help="Create the job again first, from its files as they are now.")  # fmt: skip
+@reuse_flags
+@dry_run_option
 @trust_option
 @config_option
-def run_job(name: str, wait: bool, update: bool, trust: bool, config: ClusterConfig) -> None:
+def run_job(
+    name: str,
+    wait: bool,
+    update: bool,
+    dry_run: bool,
+    trust: bool,
+    config: ClusterConfig,
+    **reuse: bool,
+) -> None:
     """Start the job NAME. A job that failed or was killed starts again.
 
     The job runs the code that it was created with. If its source, programs, modules or side files
     have changed since, the command reports that and still runs the old ones. With --update it runs
     the new ones, with the same inputs, output and options; a job that has succeeded runs again too,
     and its output is replaced when the new run succeeds.
+
+    --reuse and its kin hold for this run; a job that was created with --reuse always reuses.
 
     With --wait, Ctrl-C stops waiting, and the job continues; press it again to kill the job, after
     a question.
@@ -105,17 +120,31 @@ def run_job(name: str, wait: bool, update: bool, trust: bool, config: ClusterCon
     Examples:
       mapreduce run_job wc --wait
       mapreduce run_job wc --wait --update
+      mapreduce run_job wc --update --reuse --dry-run
     """
     master = open_master(config)
     if update and not trust:
         _check_own(master.job_status(name), "--update runs and sends the local files that it names")
+    reuse_options = [option for option, is_given in reuse.items() if is_given]
+    if dry_run and update:
+        spec, code = job_creation.described_again(config, master, name)
+        job = records.with_reuse(spec, reuse_options), code
+        _print_preview(job_creation.preview(config, master, job))
+        return
+    if dry_run:
+        _print_preview(master.preview_run(name, reuse_options))
+        return
     prepare = job_creation.updated if update else job_creation.unchanged
-    start = prepare(config, master, name)
+    start = prepare(config, master, name, reuse_options)
     if wait:
         job_creation.run_and_wait(config, master, name, start)
         return
     start(name)
     click.echo(f"job {name} is running; `mapreduce status {name}` shows its progress")
+
+
+def _print_preview(lines: list[str]) -> None:
+    click.echo(safe_text("\n".join(lines)))
 
 
 @click.command()
@@ -213,6 +242,7 @@ def _shown(given: Any) -> str:
     metavar="DIR",
     help="Download the output into a new local folder.",
 )
+@dry_run_option
 @config_option
 def submit(
     words: tuple[str, ...],
@@ -221,6 +251,7 @@ def submit(
     name: str | None,
     replace: bool,
     fetch: Path | None,
+    dry_run: bool,
     config: ClusterConfig,
     **options: Any,
 ) -> None:
@@ -232,14 +263,15 @@ def submit(
 
     Each local file is uploaded to /uploads/DIGEST/NAME, where DIGEST is computed from its contents.
     So only new and changed files are uploaded, and a changed file gets a new path. The copies
-    stay until `mapreduce rm --uploads`, which deletes those that no job uses.
+    stay until `mapreduce rm --uploads`, which deletes those that no job uses. --dry-run
+    uploads them too, but creates no job.
 
     Ctrl-C stops waiting, and the job continues; press it again to kill the job, after a question.
 
     \b
     Examples:
       mapreduce submit examples/wordcount.py book.txt -o /out/wc --fetch counted/
-      mapreduce submit examples/wordcount.py book.txt -o /out/wc --fetch counted/ --replace
+      mapreduce submit examples/wordcount.py book.txt -o /out/wc --fetch counted/ --replace --reuse
       mapreduce submit examples/wordcount.py /books -o /out/all --name all --reducers 4
       mapreduce submit --mapper ./map.awk --reducer ./sum.awk books/ -o /out/sums
     """
@@ -257,6 +289,9 @@ def submit(
         _check(store, master, job, replace)
         every = [inputs, *(one for _, one in own)]
         input_copies.upload(store, *every)
+        if dry_run:
+            _print_preview(job_creation.preview(config, master, job))
+            return
 
         def start(name: str) -> None:
             job_creation.send(config, master, job, replace=replace, start=True)

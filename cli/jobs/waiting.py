@@ -48,11 +48,11 @@ def wait_and_tell(
             again = not signals and _pressed_again(presses)
     if not job_view.ended(record):
         if again and click.confirm(f"kill job {name}?", err=True):
-            click.echo(what_killing_did(master.kill_job(name)))
+            click.echo(what_killing_did(master.interrupt_job(name)))
         return
     job_view.print_summary(record)
     if record["state"] != "succeeded":
-        raise CommandError(f"job {name} {record['state']}")
+        raise CommandError(f"job {name} {record['state']}{_how_to_continue(record)}")
 
 
 def wait_for_end(
@@ -108,7 +108,13 @@ def what_killing_did(record: Record) -> str:
             f"job {name} is committing its output and can't be killed any more; "
             f"`mapreduce status {name}` shows how it ends"
         )
-    return f"job {name} was killed"
+    return f"job {name} was killed{_how_to_continue(record)}"
+
+
+def _how_to_continue(record: Record) -> str:
+    command = f"mapreduce run_job {record['name']} --wait --reuse"
+    is_kept = record.get("has_kept_work")
+    return f"; its finished work is kept: `{command}` continues" if is_kept else ""
 
 
 def _print_how_to_return(name: str) -> None:

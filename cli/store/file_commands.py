@@ -174,6 +174,7 @@ def check(as_json: bool, config: ClusterConfig) -> None:
             "of uploads and jobs that have not ended",
             found.in_progress - found.of_files - found.of_deleted,
         ),
+        "of_cache": ("of finished work that is kept for reuse", found.of_cache),
         "unnamed": ("unnamed, to be collected", found.unnamed),
     }
     chunks = {

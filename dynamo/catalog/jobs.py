@@ -1,12 +1,15 @@
-"""The two things that the collector reads of MapReduce (`mapreduce.jobs.store_keys`).
+"""The things that the collector reads of MapReduce (`mapreduce.jobs.store_keys`).
 
     job:NAME:status         JSON with the job's `run` and `state`; a run is called NAME-DIGITS
     job:RUN.backup:FILE     the manifest of an old output file, while a commit replaces it
+    piece:cache:entry:...   msgpack with `uploads`: those of a task's result that is kept for reuse
+    piece:cache:use:...     the same for the results that a run reuses
 
 A run owns the parts that its attempts write. Any master may publish them until the record says
 that the run has ended, however long that takes.
 """
 
+import contextlib
 import re
 from collections.abc import Collection, Iterator
 
@@ -18,12 +21,18 @@ from dynamo.store import Store
 
 ENDED = ("succeeded", "failed", "killed")
 
+CACHE_ENTRIES, CACHE_USES = "piece:cache:entry:", "piece:cache:use:"
+
 _BACKUP = re.compile(r"job:[^:]+\.backup:.+", re.DOTALL)
 
 
 class _Record(msgspec.Struct):
     state: str
     run: str = ""
+
+
+class _Cached(msgspec.Struct):
+    uploads: list[str]
 
 
 def running(store: Store, runs: Collection[str], r: int) -> set[str]:
@@ -47,3 +56,15 @@ def _is_running(run: str, value: bytes) -> bool:
 
 def backup_keys(store: Store, r: int) -> Iterator[str]:
     return filter(_BACKUP.fullmatch, store.list("job:", r=r))
+
+
+def cached(store: Store, r: int) -> set[str]:
+    """The uploads that the cache names. A run writes its use while the entry stands, so entries are
+    read first. A value that can't be decoded is never reused."""
+    uploads: set[str] = set()
+    for prefix in CACHE_ENTRIES, CACHE_USES:
+        for _, reading in calls.read_all(store, store.list(prefix, r=r), r):
+            for value in reading.values:
+                with contextlib.suppress(*UNDECODABLE):
+                    uploads.update(msgspec.msgpack.decode(value, type=_Cached).uploads)
+    return uploads

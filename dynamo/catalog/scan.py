@@ -1,8 +1,8 @@
 """One look at all chunks and at everything that names them. It changes nothing.
 
 A scan is no snapshot, so its order matters. Names are read in the order in which chunks pass
-through them: lease or run, path, backup of a job, deleted file. Every other change of name renews
-the upload's mark, and the marks are read before and after.
+through them: lease or run, cache, path, backup of a job, deleted file. Every other change of name
+renews the upload's mark, and the marks are read before and after.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -21,6 +21,7 @@ class Findings:
     """The keys of each upload when the scan began; none if only its mark is left."""
     in_progress: set[str] = field(default_factory=set)
     """Named by a lease or a running job, or moved during the scan."""
+    of_cache: set[str] = field(default_factory=set)
     of_files: set[str] = field(default_factory=set)
     of_deleted: set[str] = field(default_factory=set)
     marks: dict[str, tuple[bytes, ...]] = field(default_factory=dict)
@@ -30,7 +31,8 @@ class Findings:
 
     @property
     def unnamed(self) -> set[str]:
-        return self.chunks.keys() - self.in_progress - self.of_files - self.of_deleted
+        named = self.in_progress | self.of_cache | self.of_files | self.of_deleted
+        return self.chunks.keys() - named
 
 
 class Scan:
@@ -49,6 +51,7 @@ class Scan:
         self._read_marks()
         self._read_leases()
         self._read_runs()
+        self._read_cache()
         self._read_files()
         self._read_backups()
         self._read_deleted()
@@ -73,6 +76,9 @@ class Scan:
         owners = {upload: keys.owner_of(upload) for upload in self._found.chunks}
         running = jobs.running(self._store, set(owners.values()) - {""}, self._r)
         self._found.in_progress |= {upload for upload, run in owners.items() if run in running}
+
+    def _read_cache(self) -> None:
+        self._found.of_cache = jobs.cached(self._store, self._r)
 
     def _read_files(self) -> None:
         found = self._found

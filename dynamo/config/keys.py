@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from dynamo import addresses
-from dynamo.config.model import DEFAULT_NAME, LEAST_SIZE
+from dynamo.config.model import CACHE_DAYS, CACHE_MB, DEFAULT_NAME, LEAST_SIZE
 
 
 def name_of(text: str) -> str:
@@ -249,6 +249,8 @@ CLUSTER_KEYS = (
         "seconds for which `dynamo undelete` can restore a deleted or replaced file; default: "
         "reap_after_s",
     ),
+    Key("cache_mb", count, str(CACHE_MB), "MiB of finished work that is kept for --reuse"),
+    Key("cache_days", count, str(CACHE_DAYS), "days for which it is kept after its last use"),
     Key(
         "keys",
         folder,

@@ -8,6 +8,8 @@ from typing import TypeVar
 from dynamo import addresses
 from dynamo.errors import ConfigError
 
+CACHE_MB = 10240
+CACHE_DAYS = 30
 DEFAULT_NAME = "dynamo"
 LEAST_SIZE = 1_000_000
 """A capacity from this number on is a size in bytes; a smaller one is only a weight."""
@@ -140,6 +142,9 @@ class ClusterConfig:
     """How long deleted and replaced files are kept; None for `reap_after_s`."""
     ui_url: str | None = None
     """Where browsers reach the dashboard through a proxy."""
+    cache_mb: int = CACHE_MB
+    cache_days: int = CACHE_DAYS
+    """The limits of the finished work that the cluster keeps for reuse."""
 
     def node(self, name: str) -> NodeConfig:
         """The store node `name`; raises `ConfigError` if there is none."""

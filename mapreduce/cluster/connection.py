@@ -39,7 +39,19 @@ if TYPE_CHECKING:  # slow to import, for commands that only ask
 PLANNING_TIMEOUT_S = 120.0
 """For `SLOW_CALLS`: creating or starting a job looks up every input, `remove_job` every key of the
 job."""
-SLOW_CALLS = ("submit_job", "new_job", "replace_job", "run_job", "remove_job")
+SLOW_CALLS = (
+    "submit_job",
+    "new_job",
+    "replace_job",
+    "run_job",
+    "run_job_with",
+    "remove_job",
+    "interrupt_job",
+    "preview_job",
+    "preview_run",
+    "cache_usage",
+    "clear_cache",
+)
 READ_TIMEOUT_S = 3.0
 """For `READ_ONLY_CALLS` if there are several masters. Then the next one is asked, as this one may
 be paused."""
@@ -92,8 +104,25 @@ class Connection:
         method = "replace_job" if replace else "new_job"
         return self._record(method, msgspec.to_builtins(spec), _small(code))
 
-    def run_job(self, name: str) -> Record:
+    def run_job(self, name: str, reuse_options: Sequence[str] = ()) -> Record:
+        if reuse_options:
+            return self._record("run_job_with", name, list(reuse_options))
         return self._record("run_job", name)
+
+    def preview_job(self, spec: "JobSpec", code: bytes) -> list[str]:
+        return list(self._record("preview_job", msgspec.to_builtins(spec), _small(code))["lines"])
+
+    def preview_run(self, name: str, reuse_options: Sequence[str] = ()) -> list[str]:
+        return list(self._record("preview_run", name, list(reuse_options))["lines"])
+
+    def cache_usage(self) -> Record:
+        return self._record("cache_usage")
+
+    def clear_cache(self, patterns: Sequence[str] = ("*",), all_users: bool = False) -> Record:
+        return self._record("clear_cache", list(patterns), all_users)
+
+    def interrupt_job(self, name: str) -> Record:
+        return self._record("interrupt_job", name)
 
     def kill_job(self, name: str) -> Record:
         return self._record("kill_job", name)

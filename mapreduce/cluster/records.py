@@ -17,6 +17,8 @@ from dynamo import files
 from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.store import Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
+from mapreduce.cluster.cache import eviction
+from mapreduce.cluster.cache.entries import has_cached
 from mapreduce.data import inputs, outputs
 from mapreduce.data.locations import KEYS, RUNS
 from mapreduce.data.parallel import in_parallel
@@ -36,6 +38,7 @@ Status = TypeVar("Status", JobStatus, StageStatus, AttemptStatus)
 
 TASKS_LIMIT = 100
 PARTS_LIMIT = 100
+REUSE_OPTIONS = ("reuse", "reuse_despite_changes", "reuse_check")
 
 
 StageRecord = StageStatus
@@ -130,6 +133,10 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     of its record replaces all of the old job at once."""
     replaces_output: bool = False
     """True if the job has replaced one whose output stays in the folder until this one succeeds."""
+    reuse_options: tuple[str, ...] = ()
+    """The options of reuse that were added to the job's own for the latest run."""
+    has_kept_work: bool = False
+    """True if the latest run has not succeeded, and a run with reuse can continue it."""
 
 
 # Making records ----------------------------------------------------------------------------------
@@ -149,7 +156,9 @@ def new(spec: JobSpec, revision: str = "") -> JobRecord:
     )
 
 
-def started(record: JobRecord, run: str, term: int = 0) -> JobRecord:
+def started(
+    record: JobRecord, run: str, term: int = 0, reuse_options: Iterable[str] = ()
+) -> JobRecord:
     """The record of a job whose new run starts in `term`, without anything of earlier runs."""
     return JobRecord(
         name=record.name,
@@ -165,7 +174,16 @@ def started(record: JobRecord, run: str, term: int = 0) -> JobRecord:
         steps=record.steps,
         started_at=time.time(),
         term=term,
+        reuse_options=tuple(reuse_options),
     )
+
+
+def with_reuse(spec: JobSpec, options: Iterable[str]) -> JobSpec:
+    """`spec` with further options of reuse. Raises `JobError` for any other name."""
+    added = dict.fromkeys(options, True)
+    if unknown := added.keys() - set(REUSE_OPTIONS):
+        raise JobError(f"{min(unknown)!r} is not one of the options {', '.join(REUSE_OPTIONS)}")
+    return msgspec.structs.replace(spec, **added)
 
 
 def unrecoverable(record: JobRecord) -> JobRecord:
@@ -354,8 +372,9 @@ def work_folder(run: str) -> str:
 
 
 def clean_up(store: Store, run: str) -> None:
-    """Delete the pieces of a run that has ended."""
-    store.multi_delete(store.list(store_keys.pieces(run)), durable=False)
+    """Delete the pieces of a run that has ended, unless the cache takes care of them."""
+    if not has_cached(store, run):
+        store.multi_delete(store.list(store_keys.pieces(run)), durable=False)
 
 
 def clean_up_everywhere(store: Store, run: str) -> None:
@@ -369,7 +388,7 @@ def clean_up_everywhere(store: Store, run: str) -> None:
     live.
     """
     with contextlib.suppress(QuorumFailed):
-        if left := list(store.list(store_keys.pieces(run))):
+        if not has_cached(store, run) and (left := list(store.list(store_keys.pieces(run)))):
             replicas = len(store.locate(left[0]))
             store.multi_delete(left, w=replicas, durable=False)
             for key in list(store.list(store_keys.pieces(run))):
@@ -409,7 +428,7 @@ def forget_latest_run(store: Store, run: str) -> None:
 
 
 def remove(store: Store, record: JobRecord, with_output: bool) -> None:
-    """Delete everything stored about a job, including its history, and optionally its output.
+    """Delete everything stored about a job, with its history and cache, and optionally its output.
 
     The record is deleted last, so that a removal that fails can be repeated.
     """
@@ -423,6 +442,7 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
         outputs.open_output("store", record.output, store).retract()
     with contextlib.suppress(CorruptData):
         sidefiles.remove(store, read_spec(store, record.name)[0])
+    eviction.forget_job(store, record.name)
     forget_latest_run(store, record.run)
     status = store_keys.status(record.name)
     store.multi_delete([key for key in store.list(store_keys.of_job(record.name)) if key != status])

@@ -37,6 +37,8 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     attached: tuple[bytes, ...] = ()
     column_types: str = ""
     """Of the tables that the mapper returned, for a Parquet output (`tasks.table_types`)."""
+    origin: str = ""
+    """For a piece from a cluster's cache, the attempt that has stored it (`store_keys.origin`)."""
 
 
 Put = Callable[[int, int, int, bytes], None]

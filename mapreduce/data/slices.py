@@ -69,7 +69,7 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
     """The input of one map task: a part of one large file, or several small files of one input."""
 
     slices: tuple[Slice, ...]
-    share: float = 0
+    share: float = 0.0
     """For a sampled split, the fraction of the whole input that it represents, up to 1."""
     name: str = ""
     """Where the split begins, without the input's folder: unique in its step, and the same wherever

@@ -82,7 +82,8 @@ def delete(store: Store, run: Run, results: Iterable[tuple[AttemptId, TaskResult
     keys: list[str] = []
     for attempt, result in results:
         subjob = run.subjobs[attempt.task.job]
-        keys += (key for one in result.pieces for key in store_keys.block_keys(subjob.name, one))
+        own = (piece for piece in result.pieces if not piece.origin)
+        keys += (key for one in own for key in store_keys.block_keys(subjob.name, one))
         for part in () if run.keep_parts else result.parts:
             folder = run.folder(subjob.step) if outputs.is_main(part.name) else run.spec.output
             outputs.open_output(run.files, folder, store).discard(part)

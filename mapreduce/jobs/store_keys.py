@@ -17,6 +17,8 @@
     job:RUN.keys                     marks the commit of an output keys:PREFIX as complete
     job:SUBJOB:begun:TERM            stored when the subjob begins: see
                                      `mapreduce.cluster.master.saved_subjobs`
+    job:RUN.whole:begun:TERM, job:RUN.whole:journal:TERM:SEQ
+                                     the results of the subjobs that are reused as a whole
     job:SUBJOB:result                its `SubjobResult` as msgpack, once it has finished
     job:SUBJOB:plan:TERM:SEQ         the splits of its map tasks as msgpack, in parts; the highest
                                      term is valid
@@ -29,6 +31,7 @@
                                      a server's log of the run: see `mapreduce.cluster.serverlog`
     piece:{SUBJOB:REDUCER}:MAP.ATTEMPT.RUN:BLOCK
                                      one block of a sorted run from one map attempt to one reducer
+    piece:cache:...                  finished work: see `mapreduce.cluster.cache.entries`
 
 NAME is a job's name (`check_job_name`). The name of a run begins with the name of its job. SUBJOB
 is RUN.STEP, or RUN.STEP.sample. Numbers are decimal and padded, so that keys sort numerically. STEP
@@ -52,6 +55,7 @@ JOBS = "job:"
 """The prefix of all keys about jobs."""
 WORKERS = f"{JOBS}.workers"
 
+_BLOCK = re.compile(r"piece:\{([^:]+):[0-9]+\}:([0-9]+)\.([0-9]+)\.[0-9]+:[0-9]+")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
@@ -115,6 +119,25 @@ def subjob(run: str, step: int, sampling: bool = False) -> str:
     ('wc-1a2b.1', 'wc-1a2b.2.sample')
     """
     return f"{run}.{step + 1}" + (".sample" if sampling else "")
+
+
+def fingerprinting(run: str, term: int, number: int) -> str:
+    """The name of the scheduler's job that only returns the fingerprints of a run's code.
+
+    >>> name = fingerprinting("wc-1a2b", 7, 1)
+    >>> run_of(name), is_fingerprinting(name), is_fingerprinting("my.code-1a2b.1")
+    ('wc-1a2b', True, False)
+    """
+    return f"{run}.code-{term}-{number}"
+
+
+def is_fingerprinting(subjob: str) -> bool:
+    return subjob.rpartition(".")[2].startswith("code-")
+
+
+def whole(run: str) -> str:
+    """Stands for a subjob in the keys of those that are reused as a whole."""
+    return f"{run}.whole"
 
 
 def split_points(run: str, step: int | None = None) -> str:
@@ -252,7 +275,25 @@ def block(job: str, partition: int, map_index: int, attempt: int, run: int, bloc
     return f"{reducer_key(job, partition)}:{map_index:05d}.{attempt}.{run}:{block:05d}"
 
 
+def origin(job: str, map_index: int, attempt: int) -> str:
+    """Names the map attempt that has stored a piece.
+
+    >>> origin("wc.1", 17, 2), origin_of(block("wc.1", 0, 17, 2, 0, 3))
+    ('wc.1:17:2', 'wc.1:17:2')
+    """
+    return f"{job}:{map_index}:{attempt}"
+
+
+def origin_of(block_key: str) -> str:
+    """The origin of the piece that has this block; "" for any other key."""
+    match = _BLOCK.fullmatch(block_key)
+    return origin(match[1], int(match[2]), int(match[3])) if match else ""
+
+
 def block_key(job: str, piece: Piece, index: int) -> str:
+    if piece.origin:
+        job, map_index, attempt = piece.origin.split(":")
+        return block(job, piece.partition, int(map_index), int(attempt), piece.run, index)
     return block(job, piece.partition, piece.map_index, piece.attempt, piece.run, index)
 
 

@@ -145,7 +145,7 @@ class Tracker:
                 yield RunEnded(life.run) if isinstance(action, lifecycle.Ended) else action
 
     def _schedule(self, event: events.Event) -> Iterator[Action]:
-        if isinstance(event, events.JobStarted):
+        if isinstance(event, events.JobStarted) and event.group:
             run = self._lives[event.group].run
             self._scheduled[event.job] = run.subjob_spec(run.subjobs[event.job])
         decided = self._scheduler.handle(event, self._now)
@@ -156,7 +156,7 @@ class Tracker:
             life = self._life_of(subjob)
             if isinstance(action, events.KillAttempt):
                 yield action
-            elif isinstance(action, events.JobEnded):
+            elif life and isinstance(action, events.JobEnded):
                 self._ended.append(subjob)
             if life and isinstance(action, events.RunAttempt):
                 yield self._assignment(life.run, action)

@@ -21,13 +21,16 @@ from mapreduce.scheduling.events import AttemptId
 PIECE_TTL_S = 7 * 24 * 3600.0
 """Pieces expire after this time if their job has not deleted them. In a job that runs longer, maps
 whose pieces have expired run again."""
+REUSABLE_TTL_S = 90 * 24 * 3600.0
+"""The same for a job with reuse. Mostly its pieces are evicted from the cache before."""
 _SINK_BYTES = 4 << 20
 
 
 class PieceSink:
     """Stores the blocks of one map attempt. Discards them if `store` is None."""
 
-    def __init__(self, store: Store | None, attempt: AttemptId) -> None:
+    def __init__(self, store: Store | None, attempt: AttemptId, *, for_reuse: bool = False) -> None:
+        self._ttl_s = REUSABLE_TTL_S if for_reuse else PIECE_TTL_S
         self.stored_bytes = 0
         self._store = store
         self._attempt = attempt
@@ -59,7 +62,7 @@ class PieceSink:
     def flush(self) -> None:
         """Store the buffered blocks, without waiting for fsync: lost pieces can be made again."""
         if self._waiting and self._store is not None:
-            self._store.multi_put(self._waiting, ttl_s=PIECE_TTL_S, ephemeral=True)
+            self._store.multi_put(self._waiting, ttl_s=self._ttl_s, ephemeral=True)
         self.stored_bytes += self._waiting_bytes
         self._waiting, self._waiting_bytes = {}, 0
 

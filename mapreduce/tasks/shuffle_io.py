@@ -28,7 +28,8 @@ def store_map_output(
 ) -> tuple[Piece, ...]:
     """Store a map task's pairs as pieces."""
     attempt = task.task_spec.attempt
-    sink = PieceSink(task.environment.pieces if task.task_spec.probe is None else None, attempt)
+    store = task.environment.pieces if task.task_spec.probe is None else None
+    sink = PieceSink(store, attempt, for_reuse=task.subjob.spec.reuses)
     writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _collector(task, pairs, writer, partitioning, combiner)
     collector.collect(pairs)

@@ -337,6 +337,7 @@ class HeldJob:
     def _expected(self) -> tuple[dict[str, bytes], Counter[str]]:
         """What the inline runner makes of it."""
         folder = self._folder / "plain"
+        shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
         for number, text in enumerate(TEXTS):
             (folder / f"{number}.txt").write_text(text)

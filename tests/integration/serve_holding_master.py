@@ -5,7 +5,8 @@ just then.
 
 While there is a file `hold` in the folder of cluster.ini, the second part of an output waits to
 become visible, and so does what comes after it. Such a master also takes a silent worker for lost
-sooner than others do.
+sooner than others do. If that folder has a file `keep` at its start, any finished work of a job
+that fails is worth keeping.
 """
 
 from collections.abc import Mapping
@@ -19,6 +20,7 @@ from dynamo.config import load
 from dynamo.net.client import Client
 from dynamo.store import Written
 from mapreduce.cluster.master import server as master
+from mapreduce.jobs.reuse import reuser
 from mapreduce.scheduling.scheduler import Policy
 from tests.waiting import wait_until
 
@@ -47,6 +49,8 @@ class HoldingClient(Client):
 @click.option("--ready-fd", type=int)
 def main(name: str, path: Path, ready_fd: int) -> None:
     config = load(path)
+    if (path.parent / "keep").exists():
+        reuser.WORTH_KEEPING_S = 0.0
     ready = say_ready(f"master {name} answers", ready_fd)
     addresses = list(config.node_addresses.values())
     with HoldingClient(addresses, timeout_s=config.timeout_s) as store:

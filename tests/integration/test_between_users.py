@@ -379,3 +379,22 @@ def test_a_terminal_gets_escaped_keys_and_a_pipe_exact_ones(cluster, ann, eve):
         screen, terminal = (stack.enter_context(os.fdopen(fd, "rb")) for fd in pty.openpty())
         ls(terminal)
         assert screen.readline().decode().strip() == f"odd{ESCAPED}"
+
+
+def test_each_person_has_a_cache_that_others_can_neither_use_nor_change(cluster, ann, eve):
+    def reused(person):
+        job = Job("cached", mapper=paths_mapper(), reducer=Reducer, reuse=True)
+        return person.run(job, "range:200").summary["steps"][0]["map"]["reused"] > 0
+
+    assert [reused(person) for person in (ann, ann, eve, eve)] == [False, True, False, True]
+    entry = next(eve.store.list("piece:cache:entry:ann:"))
+    with pytest.raises(DynamoError, match="may not write keys that begin with piece:"):
+        eve.store.put(entry, b"")
+    assert "needs the role admin" in ann_types(cluster, "cache", "clear", "--all-users").stderr
+
+    def cleared():
+        assert ann_types(cluster, "cache", "clear", "--cluster").exit_code == 0
+        return not any(ann.store.list("piece:cache:entry:ann:"))
+
+    wait_until(cleared, "the end of ann's jobs")
+    assert [reused(person) for person in (eve, ann)] == [True, False]

@@ -14,14 +14,17 @@ from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 from dynamo.net.transport.access import caller
 from mapreduce.cluster import history, records
+from mapreduce.cluster.cache.eviction import Cleared
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record, replacement, runs
 from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError
 from mapreduce.jobs import checks, lifecycle, requirements, store_keys
+from mapreduce.jobs.reuse import preview
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.jobs.tracker import RunEvent
@@ -172,6 +175,11 @@ class ClientService:
 
     def run_job(self, name: str) -> JobRecord:
         """Start a job that is new, failed or killed."""
+        return self.run_job_with(name, [])
+
+    def run_job_with(self, name: str, reuse_options: list[str]) -> JobRecord:
+        """Like `run_job`, with options for this run: "reuse", "reuse_despite_changes" or
+        "reuse_check"."""
         self.await_workers([])
         self._await_idle(name)
         before = self._own(name)
@@ -179,12 +187,12 @@ class ClientService:
         self._check_paths(before)
         self._check_output(before.output)
         run_id = _run_id(name)
-        self._records[name] = records.started(before, run_id, self._term)
+        self._records[name] = records.started(before, run_id, self._term, reuse_options)
         try:
             spec, _ = self._blocking(records.read_spec, self._store, name)
             self._check_needs(self._dispatcher.vault.opened(spec))
             run = self._blocking(
-                runs.plan, self._store, before, run_id, self._scheduler, self._term
+                runs.plan, self._store, before, run_id, self._scheduler, self._term, reuse_options
             )
             if not self._dispatcher.save(name):
                 raise JobError(f"job {name!r} was removed meanwhile")
@@ -197,10 +205,17 @@ class ClientService:
 
     def kill_job(self, name: str) -> JobRecord:
         """Stop a running job: its processes end within two seconds."""
+        return self._kill(name, lifecycle.Kill())
+
+    def interrupt_job(self, name: str) -> JobRecord:
+        """Like `kill_job`, but the job keeps its finished work as if it had failed."""
+        return self._kill(name, lifecycle.Kill(interrupted=True))
+
+    def _kill(self, name: str, kill: lifecycle.Kill) -> JobRecord:
         record = msgspec.structs.replace(self._checked_running(name), kill_wanted=True)
         self._records[name] = record
         if run := self._tracker.run(record.run):  # else it is being planned, and is killed then
-            self._dispatcher.handle(RunEvent(run, lifecycle.Kill()))
+            self._dispatcher.handle(RunEvent(run, kill))
             if run.ending:
                 self._await_decision(run)
             else:  # it is being committed
@@ -260,6 +275,14 @@ class ClientService:
             except BaseException:
                 self._records[name] = record
                 raise
+
+    def clear_cache(self, patterns: list[str], all_users: bool) -> Cleared:
+        """Remove the finished work of the caller's jobs whose names match one of the `patterns`,
+        unless a running job uses it. `all_users` is for administrators."""
+        who = caller.get()
+        if all_users:
+            who.require(Role.ADMIN, "clear the cache of other people")
+        return self._dispatcher.cache_keeper.clear(patterns, None if all_users else who.name)
 
     def drain_worker(self, name: str, draining: bool) -> None:
         """Stop or resume assigning tasks to a worker."""
@@ -373,6 +396,31 @@ class ClientService:
                 + (kept if record.replaces_output else "")
             )
         return self._blocking(records.describe_output, self._store, record.output)
+
+    def cache_usage(self) -> dict[str, Any]:
+        """The limits of the cache, and what each job has in it."""
+        return self._dispatcher.cache_keeper.usage()
+
+    def preview_job(self, spec: JobSpec, code: bytes) -> dict[str, list[str]]:
+        """What a job would reuse and run, as "lines". A worker loads its code."""
+        self._check_paths(records.new(spec))
+        with self._dispatcher.vault.sealed(spec, replaces=False) as spec:
+            return self._preview(self._blocking(records.complete, spec, code), code)
+
+    def preview_run(self, name: str, reuse_options: list[str]) -> dict[str, list[str]]:
+        """Like `preview_job`, for what `run_job_with` would do."""
+        self._check_paths(self._own(name))
+        spec, code = self._blocking(records.read_spec, self._store, name)
+        return self._preview(records.with_reuse(spec, reuse_options), code)
+
+    def _preview(self, spec: JobSpec, code: bytes) -> dict[str, list[str]]:
+        self.await_workers([])
+        self._check_workers()
+        self._check_needs(spec)
+        run = runs.new_run(_run_id(spec.name), spec, code, self._scheduler)
+        run.code = code  # of any size, as the store has no copy for this run
+        driver = RunDriver(self._dispatcher, run, is_dry=True)
+        return {"lines": preview.carry_out(preview.preview(run), driver.perform)}
 
     def workers(self) -> list[WorkerStatus]:
         """The workers that are up."""

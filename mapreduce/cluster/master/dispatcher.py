@@ -21,9 +21,12 @@ from gevent.pool import Group
 from dynamo.errors import UNDECODABLE, CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import records
+from mapreduce.cluster.cache.entries import Limits
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master import replacement, runs, takeover
+from mapreduce.cluster.master.cache_keeper import CacheKeeper
 from mapreduce.cluster.master.decisions import Decisions
+from mapreduce.cluster.master.fingerprinting import Fingerprinter
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.mailbox import Mailbox
 from mapreduce.cluster.master.masterlog import MasterLog
@@ -65,6 +68,7 @@ class Dispatcher:
         name: str = "",
         *,
         sandboxed: bool = False,
+        cache_limits: Limits | None = None,
     ) -> None:
         self.sandboxed = sandboxed
         """True if all workers run tasks in a sandbox."""
@@ -77,7 +81,9 @@ class Dispatcher:
         self.decisions = Decisions(election, term, self.threads)
         self.vault = Vault(self.decisions)
         self.master_log = MasterLog(name, term, self.scheduler, store, self.threads)
-        self.tracker = Tracker(self.scheduler, self.master_log.observe)
+        self.tracker = Tracker(self.scheduler, self._observe)
+        self.cache_keeper = CacheKeeper(store, self.threads, cache_limits or Limits())
+        self.fingerprinter = Fingerprinter(self)
         self.records: dict[str, JobRecord] = {}
         self.reserved: set[str] = set()
         """Names of jobs that are being created, looked up or removed."""
@@ -127,6 +133,7 @@ class Dispatcher:
         self.spawn(self._tick)
         self.spawn(self._forget)
         self.spawn(self.master_log.run)
+        self.spawn(self.cache_keeper.run)
         self.spawn(takeover.save_workers, self.store, self.threads, self.scheduler.workers)
 
     def _finish_replacement(self, record: JobRecord) -> None:
@@ -235,6 +242,7 @@ class Dispatcher:
         self.records[record.name] = msgspec.structs.replace(record, term=self.term)
         try:
             spec, code = self.threads.call(records.read_spec, self.store, record.name)
+            spec = records.with_reuse(spec, record.reuse_options)
             run = runs.new_run(record.run, spec, code, self.scheduler)
             self._add(run, lifecycle.TakeOver(age_s, self._last_workers))
         except (CorruptData, *UNDECODABLE, LookupError) as error:
@@ -259,6 +267,10 @@ class Dispatcher:
         for action in self.tracker.handle(event, now):
             self._perform(action)
 
+    def _observe(self, event: events.Event, actions: list[events.Action]) -> None:
+        self.master_log.observe(event, actions)
+        self.fingerprinter.observe(actions)
+
     def _tick(self) -> None:
         while True:
             gevent.sleep(TICK_S)
@@ -267,7 +279,7 @@ class Dispatcher:
     def _perform(self, action: tracker.Action) -> None:
         match action:
             case tracker.Assign():
-                self._assign(action)
+                self.assign(action)
             case events.KillAttempt(worker=worker, attempt=attempt):
                 self.mailbox(worker).kill(attempt)
             case tracker.SendUpdate(worker, update):
@@ -283,7 +295,7 @@ class Dispatcher:
             case _:
                 self.journal.append(action)
 
-    def _assign(self, assignment: tracker.Assign) -> None:
+    def assign(self, assignment: tracker.Assign) -> None:
         worker, subjob, task = assignment
         if self.libraries_differ:
             subjob = msgspec.structs.replace(subjob, compares_libraries=True)

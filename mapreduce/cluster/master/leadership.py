@@ -13,6 +13,7 @@ from gevent.event import Event
 from dynamo.config import MasterConfig
 from dynamo.errors import DynamoError
 from dynamo.store import Store
+from mapreduce.cluster.cache.entries import Limits
 from mapreduce.cluster.consensus.election import RESIGN_S, Election, LeaderInfo
 from mapreduce.cluster.consensus.raft_transport import ReadKey
 from mapreduce.cluster.master.client_service import ClientService
@@ -47,6 +48,7 @@ class Leadership:
         read_key: ReadKey = lambda: None,
         cluster: str = "",
         sandboxed: bool = False,
+        cache_limits: Limits | None = None,
     ) -> None:
         self._name = name
         self._masters = {master.name: master for master in masters}
@@ -55,6 +57,7 @@ class Leadership:
         self._read_key = read_key
         self._cluster = cluster
         self._sandboxed = sandboxed
+        self._cache_limits = cache_limits
         self._term: Term | None = None
         self._failing_since = 0.0
         """Since when it can't begin its term because the store does not answer; 0.0 if it can."""
@@ -127,7 +130,13 @@ class Leadership:
 
     def _begin(self, election: Election, term: int) -> None:
         dispatcher = Dispatcher(
-            self._store, election, term, self._policy, self._name, sandboxed=self._sandboxed
+            self._store,
+            election,
+            term,
+            self._policy,
+            self._name,
+            sandboxed=self._sandboxed,
+            cache_limits=self._cache_limits,
         )
         try:
             dispatcher.start()

@@ -12,20 +12,27 @@ from msgspec.structs import replace
 
 from dynamo.store import Store
 from mapreduce.cluster import history
+from mapreduce.cluster.cache.store_cache import StoreCache
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record, rewritten_parts, runs, saved_subjobs, takeover
+from mapreduce.cluster.master.cache_keeper import CacheKeeper
 from mapreduce.cluster.master.decisions import Decisions
+from mapreduce.cluster.master.fingerprinting import Fingerprinter
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.records import JobRecord
 from mapreduce.jobs import effects, requests
 from mapreduce.jobs.procedures import Request
+from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, SaveWhole, UseCache
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.subjob import Subjob, SubjobResult
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+FINGERPRINTS_WAIT_S = 60.0
+"""How long a dry run, or one that has failed and wants to keep its work, waits for a worker."""
 
 
 class Leader(Protocol):
@@ -37,6 +44,8 @@ class Leader(Protocol):
     journal: Journal
     decisions: Decisions
     master_log: MasterLog
+    cache_keeper: CacheKeeper
+    fingerprinter: Fingerprinter
     records: dict[str, JobRecord]
     sandboxed: bool
 
@@ -48,10 +57,12 @@ class Leader(Protocol):
 class RunDriver:
     """The I/O of one run. Until the run is closed, the job's record is that of this run."""
 
-    def __init__(self, leader: Leader, run: Run) -> None:
+    def __init__(self, leader: Leader, run: Run, *, is_dry: bool = False) -> None:
+        self._is_dry = is_dry
         self._leader = leader
         self._run = run
         self._name = run.spec.name
+        self._cache = StoreCache(leader.store, run, leader.cache_keeper.limits)
         self._history: dict[str, bytes] = {}
         """What is stored when the run has ended, by key."""
 
@@ -91,13 +102,27 @@ class RunDriver:
             case requests.SaveTakeover():
                 leader.records[self._name] = replace(self._record, takeovers=run.takeovers)
                 return leader.save(self._name)
+        return self._reuse(request)
+
+    def _reuse(self, request: Request[Any]) -> Any:
+        leader, run = self._leader, self._run
+        match request:
+            case FingerprintCode() if run.ending or self._is_dry:
+                deadline = time.monotonic() + FINGERPRINTS_WAIT_S
+                return leader.fingerprinter.of(run, lambda: time.monotonic() > deadline)
+            case FingerprintCode():
+                return leader.fingerprinter.of(run, lambda: bool(run.ending))
+            case UseCache(effect):
+                return leader.threads.call(effect, Resources(self._cache, leader.store, run))
+            case SaveWhole(subjobs):
+                return self._call(saved_subjobs.save_whole, subjobs, leader.term)
         return self._clean_up(request)
 
     def _clean_up(self, request: Request[Any]) -> Any:
         leader = self._leader
         match request:
             case requests.Delete(results):
-                return self._call(effects.delete, results)
+                return self._call(runs.delete, results)
             case requests.DeletePieces():
                 return self._call(runs.delete_pieces, self._run.last.map_results())
             case requests.SaveHistory():
@@ -110,6 +135,8 @@ class RunDriver:
             case requests.Forget():
                 leader.settle(self._run, self._call(runs.unneeded_keys, leader.journal))
                 self._history = {}
+                if self._cache.has_written or self._run.spec.reuses:
+                    leader.cache_keeper.evict_soon()
             case requests.SweepAgain():
                 current = leader.records.get(self._name)
                 self._call(runs.sweep_again, bool(current and current.run == self._run.id))
@@ -132,6 +159,7 @@ class RunDriver:
             committing=False,
             paused=False,
             kill_wanted=False,
+            has_kept_work=bool(run.kept),
             tasks=(),
         )
         self._leader.records[self._name] = record

@@ -6,11 +6,15 @@ decides when.
 
 import contextlib
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec.structs import replace
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import records
+from mapreduce.cluster.cache import eviction
+from mapreduce.cluster.cache.entries import has_cached
 from mapreduce.cluster.master import journal, saved_subjobs
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
@@ -22,7 +26,7 @@ from mapreduce.jobs.requests import Publish
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec, TaskResult
 from mapreduce.jobs.subjob import TaskTables
-from mapreduce.scheduling.events import JobState
+from mapreduce.scheduling.events import AttemptId, JobState
 
 COMMIT_TRIES = 3
 ALL_REPLICAS_TIMEOUT_S = 1.0
@@ -57,13 +61,18 @@ def save_new(store: Store, run: Run, code: bytes, record: records.JobRecord) -> 
 
 
 def plan(
-    store: Store, before: records.JobRecord, run_id: str, tables: TaskTables, term: int
+    store: Store,
+    before: records.JobRecord,
+    run_id: str,
+    tables: TaskTables,
+    term: int,
+    reuse_options: Iterable[str] = (),
 ) -> Run:
     """Plan a run of a stored job, check that its output can be written, and store all of it but
     the record. `before` is the job's record. Raises the errors of `mapreduce.errors` before it
     changes anything."""
     spec, code = records.read_spec(store, before.name)
-    run = new_run(run_id, spec, code, tables)
+    run = new_run(run_id, records.with_reuse(spec, reuse_options), code, tables)
     records.recover_output(store, before)
     run.replaces_output = records.has_output(store, before)
     _plan(store, run)
@@ -163,6 +172,13 @@ def _restore(store: Store, run: Run, reason: str) -> None:
 # The cleanup -------------------------------------------------------------------------------------
 
 
+def delete(store: Store, run: Run, results: Sequence[tuple[AttemptId, TaskResult]]) -> None:
+    """Delete what unused attempts have written. Parts in the cache are protected by their marks."""
+    if has_cached(store, run.id):
+        results = [(attempt, replace(result, pieces=())) for attempt, result in results]
+    effects.delete(store, run, results)
+
+
 def delete_pieces(store: Store, run: Run, results: Iterable[TaskResult]) -> bool:
     """Delete the pieces of a traceable run. Returns False unless all replicas have confirmed it: a
     replica that was down may still have some."""
@@ -184,6 +200,8 @@ def sweep(store: Store, run: Run, record: records.JobRecord, has_pieces: bool = 
     """Delete the temporary data of a run that has ended."""
     if has_pieces:
         records.clean_up(store, run.id)
+    if record.state is JobState.KILLED and not run.is_interrupted:
+        eviction.forget_job(store, record.name, only_unasked=True)
     records.recover_output(store, record)
     _delete_leftovers(store, run)
     if len(run.subjobs) > 1 and record.state is not JobState.FAILED:
@@ -194,7 +212,7 @@ def unneeded_keys(store: Store, run: Run, written: journal.Journal) -> list[str]
     """What is stored of a run for its tasks and for a master that takes it over. If no other master
     has led the run, this one has `written` all its journals, and needs no list of them."""
     keys = [store_keys.code(run.id)] if run.code is None else []
-    if run.takeovers:
+    if run.takeovers or run.spec.reuses:
         return keys + records.journal_keys(store, run.id)
     for subjob in filter(lambda subjob: subjob.is_begun, run.subjobs.values()):
         keys += [store_keys.subjob_state(subjob.name, written.term), *written.keys(subjob.name)]

@@ -4,12 +4,15 @@ The splits are stored first, in parts. Then one key says that the subjob has beg
 parts there are. Everything here blocks on the store.
 """
 
+from collections.abc import Mapping
+
 import msgspec
 
 from dynamo.store import Store
 from mapreduce.cluster.master import journal
 from mapreduce.data.inputs import Split
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.reuse.requests import WholeSubjob
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.subjob import Subjob, SubjobResult
 
@@ -43,12 +46,11 @@ def read_start(store: Store, subjob: str) -> tuple[RunFlags, list[str]] | None:
     If two masters have begun it, the newer term is valid: the other master could not confirm its
     term afterwards, and has assigned no task.
     """
-    terms = [int(key.rpartition(":")[2]) for key in store.list(store_keys.subjob_state(subjob))]
-    if not terms:
+    if (term := _newest_term(store, subjob)) is None:
         return None
-    value = store.get(store_keys.subjob_state(subjob, max(terms))).values[0]
+    value = store.get(store_keys.subjob_state(subjob, term)).values[0]
     parts, flags = msgspec.msgpack.decode(value, type=tuple[int, RunFlags])
-    return flags, [store_keys.plan(subjob, max(terms), n) for n in range(parts)]
+    return flags, [store_keys.plan(subjob, term, n) for n in range(parts)]
 
 
 def read_splits(store: Store, keys: list[str]) -> list[Split]:
@@ -65,6 +67,30 @@ def find_splits(store: Store, subjob: str) -> list[Split]:
     keys = sorted(store.list(store_keys.plan(subjob)))
     newest = keys[-1].rpartition(":")[0] if keys else ""
     return read_splits(store, [key for key in keys if key.startswith(newest)])
+
+
+def save_whole(store: Store, run: Run, subjobs: Mapping[str, WholeSubjob], term: int) -> None:
+    """Store the subjobs that are reused as a whole: in parts, and then the number of these."""
+    name, data = store_keys.whole(run.id), msgspec.msgpack.encode(subjobs)
+    starts = range(0, len(data), journal.KEY_BYTES)
+    for number, start in enumerate(starts):
+        store.put(store_keys.journal(name, term, number), data[start : start + journal.KEY_BYTES])
+    store.put(store_keys.subjob_state(name, term), msgspec.msgpack.encode(len(starts)))
+
+
+def read_whole(store: Store, run: Run) -> dict[str, WholeSubjob] | None:
+    """What `save_whole` has stored in the newest term; None if it has not."""
+    name = store_keys.whole(run.id)
+    if (term := _newest_term(store, name)) is None:
+        return None
+    parts = msgspec.msgpack.decode(store.get(store_keys.subjob_state(name, term)).values[0])
+    data = b"".join(store.get(store_keys.journal(name, term, n)).values[0] for n in range(parts))
+    return msgspec.msgpack.decode(data, type=dict[str, WholeSubjob])
+
+
+def _newest_term(store: Store, subjob: str) -> int | None:
+    keys = store.list(store_keys.subjob_state(subjob))
+    return max((int(key.rpartition(":")[2]) for key in keys), default=None)
 
 
 def save_result(store: Store, subjob: Subjob, result: SubjobResult) -> None:

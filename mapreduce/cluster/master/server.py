@@ -28,6 +28,7 @@ from dynamo.net.transport.rpc import Server, allow_connections
 from dynamo.net.transport.sockets import shared
 from dynamo.store import Store
 from mapreduce.cluster import messages
+from mapreduce.cluster.cache.entries import Limits
 from mapreduce.cluster.description import Description
 from mapreduce.cluster.master import metrics as master_metrics
 from mapreduce.cluster.master import plain_spec
@@ -50,9 +51,9 @@ Call = Callable[..., Any]
 
 CALLS_OF_USERS = {
     Role.READER: "job_status await_job jobs history latest_tasks output workers await_workers "
-    "scoreboard",
+    "scoreboard cache_usage",
     Role.USER: "submit_job new_job replace_job run_job kill_job kill_task pause_job resume_job "
-    "remove_job",
+    "remove_job run_job_with interrupt_job preview_job preview_run clear_cache",
     Role.ADMIN: "drain_worker",
 }
 """The methods of `ClientService` that are served, by the role that they need."""
@@ -175,6 +176,7 @@ def serve(
     cluster: str = "",
     sandboxed: bool = False,
     description: Description | None = None,
+    cache_limits: Limits | None = None,
 ) -> None:
     """Run the master `me`, one of `masters`, in this process until SIGTERM or SIGINT.
 
@@ -194,7 +196,7 @@ def serve(
             check_loopback(me.name, address)
     reading = Threads(1)
     leadership = Leadership(
-        me.name, masters, store, policy, lambda: context.key, cluster, sandboxed
+        me.name, masters, store, policy, lambda: context.key, cluster, sandboxed, cache_limits
     )
     exporter.serve(
         f"master {me.name}",

@@ -36,6 +36,7 @@ def load(
     """Read the state of a run that an earlier leader has left. Raises `CorruptData` if too little
     is stored."""
     results = saved_subjobs.read_results(store, run)
+    whole = saved_subjobs.read_whole(store, run) if run.spec.reuses else None
     begun, flags = {}, None
     for name, subjob in run.subjobs.items():
         if not all(need.name in results for need in subjob.needs) or (name in results and flags):
@@ -51,7 +52,7 @@ def load(
         elif not subjob.needs:
             raise CorruptData(f"the start of {name} is not in the store")
     assert flags
-    return StoredRun(results, begun, decisions, is_retracted, flags.replaces_output)
+    return StoredRun(results, begun, decisions, is_retracted, flags.replaces_output, whole)
 
 
 def last_workers(store: Store) -> tuple[str, ...]:

@@ -39,9 +39,10 @@ class Vault:
         self._forgetting = Semaphore()
 
     @contextlib.contextmanager
-    def sealed(self, spec: JobSpec) -> Iterator[JobSpec]:
+    def sealed(self, spec: JobSpec, *, replaces: bool = True) -> Iterator[JobSpec]:
         """The job with tokens, for a block that stores it. If that succeeds, the values of a job
-        that it has replaced are dropped. A token of that job keeps its value."""
+        that it has replaced are dropped. A token of that job keeps its value. With
+        `replaces` False no job is stored, and nothing is dropped."""
         variables.check(spec.env)
         self._arriving[spec.name] += 1
         try:
@@ -50,7 +51,8 @@ class Vault:
             yield msgspec.structs.replace(spec, env=tokens)
         finally:
             self._arriving -= Counter([spec.name])
-        self._forget(lambda job, token: job == spec.name and token not in tokens.values())
+        if replaces:
+            self._forget(lambda job, token: job == spec.name and token not in tokens.values())
 
     def opened(self, spec: JobSpec) -> JobSpec:
         """The job with its values. Raises `JobError` if one is gone."""

@@ -78,7 +78,11 @@ class LogAggregator:
             self._changed.clear()
             ended, self._ended = self._ended, {}
             texts = {**self._changed_output(), **ended}
-            logs = {store_keys.log(a): text.encode("utf-8", "replace") for a, text in texts.items()}
+            logs = {
+                store_keys.log(attempt): text.encode("utf-8", "replace")
+                for attempt, text in texts.items()
+                if not store_keys.is_fingerprinting(attempt.task.job)  # its run may be a dry one
+            }
             server_log = self._due_server_log()
             if logs or server_log:
                 self._threads.apply(serverlog.save, (self._store, {**logs, **server_log}))

@@ -10,7 +10,7 @@ from mapreduce.data.locations import KEYS
 from mapreduce.data.slices import Slice
 from mapreduce.errors import InputMissing, JobError
 
-INTERNAL = ("/", "file:{", "file-meta:", "job:", "piece:{")
+INTERNAL = ("/", "file:{", "file-meta:", "job:", "piece:{", "piece:cache:")
 """The prefixes of keys that can't be input: those of files and their chunks, of jobs and their
 intermediate data. See `dynamo.files` and `mapreduce.jobs.store_keys`."""
 

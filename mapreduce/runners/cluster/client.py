@@ -118,11 +118,13 @@ class Cluster:
             running.wait(progress=progress, printed=True)
             result = running.results()
         except BaseException as error:
+            kept = ""
             with contextlib.suppress(DynamoError):
-                running.kill()
+                if self._master.interrupt_job(running.name)["has_kept_work"]:
+                    kept = "; its finished work is kept: to continue, run it with reuse=True"
             if isinstance(error, KeyboardInterrupt):
                 # A new one: the old one says that the job is still running.
-                raise KeyboardInterrupt(f"job {running.name} was killed") from None
+                raise KeyboardInterrupt(f"job {running.name} was killed{kept}") from None
             raise
         finally:
             with contextlib.suppress(DynamoError):

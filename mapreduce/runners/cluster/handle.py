@@ -110,9 +110,10 @@ class JobHandle:
             with bars.progress_callback(progress) as show_status:
                 yield lambda record: show_status(_as_status(record))
 
-    def run(self) -> JobStatus:
-        """Start the job again after it has failed or was killed."""
-        return _as_status(self._master.run_job(self.name))
+    def run(self, *, reuse: bool = False) -> JobStatus:
+        """Start the job again after it has failed or was killed. With `reuse`, the finished work
+        that was kept does not run again."""
+        return _as_status(self._master.run_job(self.name, ["reuse"] if reuse else []))
 
     def kill(self, task: str | None = None) -> JobStatus:
         """Kill the job: end its processes and delete its intermediate data. With `task`, such as

@@ -138,7 +138,11 @@ def test_check_reports_missing_and_unnamed_chunks(dynamo, store):
     result = dynamo("check", "--json")
     assert result.exit_code == 1
     counts = {"of_files": 0, "of_deleted_files": 1, "in_progress": 1, "unnamed": 1, "missing": 1}
-    assert json.loads(result.stdout) == {"files": 2, "chunks": counts, "damaged": {"/d/a": lost}}
+    assert json.loads(result.stdout) == {
+        "files": 2,
+        "chunks": counts | {"of_cache": 0},
+        "damaged": {"/d/a": lost},
+    }
     assert "/d/a" in dynamo("check").stdout
 
 

@@ -94,7 +94,7 @@ class Leader:
             self.handle(RunEvent(run, event))
 
     def _run_of(self, record: Record) -> Run:
-        run = Run(record.plan.name, record.plan.spec, self.scheduler, "store", "/work")
+        run = record.new_run(self.scheduler)
         run.paused, run.kill_wanted = record.paused, record.kill_requested
         run.takeovers = record.takeovers
         return run
@@ -184,7 +184,8 @@ class Leader:
     def _assignment(self, assign: tracker.Assign) -> Assignment:
         task, job = assign.task, assign.subjob.name
         maps = (AttemptId(TaskId(job, "map", one.map_index), one.attempt) for one in task.pieces)
-        return Assignment(task.attempt, task.skipping, tuple(maps), len(self._finished[job]))
+        count = len(self._finished[job])
+        return Assignment(task.attempt, task.skipping, tuple(maps), count, assign)
 
     def _answer(self, ask: tracker.Ask) -> None:
         if not self.alive:

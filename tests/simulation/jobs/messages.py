@@ -4,6 +4,7 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from mapreduce.jobs.tracker import Assign
 from mapreduce.scheduling.events import AttemptFailed, AttemptId, AttemptReturned, AttemptSucceeded
 
 AttemptOutcome = AttemptSucceeded | AttemptFailed | AttemptReturned
@@ -41,6 +42,8 @@ class Assignment:
     skipping: bool
     maps: tuple[AttemptId, ...] = ()
     count: int = 0
+    specs: Assign | None = None
+    """What a real worker would get."""
 
 
 @dataclass(frozen=True, slots=True)

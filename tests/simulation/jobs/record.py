@@ -17,7 +17,7 @@ from mapreduce.errors import TermOver
 from mapreduce.jobs import requests
 from mapreduce.jobs.procedures import Request
 from mapreduce.jobs.run import End, Run
-from mapreduce.jobs.subjob import Layout, Subjob
+from mapreduce.jobs.subjob import Layout, Subjob, TaskTables
 from mapreduce.scheduling.events import AttemptId, JobState
 from tests.simulation.jobs.plan import JobPlan
 from tests.simulation.jobs.rules import check
@@ -49,11 +49,14 @@ class Record:
         self._has_failed = False
         """True once no leader can let the run succeed."""
 
+    def new_run(self, tables: TaskTables) -> Run:
+        return Run(self.plan.name, self.plan.spec, tables, "store", "/work")
+
     def begin(self, run: Run, term: int) -> None:
         """Plan and store the first subjobs, as a master does before it accepts a job."""
         self.term = term
         for subjob in run.ready():
-            subjob.layout = self._layout(subjob)
+            subjob.layout = self._layout(run, subjob)
             saved_subjobs.save_layout(self._world.keys, run, subjob, term)
 
     def perform(self, request: Request[Any], run: Run, term: int) -> Any:
@@ -63,7 +66,7 @@ class Record:
             raise TermOver(term)
         match request:
             case requests.PlanSplits(subjob):
-                return self._layout(subjob)
+                return self._layout(run, subjob)
             case requests.SaveLayout(subjob):
                 saved_subjobs.save_layout(keys, run, subjob, term)
             case requests.SaveResult(subjob, result):
@@ -111,7 +114,7 @@ class Record:
             raise TermOver(term)
         self.state, self.term = state, term
 
-    def _layout(self, subjob: Subjob) -> Layout:
+    def _layout(self, run: Run, subjob: Subjob) -> Layout:
         for need in subjob.needs:
             check(need.name in self.published, f"{subjob} begins without the output of {need}")
         step = self.plan.steps[subjob.step]

@@ -28,7 +28,7 @@ class Users:
         if world.leader is None:
             world.after(0.5, self.submit, job)
             return
-        world.records[job.name] = Record(world, job)
+        world.records[job.name] = world.new_record(job)
         world.leader.start(world.records[job.name])
 
     def act(self) -> None:

@@ -26,9 +26,9 @@ from tests.simulation.jobs.messages import (
     Report,
     ReportReply,
 )
-from tests.simulation.jobs.plan import StepPlan, WorkerPlan
+from tests.simulation.jobs.plan import WorkerPlan
 from tests.simulation.jobs.rules import check
-from tests.simulation.jobs.work import BadRecord, PiecesMissing, ReduceInput, run_map
+from tests.simulation.jobs.work import BadRecord, PiecesMissing, ReduceInput
 
 if TYPE_CHECKING:
     from tests.simulation.jobs.leader import Leader
@@ -249,7 +249,7 @@ class Worker:
         world, attempt = self.world, running.assignment.attempt
         running.began, running.seconds = world.now, world.duration(self.plan.speed)
         if attempt.task.kind == "reduce":
-            running.input = ReduceInput(world.step(attempt), attempt, self.name)
+            running.input = world.reduce_input(running.assignment, self.name)
         if self._read(running):
             world.after(running.seconds, self._on_time_over, running, self.session)
 
@@ -288,15 +288,15 @@ class Worker:
         elif running.input and not running.input.complete:
             running.waits = True
         else:
-            self._finish(running, self.world.step(attempt))
+            self._finish(running)
 
-    def _finish(self, running: Running, step: StepPlan) -> None:
+    def _finish(self, running: Running) -> None:
         attempt, store = running.assignment.attempt, self.world.store
         try:
             if running.input:
                 result = running.input.reduce(store)
             else:
-                result = run_map(step, attempt, running.assignment.skipping, store, self.name)
+                result = self.world.run_map(running.assignment, self.name)
         except BadRecord as error:
             self._fail(running, str(error))
         else:

@@ -15,15 +15,17 @@ from typing import Any, NamedTuple
 
 from dynamo.store import MemoryStore
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import TaskResult
 from mapreduce.scheduling.events import AttemptId, JobStarted
 from mapreduce.scheduling.scheduler import Policy, Scheduler
 from tests.simulation.jobs.leader import Leader
-from tests.simulation.jobs.plan import Plan, StepPlan
+from tests.simulation.jobs.messages import Assignment
+from tests.simulation.jobs.plan import JobPlan, Plan, StepPlan
 from tests.simulation.jobs.record import Record
 from tests.simulation.jobs.rules import Violation, check
 from tests.simulation.jobs.trouble import Trouble
 from tests.simulation.jobs.users import Users
-from tests.simulation.jobs.work import Store
+from tests.simulation.jobs.work import ReduceInput, Store, run_map
 from tests.simulation.jobs.worker import Worker
 
 SETTLING_S = 12.0
@@ -198,6 +200,18 @@ class World:
     @property
     def has_two_leaders(self) -> bool:
         return any(leader.alive for leader in self.former)
+
+    # What jobs compute ---------------------------------------------------------------------------
+
+    def new_record(self, job: JobPlan) -> Record:
+        return Record(self, job)
+
+    def run_map(self, assignment: Assignment, worker: str) -> TaskResult:
+        attempt = assignment.attempt
+        return run_map(self.step(attempt), attempt, assignment.skipping, self.store, worker)
+
+    def reduce_input(self, assignment: Assignment, worker: str) -> ReduceInput:
+        return ReduceInput(self.step(assignment.attempt), assignment.attempt, worker)
 
     def step(self, attempt: AttemptId) -> StepPlan:
         subjob = attempt.task.job

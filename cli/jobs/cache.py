@@ -1,0 +1,150 @@
+"""The command `mapreduce cache`: lists and clears the finished work that is kept for reuse."""
+
+import fnmatch
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from dynamo.cli.options import json_option, load_config, open_master, unread_config_option
+from dynamo.cli.views import show
+from dynamo.errors import RequestError, Unreachable
+from mapreduce.cluster.connection import Connection
+from mapreduce.runners.local.cache_folder import CacheFolder
+
+Listing = dict[str, Any]
+"""`jobs`, each with `job`, `entries`, `size_bytes` and `used_at`; and the limits of the cache."""
+
+_COLUMNS: show.Cells = {
+    "job": lambda one: one["job"],
+    "entries": lambda one: f"{one['entries']:,}",
+    "size": lambda one: show.size(one["size_bytes"]),
+    "last used": lambda one: "in use" if one.get("in_use") else show.minute(one["used_at"]),
+}
+
+
+@click.command()
+@click.argument(
+    "action", type=click.Choice(["list", "clear"]), default="list", metavar="[list|clear]"
+)
+@click.argument("patterns", nargs=-1, metavar="[JOB...]")
+@click.option("--local", is_flag=True, help="Only the cache of runs on this machine.")
+@click.option("--cluster", is_flag=True, help="Only the cache of the cluster.")
+@click.option("--all-users", is_flag=True,
+              help="Clear other people's entries too; for administrators.")  # fmt: skip
+@json_option
+@unread_config_option
+@click.pass_context
+def cache(
+    ctx: click.Context,
+    action: str,
+    patterns: tuple[str, ...],
+    local: bool,
+    cluster: bool,
+    all_users: bool,
+    as_json: bool,
+    config: str,
+) -> None:
+    """List or clear the finished work that is kept for --reuse: on this machine, and on the cluster
+    if there is a cluster.ini.
+
+    JOB is the name of the job that has saved the work, or a pattern such as 'wc-*'. Without it, all
+    jobs are meant. `clear` removes only your own entries. It harms no running job, and no output.
+
+    \b
+    Examples:
+      mapreduce cache
+      mapreduce cache list 'wc-*' --json
+      mapreduce cache clear wordcount
+      mapreduce cache clear --local
+    """
+    if all_users and (action != "clear" or (local and not cluster)):
+        raise RequestError("--all-users is for `mapreduce cache clear` on a cluster")
+    is_named = ctx.get_parameter_source("config") is not ParameterSource.DEFAULT
+    wants_cluster = cluster or all_users or (not local and (is_named or Path(config).exists()))
+    master = open_master(load_config(ctx, config)) if wants_cluster else None
+    folder = CacheFolder.default() if local or not cluster else None
+    if action == "clear":
+        cleared = _clear(folder, master, patterns or ("*",), all_users)
+        show.answer(as_json, cleared, map(_cleared_line, cleared, cleared.values()))
+    else:
+        listings = _list(folder, master, patterns or ("*",), needs_master=cluster)
+        show.answer(as_json, listings, _listed(listings))
+
+
+def _list(
+    folder: CacheFolder | None,
+    master: Connection | None,
+    patterns: Sequence[str],
+    needs_master: bool,
+) -> dict[str, Listing]:
+    listings = {"local": _local_listing(folder)} if folder else {}
+    try:
+        listings |= {"cluster": master.cache_usage()} if master else {}
+    except Unreachable as error:
+        if needs_master:
+            raise
+        click.echo(f"the cluster's cache is not listed: {error}", err=True)
+    for listing in listings.values():
+        listing["size_bytes"] = sum(one["size_bytes"] for one in listing["jobs"])
+        listing["jobs"] = [one for one in listing["jobs"] if _matches(one["job"], patterns)]
+    return listings
+
+
+def _local_listing(folder: CacheFolder) -> Listing:
+    return {
+        "path": str(folder.path),
+        "limit_bytes": folder.limits.size_bytes,
+        "limit_age_s": folder.limits.age_s,
+        "jobs": [one._asdict() for one in folder.usage()],
+    }
+
+
+def _listed(listings: Mapping[str, Listing]) -> Iterator[str | show.Table]:
+    for number, (place, listing) in enumerate(listings.items()):
+        if number:
+            yield ""
+        where = f" in {listing['path']}" if "path" in listing else ""
+        days = f"{listing['limit_age_s'] / (24 * 3600):g}"
+        yield (
+            f"{place} cache{where}: {show.size(listing['size_bytes'])} of "
+            f"{show.size(listing['limit_bytes'])}, kept for {days} days after the last use"
+        )
+        has_owners = any(one.get("owner") for one in listing["jobs"])
+        owner: show.Cells = {"owner": lambda one: one["owner"] or "-"} if has_owners else {}
+        if listing["jobs"]:
+            yield show.table({**_COLUMNS, **owner}, listing["jobs"])
+
+
+def _clear(
+    folder: CacheFolder | None, master: Connection | None, patterns: Sequence[str], all_users: bool
+) -> dict[str, dict[str, int]]:
+    """The cluster comes first: if it refuses, nothing has changed."""
+    cleared = {}
+    if master:
+        try:
+            cleared["cluster"] = master.clear_cache(patterns, all_users)
+        except Unreachable as error:
+            raise Unreachable(f"{error}; --local clears only the cache on this machine") from None
+    if folder:
+        chosen = [one for one in folder.usage() if _matches(one.job, patterns)]
+        size_bytes = sum(folder.clear(one.job) for one in chosen)
+        entries = sum(one.entries for one in chosen)
+        cleared["local"] = {"entries": entries, "size_bytes": size_bytes, "in_use": 0}
+    return cleared
+
+
+def _cleared_line(place: str, cleared: Mapping[str, int]) -> str:
+    """
+    >>> _cleared_line("cluster", {"entries": 1, "size_bytes": 812, "in_use": 2})
+    'cluster cache: removed 1 entry, 812 B; 2 stay, as running jobs use them'
+    """
+    entries = show.number_of(cleared["entries"], "entry", "entries")
+    stay = f"; {cleared['in_use']:,} stay, as running jobs use them" if cleared["in_use"] else ""
+    return f"{place} cache: removed {entries}, {show.size(cleared['size_bytes'])}{stay}"
+
+
+def _matches(job: str, patterns: Sequence[str]) -> bool:
+    return any(fnmatch.fnmatchcase(job, pattern) for pattern in patterns)

@@ -1,0 +1,8 @@
+"""The cluster's cache of finished work (docs/reuse-on-a-cluster.md). Only masters write it.
+
+entries       its keys and values in the store
+store_cache   what one run finds, restores and saves
+eviction      what is listed, cleared and evicted
+
+Everything here blocks on the store.
+"""

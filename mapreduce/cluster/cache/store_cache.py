@@ -1,0 +1,218 @@
+"""The cache as one run sees it: see `mapreduce.jobs.reuse.contract`."""
+
+import hashlib
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
+
+import msgspec
+from msgspec.structs import replace
+
+from dynamo import files
+from dynamo.catalog import calls, keys, sharing
+from dynamo.errors import UNDECODABLE, CorruptData
+from dynamo.files import Manifest
+from dynamo.store import Store
+from mapreduce.cluster.cache import entries
+from mapreduce.cluster.cache.entries import Entry, Limits, Use
+from mapreduce.data.locations import is_url
+from mapreduce.data.outputs import Part, is_main
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.reuse.contract import Finished, Wanted
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.specs import TaskResult
+
+CHECKED_BYTES = 256 << 20
+"""So much of the parts that a run restores is read, and compared with its checksums. Of the rest
+the master only lists the chunks: to read them alone would take longer than the workers' tasks."""
+
+
+class StoreCache:
+    """The entries of the owner of `run`. `clock` returns seconds since 1970."""
+
+    def __init__(
+        self, store: Store, run: Run, limits: Limits, clock: Callable[[], float] = time.time
+    ) -> None:
+        self._store = store
+        self._run = run
+        self._limits = limits
+        self._clock = clock
+        self._room_bytes = limits.size_bytes
+        """A run that saved more than this would only evict its own entries."""
+        self._unchecked_bytes = CHECKED_BYTES
+        self.has_written = False
+
+    # Results of tasks ----------------------------------------------------------------------------
+
+    def find(self, fingerprints: Iterable[str]) -> dict[str, TaskResult]:
+        results = {one: _result(entry) for one, entry in self._entries(fingerprints).items()}
+        return {one: result for one, result in results.items() if result}
+
+    def restore(self, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
+        found = self._use(self._entries(one.fingerprint for one in wanted))
+        listed = cache(lambda prefix: set(self._store.list(prefix)))
+        return [
+            self._restored(one, found[one.fingerprint], listed)
+            if one.fingerprint in found
+            else None
+            for one in wanted
+        ]
+
+    def _restored(
+        self, wanted: Wanted, entry: Entry, listed: Callable[[str], set[str]]
+    ) -> TaskResult | None:
+        """`listed` returns the keys with a prefix."""
+        if (result := _result(entry)) is None:
+            return None
+        pieces = result.pieces if wanted.with_pieces else ()
+        pieces = tuple(replace(piece, origin=entry.origin) for piece in pieces)
+        parts = [part for part in result.parts if wanted.with_main_part or not is_main(part.name)]
+        blocks = [key for piece in pieces for key in store_keys.block_keys("", piece)]
+        chunks = (key for part in parts for key in _manifest(part).chunk_keys)
+        writer = store_keys.run_of(entry.origin.partition(":")[0])
+        is_usable = (
+            self._are_in_store(wanted.attempt.task.job, parts)
+            and (not blocks or listed(store_keys.pieces(writer)).issuperset(blocks))
+            and all(key in listed(_chunks_of_its_run(key)) for key in chunks)
+            and all(map(self._is_intact, parts))
+        )
+        return replace(result, pieces=pieces, parts=tuple(parts)) if is_usable else None
+
+    def _is_intact(self, part: Part) -> bool:
+        if part.size_bytes > self._unchecked_bytes:
+            return True
+        self._unchecked_bytes -= part.size_bytes
+        try:
+            for _ in files.read_range(self._store, _manifest(part), 0, part.size_bytes):
+                pass
+        except CorruptData:
+            return False
+        return True
+
+    def save(self, finished: Sequence[Finished], ttl_s: float | None = None) -> int:
+        new: dict[str, Entry] = {}
+        manifests: list[Manifest] = []
+        for fingerprint, attempt, result, *_ in finished:
+            size_bytes = sum(piece.size_bytes for piece in result.pieces)
+            size_bytes += sum(part.size_bytes for part in result.parts)
+            fits = size_bytes <= self._room_bytes
+            if not (fits and self._are_in_store(attempt.task.job, result.parts)):
+                continue
+            self._room_bytes -= size_bytes
+            own = list(map(_manifest, result.parts))
+            entry = self._entry(msgspec.msgpack.encode(result), own, size_bytes, ttl_s)
+            if any(not piece.attached for piece in result.pieces):
+                origin = store_keys.origin(attempt.task.job, attempt.task.index, attempt.number)
+                entry = replace(entry, origin=result.pieces[0].origin or origin)
+            new[fingerprint] = entry
+            manifests += own
+        self._add(new, manifests)
+        return len(new)
+
+    def _are_in_store(self, subjob: str, parts: Iterable[Part]) -> bool:
+        """False for parts of an output at a URL, which its commit moves."""
+        is_last = subjob == self._run.last.name
+        return not is_url(self._run.spec.output) or not any(
+            is_last or not is_main(part.name) for part in parts
+        )
+
+    # Records -------------------------------------------------------------------------------------
+
+    def read_record(self, key: str) -> bytes | None:
+        entry = self._entries([key]).get(key)
+        if entry is None:
+            return None
+        try:
+            manifest, digest = msgspec.msgpack.decode(entry.content, type=tuple[Manifest, bytes])
+            value = b"".join(files.read_range(self._store, manifest, 0, manifest.size_bytes))
+        except (CorruptData, *UNDECODABLE):
+            return None
+        # All users can write chunks.
+        return value if hashlib.sha256(value).digest() == digest else None
+
+    def write_record(self, key: str, value: bytes, ttl_s: float | None = None) -> None:
+        with files.Writer(self._store, owner=self._run.id) as writer:
+            writer.write(value)
+        content = msgspec.msgpack.encode((writer.manifest, hashlib.sha256(value).digest()))
+        entry = self._entry(content, [writer.manifest], len(value), ttl_s)
+        self._add({key: entry}, [writer.manifest])
+
+    # Entries -------------------------------------------------------------------------------------
+
+    def _entry(
+        self, content: bytes, manifests: list[Manifest], size_bytes: int, ttl_s: float | None
+    ) -> Entry:
+        return Entry(
+            run=self._run.id,
+            owner=self._run.spec.owner,
+            used_at=self._clock(),
+            ttl_s=ttl_s,
+            size_bytes=size_bytes + len(content),
+            uploads=tuple(sorted(keys.uploads_in(manifests))),
+            content=content,
+        )
+
+    def _entries(self, fingerprints: Iterable[str]) -> dict[str, Entry]:
+        wanted = {self._key(one): one for one in fingerprints}
+        return {
+            wanted[key]: entry
+            for key, entry in entries.read(self._store, wanted, Entry)
+            if not entry.is_expired(self._limits, self._clock())
+        }
+
+    def _add(self, new: Mapping[str, Entry], manifests: Sequence[Manifest]) -> None:
+        """The marks keep the run's cleanup, and a purge of its output, from deleting the chunks."""
+        if new:
+            self._register()
+            sharing.mark(self._store, manifests)
+            self._put(new)
+
+    def _use(self, found: Mapping[str, Entry]) -> dict[str, Entry]:
+        """Protect what the entries name until the run has ended. Returns those that are protected.
+
+        This writes the use and then reads the entry; eviction deletes the entry and then reads the
+        uses. So one of the two sees the other.
+        """
+        if not found:
+            return {}
+        self._register()
+        for batch in calls.in_batches(found):
+            origins = [found[one].origin for one in batch]
+            uploads = [upload for one in batch for upload in found[one].uploads]
+            use = Use(self._run.id, list(map(self._key, batch)), origins, uploads)
+            self._store.put(entries.new_use_key(self._run.id), msgspec.msgpack.encode(use))
+        now = self._clock()
+        renewed = {
+            one: replace(entry, used_at=now, ttl_s=None)
+            for one, entry in self._entries(found).items()
+            if (entry.run, entry.content) == (found[one].run, found[one].content)
+        }
+        self._put(renewed)
+        return renewed
+
+    def _register(self) -> None:
+        if not self.has_written:
+            self._store.put(entries.RUNS + self._run.id, b"")
+            self.has_written = True
+
+    def _put(self, new: Mapping[str, Entry]) -> None:
+        for batch in calls.in_batches(new):
+            self._store.multi_put({self._key(k): msgspec.msgpack.encode(new[k]) for k in batch})
+
+    def _key(self, fingerprint: str) -> str:
+        return entries.entry_key(self._run.spec.owner, fingerprint)
+
+
+def _result(entry: Entry) -> TaskResult | None:
+    try:
+        return msgspec.msgpack.decode(entry.content, type=TaskResult)
+    except UNDECODABLE:
+        return None
+
+
+def _chunks_of_its_run(chunk_key: str) -> str:
+    return files.chunks_prefix(keys.owner_of(keys.upload_of(chunk_key)))
+
+
+def _manifest(part: Part) -> Manifest:
+    return msgspec.msgpack.decode(part.token, type=Manifest)

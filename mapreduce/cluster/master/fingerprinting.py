@@ -1,0 +1,85 @@
+"""Gets the fingerprints of a job's code from a worker.
+
+They need the loaded code, which never runs in a master, and the versions of the workers' libraries.
+So the scheduler gets a job of one task that no lifecycle knows. Nothing of it is stored: a new
+leader asks again.
+"""
+
+import itertools
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from gevent.event import Event
+from msgspec.structs import replace
+
+from mapreduce.errors import JobError
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.code_prints import StepPrints
+from mapreduce.jobs.reuse import effects
+from mapreduce.jobs.run import Run
+from mapreduce.jobs.specs import SubjobSpec, TaskSpec
+from mapreduce.jobs.tracker import Assign
+from mapreduce.scheduling import events
+from mapreduce.scheduling.scheduler import Scheduler
+
+POLL_S = 0.2
+
+
+class Leader(Protocol):
+    """See `mapreduce.cluster.master.dispatcher`."""
+
+    term: int
+    scheduler: Scheduler
+
+    def handle(self, event: events.Event) -> None: ...
+
+    def assign(self, assignment: Assign) -> None: ...
+
+
+@dataclass
+class _Task:
+    subjob: SubjobSpec
+    spec: TaskSpec
+    prints: tuple[StepPrints, ...] = ()
+    error: str = ""
+    ended: Event = field(default_factory=Event)
+
+
+class Fingerprinter:
+    """Used in the hub."""
+
+    def __init__(self, leader: Leader) -> None:
+        self._leader = leader
+        self._tasks: dict[str, _Task] = {}
+        self._numbers = itertools.count(1)
+
+    def of(self, run: Run, gives_up: Callable[[], bool]) -> tuple[StepPrints, ...]:
+        """Wait for the fingerprints of each step. Raises `JobError` if there are none."""
+        leader = self._leader
+        name = store_keys.fingerprinting(run.id, leader.term, next(self._numbers))
+        task = self._tasks[name] = _Task(*effects.fingerprinting(run, name))
+        leader.handle(events.JobStarted(name, ((),), (), max_attempts=2, backups=False))
+        while not (task.ended.wait(POLL_S) or gives_up()):
+            pass
+        del self._tasks[name]
+        leader.handle(events.JobCommitted(name) if task.prints else events.JobKilled(name))
+        leader.scheduler.forget(name)
+        if not task.prints:
+            raise JobError(task.error or "no worker had a free slot to read the job's code")
+        return task.prints
+
+    def observe(self, actions: list[events.Action]) -> None:
+        """Carry out what the scheduler has decided about these tasks."""
+        for action in actions if self._tasks else ():
+            match action:
+                case events.RunAttempt(attempt=attempt) if attempt.task.job in self._tasks:
+                    task = self._tasks[attempt.task.job]
+                    spec = replace(task.spec, attempt=attempt)
+                    self._leader.assign(Assign(action.worker, task.subjob, spec))
+                case events.AttemptWon(attempt=attempt) if attempt.task.job in self._tasks:
+                    self._tasks[attempt.task.job].prints = action.result.code_prints
+                    self._tasks[attempt.task.job].ended.set()
+                case events.JobEnded(job=job) if job in self._tasks:
+                    self._tasks[job].error = action.error
+                    self._tasks[job].ended.set()
