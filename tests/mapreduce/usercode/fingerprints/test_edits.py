@@ -163,7 +163,8 @@ SEEN: Mapping[str, tuple[str, Case]] = {
     "plug-in that a function imports": (
         "`p` in plugin.py",
         {
-            "job.py": "from known import ALL\ndef h():\n import plugin\nf = lambda x: (h(), ALL)",
+            "job.py": "from known import ALL\ndef h():\n import plugin\n"
+            "load = lambda: h()\nf = lambda x: (ALL, load())",
             "known.py": "ALL = []",
             "plugin.py": "from known import ALL\n@ALL.append\ndef p(): return «1|2»",
         },

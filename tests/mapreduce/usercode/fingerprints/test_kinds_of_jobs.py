@@ -331,6 +331,14 @@ def test_versions_and_settings_count(tmp_path: Path, patch: pytest.MonkeyPatch) 
     others = ("the time zone", "the locale", "the context of decimal")
     assert new.changes(old) == [f"{name} changed" for name in (*names, *others)]
     assert "the library pyarrow" in new.ingredients
+    patch.setattr(settings, "locale", SimpleNamespace(getencoding=lambda: "latin-1", setlocale=str))
+    assert "the locale changed" in maps().changes(new)
+
+
+def test_code_differs_by_what_its_try_blocks_cover() -> None:
+    code = compile("try: one()\nexcept OSError: pass", "", "exec")
+    other = code.replace(co_exceptiontable=b"")
+    assert Digests(repr).of("", code) != Digests(repr).of("", other)
 
 
 @pytest.mark.parametrize("source", ["do_hash = hash", "do_hash = lambda key: hash(key)"])
