@@ -319,7 +319,7 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data.formats.row_tables",
         "mapreduce.data.shuffle.tables",
     ),
-    "vmprof": ("mapreduce.tasks.profiling",),
+    "pyinstrument": ("mapreduce.tasks.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),
     "starlette": ("dynamo.cli.ui",),

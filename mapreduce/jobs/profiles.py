@@ -13,7 +13,7 @@ from mapreduce.errors import JobError
 
 LINES_KEPT = 30
 """For each task, step and job."""
-NOT_INSTALLED = 'profiling needs vmprof: pip install "dynamo-mapreduce[profile]"'
+NOT_INSTALLED = 'profiling needs pyinstrument: pip install "dynamo-mapreduce[profile]"'
 
 
 class HotLine(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,7 +54,7 @@ def merged(lines: Iterable[HotLine]) -> tuple[HotLine, ...]:
 
 
 def is_installed() -> bool:
-    return importlib.util.find_spec("vmprof") is not None
+    return importlib.util.find_spec("pyinstrument") is not None
 
 
 def check(code_kind: str) -> None:

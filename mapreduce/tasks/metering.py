@@ -43,7 +43,7 @@ class Meter:
         counters = task.counters
         memory, cpu_before_s = PeakMemory(resets=self._owns_process), _cpu_s()
         try:
-            with self._profiling(task) if task.subjob.spec.profile else contextlib.nullcontext():
+            with self._profiling() if task.subjob.spec.profile else contextlib.nullcontext():
                 yield
         finally:
             self.usage = Usage(
@@ -60,7 +60,7 @@ class Meter:
         return result
 
     @contextlib.contextmanager
-    def _profiling(self, task: AttemptContext) -> Iterator[None]:
+    def _profiling(self) -> Iterator[None]:
         if not profiles.is_installed():
             text = (
                 f"the profile lacks the tasks on {socket.gethostname()}; {profiles.NOT_INSTALLED}"
@@ -70,7 +70,7 @@ class Meter:
             return
         from mapreduce.tasks.profiling import Profiler
 
-        profiler = Profiler(task.environment.scratch)
+        profiler = Profiler()
         with profiler.sampling():
             yield
         self.profile = profiler.lines()

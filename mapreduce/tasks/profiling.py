@@ -1,26 +1,26 @@
-"""Samples a task, and adds up the time by line of the user's code.
+"""Samples the thread of a task with pyinstrument, and adds up the time by line of the user's code.
 
-vmprof samples the processor time of all threads from a signal handler in C, so it finds the exact
-line, also in a loop without calls. It could sample the wall clock too, but only with SIGALRM, which
-user code needs for timeouts. So a thread notes where the task waits.
+pyinstrument takes a sample at the first call or return after its clock has advanced. With a real
+clock, the time of a loop without calls would go to the next line that has one. So it gets a clock
+that advances only where the time is spent: see `_Clock`.
+
+Profilers that read the stack from a signal handler in C need no such help, but can crash the task.
 """
 
 import contextlib
-import gc
+import functools
 import linecache
 import os
-import sys
-import tempfile
+import signal
 import threading
 import time
-import traceback
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import IO, NamedTuple
 
-import vmprof
-from vmprof.reader import LogReader, LogReaderState
+from msgspec.structs import replace
+from pyinstrument.frame_info import ATTRIBUTE_MARKER_LINE_NUMBER, parse_frame_info
+from pyinstrument.stack_sampler import StackSampler
 
 from mapreduce.jobs import profiles
 from mapreduce.jobs.profiles import HotLine
@@ -34,123 +34,106 @@ SOURCE_CHARACTERS = 120
 
 _ENGINE = tuple(f"{Path(__file__).parents[1] / name}{os.sep}" for name in ("data", "tasks"))
 """Time in these folders is the engine's, even if a loop of the user reads records from there."""
-_GENERATED = "<frozen ", "<string>"
+_GENERATED = "<frozen ", "<string>", "<built-in>", "<thread>"
 """Names in the place of a file, for code that the user has not written."""
+_OUTSIDE = HotLine()
 _LONGEST_QUEUE_S = 0.1
-_ONE_AT_A_TIME = threading.Lock()
-"""vmprof has one timer for the process, and threads may run inline jobs."""
-
-
-class Frame(NamedTuple):
-    file: str
-    line: int
-    function: str
 
 
 class Profiler:
     """Keeps sums instead of samples, so its memory does not grow with the time."""
 
-    def __init__(self, scratch: Path) -> None:
-        self._scratch = scratch
-        self._seconds: defaultdict[Frame | None, float] = defaultdict(float)
-        """None stands for the engine."""
+    def __init__(self) -> None:
+        self._seconds: defaultdict[HotLine, float] = defaultdict(float)
+        self._line_of = functools.cache(_line_of)
 
     @contextlib.contextmanager
     def sampling(self) -> Iterator[None]:
-        """Sample inside the `with` block."""
-        with _ONE_AT_A_TIME, tempfile.TemporaryFile(dir=self._scratch) as samples:
-            vmprof.enable(samples.fileno(), PERIOD_S, lines=True, native=False)
-            try:
-                with self._noting_waits():
-                    yield
-            finally:
-                gc.unfreeze()  # vmprof finds the names of functions through the collector
-                vmprof.disable()
-            for stack, seconds in _Samples(samples).stacks():
-                self._add(stack, seconds)
+        """Sample this thread inside the `with` block."""
+        sampler, clock = StackSampler(), _Clock()
+        with contextlib.ExitStack() as stack:
+            if _can_use_signal():
+                stack.enter_context(clock.running())
+                sampler.timer_func = functools.partial(getattr, clock, "now_s")  # no Python frame
+            sampler.subscribe(self._add, desired_interval=PERIOD_S / 5, use_async_context=False)
+            stack.callback(sampler.unsubscribe, self._add)
+            yield
 
     def lines(self) -> tuple[HotLine, ...]:
-        return profiles.merged(_hot_line(*entry) for entry in self._seconds.items())
+        return profiles.merged(replace(line, seconds=s) for line, s in self._seconds.items())
 
-    def _add(self, innermost_first: Iterable[Frame], seconds: float) -> None:
-        """Time in libraries belongs to the line that has called them."""
-        owners = (
-            frame
-            for frame in innermost_first
-            if _is_users(frame.file) or frame.file.startswith(_ENGINE)
-        )
-        owner = next(owners, None)
-        self._seconds[owner if owner and _is_users(owner.file) else None] += seconds
+    def _add(self, stack: Sequence[str], seconds: float, _: object) -> None:
+        innermost_first = map(self._line_of, reversed(stack))
+        self._seconds[next(filter(None, innermost_first), _OUTSIDE)] += seconds
+
+
+def _line_of(frame: str) -> HotLine | None:
+    """The line that a frame's time belongs to; None if it belongs to the caller."""
+    identifier, attributes = parse_frame_info(frame)
+    function, file, first_line = identifier.split("\0")
+    if file.startswith(_ENGINE) and file != __file__:
+        return _OUTSIDE
+    if file.startswith(_GENERATED) or not is_own_file(file):
+        return None
+    numbers = (one[1:] for one in attributes if one[0] == ATTRIBUTE_MARKER_LINE_NUMBER)
+    line = int(next(numbers, first_line))
+    source = linecache.getline(file, line).strip()[:SOURCE_CHARACTERS]
+    return HotLine(file=safe_name(file), line=line, function=function, source=safe_name(source))
+
+
+class _Clock:
+    """The time in which a task has computed or waited.
+
+    The handler of SIGPROF adds processor time. It is a call inside the line that computes, so the
+    sample follows at once. A thread adds waits, and their sample follows when the call that waits
+    returns. SIGALRM could do both, but user code needs it for timeouts.
+    """
+
+    def __init__(self) -> None:
+        self._cpu_s = self.now_s = time.process_time()
+        self._waited_s = 0.0
 
     @contextlib.contextmanager
-    def _noting_waits(self) -> Iterator[None]:
+    def running(self) -> Iterator[None]:
         done = threading.Event()
-        thread = threading.Thread(target=self._note_waits, args=(threading.current_thread(), done))
+        thread = threading.Thread(target=self._add_waits, args=(threading.get_native_id(), done))
         thread.start()
+        signal.signal(signal.SIGPROF, self._add_cpu)
+        signal.siginterrupt(signal.SIGPROF, False)
+        signal.setitimer(signal.ITIMER_PROF, PERIOD_S, PERIOD_S)
         try:
             yield
         finally:
+            signal.setitimer(signal.ITIMER_PROF, 0)
+            signal.signal(signal.SIGPROF, signal.SIG_IGN)  # discards one that is on its way
+            signal.signal(signal.SIGPROF, signal.SIG_DFL)
             done.set()
             thread.join()
 
-    def _note_waits(self, task: threading.Thread, done: threading.Event) -> None:
-        """Give the time in which the task has waited to its current line."""
-        noted_s = _blocked_s(task)
+    def _add_cpu(self, *_: object) -> None:
+        self._cpu_s = time.process_time()
+        self.now_s = self._cpu_s + self._waited_s
+
+    def _add_waits(self, thread_id: int, done: threading.Event) -> None:
+        added_s = _blocked_s(thread_id)
         while not done.wait(WAITS_PERIOD_S):
-            now_s = _blocked_s(task)
-            stack = traceback.walk_stack(sys._current_frames()[task.ident or 0])
-            frames = (Frame(f.f_code.co_filename, n or 0, f.f_code.co_name) for f, n in stack)
-            self._add(frames, max(0.0, now_s - noted_s))
-            # The clock steps back when the kernel books a wait for a processor, which cancels what
-            # was noted. It also runs backwards while several threads compute, which must not.
-            noted_s = min(max(noted_s, now_s), now_s + _LONGEST_QUEUE_S)
+            blocked_s = _blocked_s(thread_id)
+            self._waited_s += max(0.0, blocked_s - added_s)
+            self.now_s = self._cpu_s + self._waited_s
+            # `blocked_s` steps back when the kernel books a wait for a processor, which cancels
+            # what was added. It also runs backwards while several threads compute, which must not.
+            added_s = min(max(added_s, blocked_s), blocked_s + _LONGEST_QUEUE_S)
 
 
-class _Samples(LogReader):  # type: ignore[misc]  # vmprof has no types
-    """Reads vmprof's file, and sums equal stacks meanwhile."""
-
-    def __init__(self, file: IO[bytes]) -> None:
-        super().__init__(file, LogReaderState())
-        self._periods: defaultdict[tuple[int, ...], float] = defaultdict(float)
-
-    def add_trace(self, trace: Sequence[int], periods: float, *_: object) -> None:
-        """`trace` has an address and a negative line number for each frame, outermost first."""
-        self._periods[tuple(trace)] += periods
-
-    def stacks(self) -> Iterator[tuple[list[Frame], float]]:
-        """Each stack, innermost first, and its seconds."""
-        self.read_all()
-        # A name is "py:FUNCTION:FIRST LINE:FILE".
-        names = {address: name.split(":", 3) for address, name in self.state.virtual_ips}
-        for trace, periods in self._periods.items():
-            known = ((names.get(code), line) for code, line in zip(trace[::2], trace[1::2]))
-            stack = [Frame(name[3], abs(line), name[1]) for name, line in known if name]
-            yield stack[::-1], periods * PERIOD_S
+def _can_use_signal() -> bool:
+    is_main = threading.current_thread() is threading.main_thread()
+    return is_main and signal.getsignal(signal.SIGPROF) == signal.SIG_DFL
 
 
-def _blocked_s(thread: threading.Thread) -> float:
+def _blocked_s(thread_id: int) -> float:
     """A clock that runs while this process does not compute. On Linux it also stands still while
-    `thread` waits for a processor: that time would go to whatever line releases the GIL."""
-    queued_s = 0.0
+    the thread waits for a processor: that time would go to whatever line releases the GIL."""
+    queued_ns = 0
     with contextlib.suppress(OSError):
-        queued_s = (
-            int(Path(f"/proc/self/task/{thread.native_id}/schedstat").read_text().split()[1]) / 1e9
-        )
-    return time.perf_counter() - time.process_time() - queued_s
-
-
-def _is_users(file: str) -> bool:
-    return not file.startswith(_GENERATED) and is_own_file(file)
-
-
-def _hot_line(frame: Frame | None, seconds: float) -> HotLine:
-    if frame is None:
-        return HotLine(seconds=seconds)
-    source = linecache.getline(frame.file, frame.line).strip()[:SOURCE_CHARACTERS]
-    return HotLine(
-        file=safe_name(frame.file),
-        line=frame.line,
-        function=frame.function,
-        source=safe_name(source),
-        seconds=seconds,
-    )
+        queued_ns = int(Path(f"/proc/self/task/{thread_id}/schedstat").read_text().split()[1])
+    return time.perf_counter() - time.process_time() - queued_ns / 1e9

@@ -156,6 +156,17 @@ def test_the_profile_is_the_sum_of_all_tasks_and_steps(tmp_path):
     assert sum(one.seconds for one in result.profile if one.function == "burn") > 0.45
 
 
+def test_a_profiled_task_survives_many_short_generators(line):
+    class Generates(Mapper):
+        def map(self, key, value):
+            until = time.process_time() + 1
+            while time.process_time() < until:
+                sum(map(sum, ((n for n in (1,)) for _ in range(3000))))
+            yield key, value
+
+    assert Job("generators", mapper=Generates, profile=True, max_attempts=1).run(line).profile
+
+
 def test_profiled_code_can_use_alarms(line):
     class Alarms(Mapper):
         def map(self, key, value):
@@ -173,7 +184,7 @@ def test_a_job_is_not_profiled_unless_it_asks(line):
 
 
 def test_without_the_profiler_a_job_is_refused_before_it_runs(monkeypatch):
-    monkeypatch.setitem(sys.modules, "vmprof", None)
-    assert importlib.util.find_spec("vmprof") is None
+    monkeypatch.setitem(sys.modules, "pyinstrument", None)
+    assert importlib.util.find_spec("pyinstrument") is None
     with pytest.raises(JobError, match=r"pip install .dynamo-mapreduce\[profile\]"):
         Job("profiled", mapper=Loops, profile=True)
