@@ -38,9 +38,7 @@ def describe(record: Record) -> dict[str, Any]:
         "created": show.minute(record["created_at"]),
         "output": record["output"],
         "stages": stages(record),
-        "notes": [
-            (note["topic"], job_view.note_text(note, record["steps"])) for note in record["notes"]
-        ],
+        "notes": notes(record),
     }
 
 
@@ -130,6 +128,14 @@ def stages(record: Record) -> list[Stage]:
             if counts["total"]
         ),
     ]
+
+
+def notes(record: Record) -> dict[str, list[str]]:
+    """The texts of the notes, by topic."""
+    texts: dict[str, list[str]] = {}
+    for note in record["notes"]:
+        texts.setdefault(note["topic"], []).append(job_view.note_text(note, record["steps"]))
+    return texts
 
 
 def counters(record: Record) -> Mapping[str, str]:
