@@ -117,7 +117,8 @@ class ReuseWorld(World):
 
     def _settle(self) -> None:
         super()._settle()
-        if not (self.counted["evictions"] or self.plan.damages or self.plan.rots_at):
+        plan = self.plan
+        if not (plan.evictions or plan.damages or plan.rots_at or plan.always):
             again = [run for run in self._repeats if self.tasks_that_ran()[run]]
             check(not again, f"{again} have run tasks although nothing had changed")
             self.counted["repeats"] += len(self._repeats)
