@@ -398,3 +398,20 @@ def test_each_person_has_a_cache_that_others_can_neither_use_nor_change(cluster,
 
     wait_until(cleared, "the end of ann's jobs")
     assert [reused(person) for person in (eve, ann)] == [True, False]
+
+
+@needs_bwrap
+def test_sandboxed_reduces_read_the_pieces_of_an_earlier_run(tmp_path):
+    class Last(Reducer):
+        def reduce(self, key, values):
+            yield key, "last"
+
+    with (
+        started(tmp_path, worker_settings="sandbox = bwrap") as boxed,
+        Cluster(boxed.config.path) as client,
+    ):
+        for reducer in Reducer, Last:
+            job = Job("boxed", mapper=paths_mapper(), reducer=reducer, reuse=True)
+            result = client.run(job, "range:20000")
+        assert result.summary["steps"][0]["map"]["reused"]
+        assert sorted(result) == [(number, "last") for number in range(20000)]

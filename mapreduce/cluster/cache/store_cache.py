@@ -93,8 +93,7 @@ class StoreCache:
         new: dict[str, Entry] = {}
         manifests: list[Manifest] = []
         for fingerprint, attempt, result, *_ in finished:
-            size_bytes = sum(piece.size_bytes for piece in result.pieces)
-            size_bytes += sum(part.size_bytes for part in result.parts)
+            size_bytes = _size_bytes(result)
             fits = size_bytes <= self._room_bytes
             if not (fits and self._are_in_store(attempt.task.job, result.parts)):
                 continue
@@ -208,6 +207,12 @@ def _result(entry: Entry) -> TaskResult | None:
         return msgspec.msgpack.decode(entry.content, type=TaskResult)
     except UNDECODABLE:
         return None
+
+
+def _size_bytes(result: TaskResult) -> int:
+    """A piece knows only its size before compression; the counter has what was stored."""
+    pieces = result.counters.get("shuffle_bytes") or sum(one.size_bytes for one in result.pieces)
+    return (pieces if result.pieces else 0) + sum(part.size_bytes for part in result.parts)
 
 
 def _chunks_of_its_run(chunk_key: str) -> str:

@@ -366,7 +366,7 @@ OUTCOME = (
     "            os.write(fd, struct.pack('!i', len(data)) + data)\n"
     "    time.sleep(600)\n"
 )
-IN_SYSTEMS = ("another's loss", "too much of itself")
+IN_SYSTEMS = ("another's loss", "another's pieces", "too much of itself")
 """Each begins the sandbox anew; others show the same."""
 LIES = {
     "another's end": (
@@ -378,6 +378,13 @@ LIES = {
         "mine, lost = AttemptId(TaskId('job.1', 'map', 0), {number}), TaskId('victim', 'map', 0)\n"
         "tell(msgspec.msgpack.encode(Outcome(attempt=mine, error='gone', lost=(lost,))))",
         "sent an invalid message: the loss of map-00000",
+    ),
+    "another's pieces": (
+        "from mapreduce.jobs.specs import Piece, TaskResult\n"
+        "mine = AttemptId(TaskId('job.1', 'map', 0), {number})\n"
+        "result = TaskResult(pieces=(Piece(0, 1, 0, 0, 1, 1, 1, origin='other.1:0:1'),))\n"
+        "tell(msgspec.msgpack.encode(Outcome(attempt=mine, result=result)))",
+        "sent an invalid message: pieces of another run",
     ),
     "too much of itself": (
         "mine = AttemptId(TaskId('job.1', 'map', 0), {number})\n"

@@ -8,6 +8,9 @@ from collections.abc import Sequence
 
 from dynamo.simulation.run import verdicts
 from tests.simulation.jobs.plan import TROUBLE, Plan
+from tests.simulation.jobs.reuse.plan import drawn
+from tests.simulation.jobs.reuse.world import ReuseWorld
+from tests.simulation.jobs.reuse.world import simulate_seed as simulate_reuse
 from tests.simulation.jobs.world import Run, World, command, simulate_seed
 
 MOST = 10
@@ -18,22 +21,24 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Return 0 if no seed breaks a rule, otherwise 1."""
     options = _parser().parse_args(arguments)
     if options.seeds == 1:
-        return _print_seed(options.seed)
+        world = ReuseWorld if options.reuse else World
+        return _print_seed(world((drawn if options.reuse else Plan.drawn)(options.seed), log=print))
+    simulate = simulate_reuse if options.reuse else simulate_seed
     began, bad = time.monotonic(), []
     seeds = range(options.seed, options.seed + options.seeds)
-    for seed, is_bad in verdicts(seeds, options.processes, simulate_seed):
+    for seed, is_bad in verdicts(seeds, options.processes, simulate):
         if is_bad:
             bad.append(seed)
-            print(f"seed {seed} failed; for its events: {command(seed)}", flush=True)
+            again = f"--reuse --seed {seed}" if options.reuse else command(seed)
+            print(f"seed {seed} failed; for its events: {again}", flush=True)
         if len(bad) == MOST:
             break
     print(f"{len(seeds):,} seeds, {len(bad)} failed, {time.monotonic() - began:.1f} s")
     return 1 if bad else 0
 
 
-def _print_seed(seed: int) -> int:
+def _print_seed(world: World) -> int:
     """Run one seed, and print its events and what is wrong."""
-    world = World(Plan.drawn(seed), log=print)
     print(world.plan)
     run = Run.of(world)
     for violation in run.violations:
@@ -52,6 +57,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--seed", type=int, default=1, help="the seed, or the first of several")
     parser.add_argument("--seeds", type=int, default=1, help="number of successive seeds")
+    parser.add_argument("--reuse", action="store_true", help="jobs that reuse each other's work")
     parser.add_argument(
         "--processes", type=int, default=os.cpu_count() or 1, help="default: one per core"
     )

@@ -13,7 +13,7 @@ from mapreduce.jobs.specs import TaskResult
 from mapreduce.scheduling.events import JobState
 from tests.simulation.jobs.messages import Assignment
 from tests.simulation.jobs.reuse import work
-from tests.simulation.jobs.reuse.plan import FILES, ReusePlan, Version
+from tests.simulation.jobs.reuse.plan import FILES, ReusePlan, Version, drawn
 from tests.simulation.jobs.reuse.record import StoredRecord
 from tests.simulation.jobs.rules import check
 from tests.simulation.jobs.world import Run, World
@@ -23,6 +23,10 @@ COLLECT_S = 5.0
 
 def simulate(plan: ReusePlan) -> Run:
     return Run.of(ReuseWorld(plan))
+
+
+def simulate_seed(seed: int) -> Run:
+    return simulate(drawn(seed))
 
 
 class ReuseWorld(World):
