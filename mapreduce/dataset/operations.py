@@ -15,6 +15,7 @@ from typing import Any, ClassVar, NoReturn
 from mapreduce.api import Context, Pair
 from mapreduce.canonical import comparable
 from mapreduce.data.formats.contract import shown
+from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.errors import JobError, is_pair, place_of, raised_by
 from mapreduce.usercode.awaiting import is_async
 from mapreduce.usercode.returned import guarded
@@ -86,7 +87,8 @@ def fail(
     function: object, error: Exception, item: Any, context: Context, noun: str = "item"
 ) -> NoReturn:
     """Raise the error of a user's function, with a note that names it and its argument."""
-    source = f" from {context.input!r}" if context.input else ""
+    is_file = context.input and not context.input.startswith((ITEMS, RANGE))
+    source = f" from {context.input!r}" if is_file else ""
     raise raised_by(function, error, f", at the {noun} {shown(item)}{source}")
 
 
