@@ -1,7 +1,9 @@
 """What a `Dataset` costs: three pipelines beside the same jobs as classes, and its join with a
 small side beside the program by hand."""
 
-from benchmarks import index, join, tables, words, zipf
+from pathlib import Path
+
+from benchmarks import cache, index, join, tables, words, zipf
 from benchmarks.contest import Aim, Contestant, hold, ours, python
 
 PIPELINE, CLASSES = "pipeline", "classes"
@@ -18,12 +20,21 @@ def main() -> None:
     print("\nAn inverted index:\n")
     hold(beside_classes("index", "index"), [zipf.documents(index.SIZE_BYTES)], [AS_CLASSES])
     print("\nA join:\n")
+    customers = tables.customers(join.ORDERS)
     small_side = Contestant("pipeline, small side sent", python("our_pipelines", "join"))
+    by_hand = Aim(small_side.name, join.BY_HAND.name, 1.2)
     hold(
         (join.BY_HAND, small_side, *beside_classes("join-shuffled", "join")),
-        [tables.customers(join.ORDERS), tables.orders(join.ORDERS)],
-        [Aim(small_side.name, join.BY_HAND.name, 1.2), AS_CLASSES],
+        [customers, tables.orders(join.ORDERS)],
+        [by_hand, AS_CLASSES],
     )
+    print("\nThe same with each order ten times, where starting and loading count less:\n")
+    orders = cache.made(f"orders-{join.ORDERS}-ten-times.txt", _write_ten_times)
+    hold((join.BY_HAND, small_side), [customers, orders], [by_hand])
+
+
+def _write_ten_times(path: Path) -> None:
+    path.write_bytes(tables.orders(join.ORDERS).read_bytes() * 10)
 
 
 if __name__ == "__main__":

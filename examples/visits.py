@@ -27,6 +27,6 @@ def visits(user, times):
 
 
 def job(users: str) -> Dataset:
-    times = Dataset.read(format="tsv").map(lambda row: (row[0], int(row[1])))
-    joined = times.map_groups(visits, sort=True).join(Dataset.read(users, format="tsv"))
+    times = Dataset.read(format="tsv:header=no").map(lambda row: (row[0], int(row[1])))
+    joined = times.map_groups(visits, sort=True).join(Dataset.read(users, format="tsv:header=no"))
     return joined.map(lambda pair: (pair[0], pair[1][1], *pair[1][0]))

@@ -1,8 +1,6 @@
 """The mappers and reducers of a dataset's steps. Each runs a chain of operations."""
 
-import functools
 from collections.abc import Sequence
-from typing import Any
 
 from mapreduce.api import TaskObject
 from mapreduce.dataset.operations import Items, Operation
@@ -23,12 +21,19 @@ class Chain:
 
     def __call__(self) -> TaskObject:
         task = TaskObject()
-        method: Any = functools.partial(self._run, task)
-        method.__qualname__ = self.__name__  # for errors that the engine finds in the results
-        setattr(task, self.method, method)
+        setattr(task, self.method, _Method(self, task))
         return task
 
-    def _run(self, task: TaskObject, items: Items) -> Items:
-        for operation in self.operations:
-            items = operation.apply(items, task.context)
+
+class _Method:
+    """Runs a chain. It has the chain's name, for errors that the engine finds in its results."""
+
+    def __init__(self, chain: Chain, task: TaskObject) -> None:
+        self.__qualname__ = chain.__name__
+        self.__self__ = chain
+        self._task = task
+
+    def __call__(self, items: Items) -> Items:
+        for operation in self.__self__.operations:
+            items = operation.apply(items, self._task.context)
         return items

@@ -11,6 +11,7 @@ from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
 from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.dataset import actions, batches, frames, groups, operations, records, sources
+from mapreduce.dataset.arguments import check_choice, check_count, check_reducers, checked_needs
 from mapreduce.dataset.awaited import Awaited
 from mapreduce.dataset.joins import How
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, Union
@@ -28,11 +29,6 @@ V = TypeVar("V")
 W = TypeVar("W")
 Many = Iterable[U] | AsyncIterable[U] | Awaitable[Iterable[U]]
 Reducers = int | Literal["auto"]
-
-MOST_TASKS = 10_000
-RANGE_TASKS = 32
-RANGE_NUMBERS = 1_000_000
-"""By default a range has so many tasks, or more if each would have more than so many numbers."""
 
 
 class Dataset(Generic[T_co]):
@@ -82,11 +78,10 @@ class Dataset(Generic[T_co]):
     @staticmethod
     def range(count: int, *, per_task: int | None = None) -> Dataset[int]:
         """The numbers from 0 to `count` - 1."""
-        _check_count("count", count, 0)
-        if per_task is None:
-            per_task = max(1, min(-(-count // RANGE_TASKS), RANGE_NUMBERS), -(-count // MOST_TASKS))
-        _check_count("per_task", per_task, 1)
-        return Dataset(Source((), (f"range:{count}:each={per_task}",)))
+        check_count("count", count, 0)
+        if per_task is not None:
+            check_count("per_task", per_task, 1)
+        return Dataset(Source((), (sources.range_input(count, per_task),)))
 
     # Item by item --------------------------------------------------------------------------------
 
@@ -154,8 +149,8 @@ class Dataset(Generic[T_co]):
     ) -> Dataset[Any]:
         """All that `function` returns for batches of at most `size` items. A batch is a list, or
         with the format "arrow" a `pyarrow.Table`; of a returned table the rows are the items."""
-        _check_count("size", size, 1)
-        _check_choice("format", format, ("list", "arrow"))
+        check_count("size", size, 1)
+        check_choice("format", format, ("list", "arrow"))
         if format == "list":
             return self._call(batches.MapLists, function, needs, size)
         check_pyarrow('map_batches(format="arrow")')
@@ -221,7 +216,7 @@ class Dataset(Generic[T_co]):
         "sum", "min", "max", "count", "mean" or "list"."""
         after: Operation
         if isinstance(function, str):
-            _check_choice("the name of a reducer", function, tuple(groups.NAMED))
+            check_choice("the name of a reducer", function, tuple(groups.NAMED))
             aggregate, combiner = groups.NAMED[function]
             after = groups.Aggregate(function, aggregate)
         else:
@@ -265,7 +260,7 @@ class Dataset(Generic[T_co]):
 
     def top(self, count: int, key: Callable[[T_co], Any] | None = None) -> Dataset[T_co]:
         """The `count` largest items, the largest first."""
-        _check_count("count", count, 0)
+        check_count("count", count, 0)
         top = operations.Top(count, key)
         candidates = self._apply(top)._shuffle(operations.OneKey(), groups.AllValues(), reducers=1)
         return candidates._apply(top)
@@ -313,8 +308,8 @@ class Dataset(Generic[T_co]):
         `broadcast` says whether `other` is sent to every task instead of shuffling both. By default
         that is done with a side that is small by the sizes of its sources.
         """
-        _check_reducers(reducers)
-        _check_choice("how", how, get_args(How))
+        check_reducers(reducers)
+        check_choice("how", how, get_args(How))
         if broadcast and how == "outer":
             raise JobError(
                 "an outer join can't broadcast: no single task knows which keys have no match"
@@ -327,15 +322,15 @@ class Dataset(Generic[T_co]):
         if not is_async(function):
             return self._apply(kind(function, *size), needs=needs)
         concurrency = needs.setdefault("concurrency", CONCURRENCY)
-        _check_count("concurrency", concurrency, 1)
+        check_count("concurrency", concurrency, 1)
         awaited = Awaited(kind.method, function, concurrency, *size)
-        return Dataset(Apply((self._node,), (awaited,), _checked(needs, "concurrency")))
+        return Dataset(Apply((self._node,), (awaited,), checked_needs(needs, "concurrency")))
 
     def _apply(self, *chain: Operation, needs: dict[str, Any] | None = None) -> Dataset[Any]:
-        return Dataset(Apply((self._node,), chain, _checked(needs or {})))
+        return Dataset(Apply((self._node,), chain, checked_needs(needs or {})))
 
     def _shuffle(self, before: Operation, after: Operation, **options: Any) -> Dataset[Any]:
-        _check_reducers(options["reducers"])
+        check_reducers(options["reducers"])
         return Dataset(Shuffle((self._node,), before, after, options))
 
     # Actions -------------------------------------------------------------------------------------
@@ -346,11 +341,14 @@ class Dataset(Generic[T_co]):
 
     def take(self, count: int, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
         """The first `count` items. Without a shuffle, only the beginning of the input is read."""
-        _check_count("count", count, 0)
+        check_count("count", count, 0)
         return actions.taken(self._node, count, {"runner": runner, **options})
 
     def count(self, *, runner: Runner | None = None, **options: Any) -> int:
         """The number of items."""
+        match self._node:
+            case Source(origins=[RunResult() as persisted], runs_with=how) if how:
+                return len(persisted)
         counts: Dataset[int] = self._apply(operations.CountItems())
         return sum(counts.collect(runner=runner, **options))
 
@@ -409,28 +407,3 @@ def _node_of(other: object) -> Node:
     if not isinstance(other, Dataset):
         raise JobError(f"{other!r:.80} is no Dataset: make one with Dataset.from_items(items)")
     return other._node
-
-
-def _checked(needs: dict[str, Any], *also: str) -> dict[str, Any]:
-    """The needs that are not 0."""
-    if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
-        raise JobError(
-            f"an operation takes cpus, memory, gpus, and with an async function concurrency, but "
-            f"not {unknown[0]}: bind arguments of the function with functools.partial"
-        )
-    return {name: value for name, value in needs.items() if value}
-
-
-def _check_reducers(reducers: Any) -> None:
-    if reducers != "auto":
-        _check_count('reducers, unless it is "auto",', reducers, 1)
-
-
-def _check_count(name: str, value: Any, least: int) -> None:
-    if not hasattr(value, "__index__") or value < least:
-        raise JobError(f"{name} must be a whole number from {least} on, not {value!r}")
-
-
-def _check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
-    if value not in choices:
-        raise JobError(f"{name} must be one of {', '.join(choices)}, not {value!r}")

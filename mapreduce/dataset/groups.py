@@ -10,8 +10,9 @@ from typing import Any
 
 import mapreduce.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
-from mapreduce.dataset.operations import Call, Items, Operation, fail, watched
+from mapreduce.dataset.operations import Call, Items, Operation, fail
 from mapreduce.partials import Partial
+from mapreduce.usercode.returned import SAFE_TYPES, guarded
 
 
 @dataclass(frozen=True)
@@ -53,9 +54,9 @@ class MapGroups(Call):
         for key, values in items:
             try:
                 results = self.function(key, values)
+                yield from results if type(results) in SAFE_TYPES else guarded(results)
             except Exception as error:
                 fail(self.function, error, key, context, "key")
-            yield from watched(results, self.function, key, context, "key")
 
 
 class Keys(Operation):

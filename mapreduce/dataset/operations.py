@@ -18,7 +18,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.errors import JobError, is_pair, place_of, raised_by
 from mapreduce.usercode.awaiting import is_async
-from mapreduce.usercode.returned import guarded
+from mapreduce.usercode.returned import SAFE_TYPES, guarded
 
 Items = Iterator[Any]
 Function = Callable[[Any], Any]
@@ -165,7 +165,7 @@ def watched(
 ) -> Items:
     """What `function` has returned for `item`. A generator runs, and may fail, while it is read."""
     try:
-        yield from guarded(results)
+        yield from results if type(results) in SAFE_TYPES else guarded(results)
     except Exception as error:
         fail(function, error, item, context, noun)
 

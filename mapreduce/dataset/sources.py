@@ -19,6 +19,21 @@ ITEM_BYTES = 100
 """What an item is taken to need where only the number of items is known."""
 COMPRESSION = 5
 """Compressed files are taken to have so many times their size."""
+RANGE_TASKS = 32
+RANGE_NUMBERS = 1_000_000
+MOST_TASKS = 10_000
+"""By default a range has `RANGE_TASKS` tasks. If each would have more than `RANGE_NUMBERS` numbers,
+it has more, up to `MOST_TASKS`."""
+
+
+def range_input(count: int, per_task: int | None) -> str:
+    """The input with the numbers below `count`.
+
+    >>> range_input(100, None), range_input(10**9, None), range_input(100, 7)
+    ('range:100:each=4', 'range:1000000000:each=1000000', 'range:100:each=7')
+    """
+    usual = min(-(-count // RANGE_TASKS), RANGE_NUMBERS)
+    return f"{RANGE}{count}:each={per_task or max(1, usual, -(-count // MOST_TASKS))}"
 
 
 def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]]:
@@ -33,6 +48,8 @@ def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Inp
         is_partitioned = any("/" in name for name in origin.parts)
         own_format = formats.reading_back(origin.output_format, is_partitioned=is_partitioned)
     name = own_format or job_format
+    if name.startswith(("csv", "tsv")) and not isinstance(origin, Result):
+        name += "" if ":header=" in name or ":pairs=yes" in name else ":header=yes"
     read_format = formats.reading(name)
     if name.startswith("pickle"):
         return Input(origin, name), Unpack()

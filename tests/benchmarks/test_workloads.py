@@ -10,6 +10,7 @@ from benchmarks.programs import (
     handwritten_sort,
     handwritten_words,
     our_jobs,
+    our_pipelines,
 )
 
 BY_HAND = {
@@ -53,6 +54,14 @@ def test_our_job_writes_what_the_program_by_hand_writes(name, data, by_hand, tmp
     expected = check(by_hand / workload)
     assert expected[0] > 1000
     assert check(tmp_path / "ours") == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", our_pipelines.PIPELINES)
+def test_our_pipeline_writes_what_the_program_by_hand_writes(name, data, by_hand, tmp_path):
+    workload = name.partition("-")[0]
+    our_pipelines.PIPELINES[name](*data[workload]).write(tmp_path / "ours", runner="inline")
+    assert any_order(tmp_path / "ours") == any_order(by_hand / workload)
 
 
 @pytest.mark.slow

@@ -1,5 +1,7 @@
 """Options about fields that several formats share: the separator and the number of key fields."""
 
+import functools
+
 NAMES = {
     "comma": ",",
     "semicolon": ";",
@@ -38,3 +40,14 @@ def check_key_fields(count: int) -> None:
     """Raise ValueError unless `count` is at least 1."""
     if count < 1:
         raise ValueError(f"a key has at least 1 field, not {count}")
+
+
+def alternates(block: bytes, separator: bytes) -> bool:
+    """True if every line has exactly one separator."""
+    marks = block.translate(None, _all_but(separator + b"\n"))
+    return marks == (separator + b"\n") * (len(marks) // 2)
+
+
+@functools.cache
+def _all_but(kept: bytes) -> bytes:
+    return bytes(set(range(256)) - set(kept))

@@ -50,7 +50,8 @@ def test_large_files_are_split_as_their_formats_allow(tmp_path: Path) -> None:
     [
         ("text:bytes=yes", [b"a\tb"]),
         ("pairs", [("a", "b")]),
-        ("tsv", [["a", "b"]]),
+        ("tsv", []),
+        ("tsv:header=no", [["a", "b"]]),
         ("tsv:pairs=yes", [("a", "b")]),
         ("fixed:size=2", [b"a\t", b"b\n"]),
     ],

@@ -128,6 +128,7 @@ def test_persisted_items_are_computed_once_and_deleted_with_their_datasets(
     for _ in range(4):
         numbers = numbers.map(function).persist(**INLINE)
     assert (numbers.collect(), function.call_count) == ([4, 5, 6], 12)
+    assert (numbers.count(), numbers.filter(lambda _: False).persist().count()) == (3, 0)
     gc.collect()
     assert len(list(tmp_path.iterdir())) == 1
     del numbers

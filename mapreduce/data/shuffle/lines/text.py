@@ -9,7 +9,6 @@ never decoded. The separator may be any text without a newline. (These are the l
 Streaming, where a missing value is an empty text.)
 """
 
-import functools
 import itertools
 import operator
 from collections import Counter
@@ -17,6 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from mapreduce.api import Pair
+from mapreduce.data.formats.separators import alternates
 from mapreduce.data.pieces import Group, LineForm
 from mapreduce.data.shuffle.columns import Columns, Repeated
 
@@ -46,7 +46,7 @@ class Lines(NamedTuple):
     def keys(self) -> Sequence[bytes]:
         """The keys only; faster than `columns`."""
         separator, fields = self.form.separator, self.form.fields
-        if fields == len(separator) == 1 and _alternates(self.text, separator):
+        if fields == len(separator) == 1 and alternates(self.text, separator):
             return self.text.replace(b"\n", separator).split(separator)[:-1:2]
         return self.columns().keys
 
@@ -164,7 +164,7 @@ def _columns(block: bytes, separator: bytes, fields: int) -> Columns:
         end = separator + value + b"\n"
         if separators == count == block.count(end):
             return Columns(block.split(end)[:-1], Repeated(value, count))
-        if separators == count and len(separator) == 1 and _alternates(block, separator):
+        if separators == count and len(separator) == 1 and alternates(block, separator):
             both = block[:-1].replace(b"\n", separator).split(separator)
             return Columns(both[::2], both[1::2])
     lines = block[:-1].split(b"\n")
@@ -173,17 +173,6 @@ def _columns(block: bytes, separator: bytes, fields: int) -> Columns:
         return Columns([key for key, _, _ in parts], [end if at else None for _, at, end in parts])
     pairs = [_pair(line.split(separator, fields), separator, fields) for line in lines]
     return Columns([key for key, _ in pairs], [value for _, value in pairs])
-
-
-def _alternates(block: bytes, separator: bytes) -> bool:
-    """True if every line has exactly one separator."""
-    marks = block.translate(None, _all_but(separator + b"\n"))
-    return marks == (separator + b"\n") * (len(marks) // 2)
-
-
-@functools.cache
-def _all_but(kept: bytes) -> bytes:
-    return bytes(set(range(256)) - set(kept))
 
 
 def _pair(parts: list[bytes], separator: bytes, fields: int) -> tuple[bytes, bytes | None]:

@@ -1,0 +1,30 @@
+"""Checks of the arguments of `Dataset`'s methods. Each raises `JobError`."""
+
+from typing import Any
+
+from mapreduce.errors import JobError
+
+
+def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
+    """The needs that are not 0."""
+    if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
+        raise JobError(
+            "an operation takes cpus, memory, gpus, and with an async function concurrency, but "
+            f"not {unknown[0]}: bind arguments of the function with functools.partial"
+        )
+    return {name: value for name, value in needs.items() if value}
+
+
+def check_reducers(reducers: Any) -> None:
+    if reducers != "auto":
+        check_count('reducers, unless it is "auto",', reducers, 1)
+
+
+def check_count(name: str, value: Any, least: int) -> None:
+    if not hasattr(value, "__index__") or value < least:
+        raise JobError(f"{name} must be a whole number from {least} on, not {value!r}")
+
+
+def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
+    if value not in choices:
+        raise JobError(f"{name} must be one of {', '.join(choices)}, not {value!r}")
