@@ -124,7 +124,8 @@ def taken(last: Node, count: int, options: Options) -> list[Any]:
         job, how = prepared(limited, options, "", "pickle", splits)
         result = job.run(**how)
         items = list(itertools.islice(records.unpacked(iter(result)), count))
-        has_read_all = not job.steps[-1].max_splits or len(result.parts) < splits
+        tasks = result.summary["steps"][-1]["map"]["tasks"]
+        has_read_all = not job.steps[-1].max_splits or tasks < splits
         if len(items) == count or has_read_all:
             return items
         splits *= MORE_SPLITS

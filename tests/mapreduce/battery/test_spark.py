@@ -38,9 +38,9 @@ def test_spark_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
 def test_pipelines_run_on_spark(tmp_path: Path) -> None:
     (tmp_path / "given").write_bytes(pipelines.TEXT)
     for pipeline in pipelines.PIPELINES:
-        pipelines.check(
-            pipeline, f"{tmp_path}/given", f"{tmp_path}/{pipeline.name}", runner="spark"
-        )
+        output = f"{tmp_path}/{pipeline.name}"
+        # The shared context speculates, which async functions must allow.
+        pipelines.check(pipeline, f"{tmp_path}/given", output, runner="spark", backups=True)
     pipelines.check_actions(f"{tmp_path}/given", runner="spark")
 
 

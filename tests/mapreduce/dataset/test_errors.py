@@ -153,7 +153,7 @@ def test_a_key_that_cannot_be_hashed_names_the_operation() -> None:
         (lambda: PAIRS.join(PAIRS, "outer", broadcast=True), "can't broadcast"),
         (lambda: NUMBERS.collect(runer="inline"), "runer"),
         (lambda: NUMBERS.collect(reducers=2), "reducers.* operation"),
-        (lambda: NUMBERS.persist(runner="inline").count(runner="cluster"), "persisted by"),
+        (lambda: NUMBERS.persist(runner="inline").collect(runner="cluster"), "persisted by"),
         (lambda: list(NUMBERS), r"collect\(\)"),
     ],
 )
