@@ -50,6 +50,8 @@ def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Inp
     name = own_format or job_format
     if name.startswith(("csv", "tsv")) and not isinstance(origin, Result):
         name += "" if ":header=" in name or ":pairs=yes" in name else ":header=yes"
+    if name.startswith("jsonlines") and ":values=" not in name:
+        name += ":values=yes"
     read_format = formats.reading(name)
     if name.startswith("pickle"):
         return Input(origin, name), Unpack()

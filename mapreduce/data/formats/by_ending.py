@@ -13,7 +13,7 @@ from mapreduce.data.slices import Reader, Slice
 ENDINGS = {
     ".csv": "csv:header=yes:hive=yes",
     ".tsv": "tsv:header=yes:hive=yes",
-    **dict.fromkeys([".json", ".jsonl", ".ndjson"], "jsonlines:hive=yes"),
+    **dict.fromkeys([".json", ".jsonl", ".ndjson"], "jsonlines:hive=yes:values=yes"),
     ".parquet": "parquet:split=yes",
 }
 
@@ -22,7 +22,7 @@ def format_of(path: str) -> str:
     """The name of the input format for a file.
 
     >>> format_of("/logs/may.JSONL.gz"), format_of("/books/emma")
-    ('jsonlines:hive=yes', 'text')
+    ('jsonlines:hive=yes:values=yes', 'text')
     """
     name = PurePosixPath(file_name(path).lower())
     if name.suffix in codecs.SUFFIXES:

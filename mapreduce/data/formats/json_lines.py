@@ -70,6 +70,8 @@ class ReadJsonLines(LineFormat):
 
     pairs: bool = False
     hive: bool = False
+    values: bool = False
+    """True: in tables, a line that is no object is the column `value`, instead of an error."""
     max_depth: int = 256
     """The most arrays and objects inside each other. Python can't pickle about twice as many."""
 
@@ -90,9 +92,13 @@ class ReadJsonLines(LineFormat):
         """The records as tables with a column for each key of the objects."""
         from mapreduce.data.formats.json_tables import read_tables
 
-        return read_tables(
-            part, lambda one: self.blocks(one, reader), lambda block: _values(block, self.max_depth)
-        )
+        return read_tables(part, lambda one: self.blocks(one, reader), self._objects)
+
+    def _objects(self, block: TextBlock) -> tuple[list[Any], list[int]]:
+        found, positions = _values(block, self.max_depth)
+        if self.values:
+            found = [one if type(one) is dict else {"value": one} for one in found]
+        return found, positions
 
 
 def _values(block: TextBlock, max_depth: int) -> tuple[list[Any], list[int]]:

@@ -196,6 +196,13 @@ def test_a_matrix_becomes_a_column_of_vectors(before: Any, tmp_path: Path) -> No
     assert [(row["text"], row["vector"][0]) for row in table.to_pylist()] == [("a", 1), ("bb", 2)]
 
 
+@pytest.mark.parametrize("name", [None, "jsonlines"])
+def test_json_values_that_are_no_objects_are_a_column(name: Any, tmp_path: Path) -> None:
+    (tmp_path / "in.jsonl").write_text("[1]\n[2, 3]\n")
+    rows = Dataset.read(tmp_path, format=name).map_batches(lambda table: table, format="arrow")
+    assert rows.collect(**INLINE) == [{"value": [1]}, {"value": [2, 3]}]
+
+
 def test_a_function_of_lists_may_return_a_table() -> None:
     framed = Dataset.range(2).map_batches(lambda numbers: pandas.DataFrame({"n": numbers}))
     assert framed.collect(**INLINE) == [{"n": 0}, {"n": 1}]
