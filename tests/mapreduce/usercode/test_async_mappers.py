@@ -13,6 +13,8 @@ from dynamo.cli.jobs.job_description import describe
 from mapreduce import Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError, JobFailed, NotAPair
 from mapreduce.jobs.options import CONCURRENCY
+from mapreduce.jobs.run import Run
+from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.usercode import awaiting
 from mapreduce.usercode.isolation.per_process import new_scope
 from tests.mapreduce.usercode.service import (
@@ -252,7 +254,8 @@ def test_steps_with_async_mappers_have_no_backups_by_default(backups, expected):
     third = Step(inputs=[first, Input(second, mapper=Picky)])
     job = Job("steps", steps=[first, second, third], backups=backups)
     spec, _ = job.pickled("range:1", output="out", as_objects=True, same_machine=True)
-    assert [spec.has_backups(step) for step in spec.steps] == expected
+    run = Run("steps-1", spec, Scheduler(), "store", "/work")
+    assert [run.started(subjob).backups for subjob in run.subjobs.values()] == expected
 
 
 ASYNC = "class Base(Mapper):\n    async def map(self, key, value): ...\n"
