@@ -3,6 +3,7 @@
 import math
 import os
 
+import psutil
 import pytest
 
 from dynamo import cpus
@@ -43,3 +44,13 @@ def test_the_lower_of_affinity_and_quota_is_rounded_up(quota, expected, monkeypa
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: set(range(5)), raising=False)
     monkeypatch.setattr(cpus, "cgroup_quota", lambda process: quota)
     assert cpus.usable_cpus() == expected
+
+
+def test_memory_is_the_lowest_limit_of_a_cgroup_and_its_ancestors(tmp_path):
+    (tmp_path / "cgroup").write_text("0::/jobs/mine\n")
+    (tmp_path / "mountinfo").write_text(f"1 0 0:1 / {tmp_path}/fs rw - cgroup2 cgroup2 rw\n")
+    (tmp_path / "fs/jobs/mine").mkdir(parents=True)
+    (tmp_path / "fs/jobs/mine/memory.max").write_text("max\n")
+    assert cpus.usable_memory_bytes(tmp_path) == psutil.virtual_memory().total
+    (tmp_path / "fs/jobs/memory.max").write_text("4096000\n")
+    assert cpus.usable_memory_bytes(tmp_path) == 4_096_000

@@ -172,3 +172,10 @@ def test_wrong_options_are_refused(arguments, text):
 def test_without_a_master_it_ends():
     address = f"127.0.0.1:{free_ports(1)[0]}"
     failed(CliRunner().invoke(main, ["worker", "--join", address]), 1, "no master answers at")
+
+
+@pytest.mark.slow
+def test_a_worker_declares_what_it_has(site):
+    site.join("large", "--slots", "1", "--cpus", "8", "--memory", "2GiB", "--gpus", "1")
+    wait_until(lambda: "large" in site.listed(), "the worker")
+    assert "0 of 1 slots in use; 8 CPUs, 2 GiB, 1 GPU" in site.mapreduce("status")
