@@ -18,7 +18,7 @@ from benchmarks.measured import measure
 
 FILES, LINES = 100, 14_000
 """Each file has about 1 MB."""
-ROUNDS = 2
+ROUNDS = 1
 PLANNED_FILES = 1_000, 10_000, 100_000
 JOB = """
 import hashlib
@@ -26,7 +26,7 @@ import mapreduce
 
 class Words(mapreduce.Mapper):
     def map(self, key, line):
-        hashlib.pbkdf2_hmac("sha256", line.encode(), b"", 150)  # stands for parsing, or a model
+        hashlib.pbkdf2_hmac("sha256", line.encode(), b"", 100)  # stands for parsing, or a model
         return [(word, 1) for word in line.split()]
 
 class ByCount(mapreduce.Mapper):

@@ -85,6 +85,7 @@ def runs(tmp_path: Path) -> Runs:
 
 ONLY_MAPS = {"reducer": None, "reducers": 0}
 NAMED = {"params": {"extra": 1}, "outputs": {"extra": "text"}}
+NAMED_CSV = {**NAMED, "outputs": {"extra": "csv:header=a,b"}}
 ROWS = {**ONLY_MAPS, "mapper": Sized, "output_format": "jsonlines:keys=no"}
 TWO_STEPS = [Step(mapper=Telling, reducer=InOrder, reducers=2), Step(reducer=InOrder)]
 
@@ -97,6 +98,7 @@ TWO_STEPS = [Step(mapper=Telling, reducer=InOrder, reducers=2), Step(reducer=InO
         ({}, {"output_format": "jsonlines"}),
         (ONLY_MAPS, {**ONLY_MAPS, "output_format": "jsonlines"}),
         (NAMED, {**NAMED, "outputs": {"extra": "jsonlines"}}),
+        (NAMED_CSV, {**NAMED_CSV, "merged": True}),
         ({}, {"reducers": 3}),
         ({}, {"descending": True}),
         ({}, {"total_order": True}),
@@ -256,23 +258,24 @@ def test_random_numbers_follow_from_the_place_of_a_step_and_the_name_of_a_split(
     assert runs.run(runs.books).files != runs.run(runs.books.parent / "bo*" / "*").files
 
 
-def test_a_file_that_changes_before_its_step_begins_is_not_taken_for_the_old_one(
+def test_a_step_that_missed_a_file_does_not_stand_for_one_that_has_it(
     runs: Runs, tmp_path: Path
 ) -> None:
-    (others := tmp_path / "others").mkdir()
-    (others / "a.txt").write_text("a\n")
-    added, marker = str(others / "b.txt"), str(tmp_path / "marker")
+    (folder := tmp_path / "others" / "folder").mkdir(parents=True)
+    for file in (folder / "a.txt", folder.with_name("b.txt")):
+        file.write_text(file.name)
+    there, away, marker = str(folder), str(tmp_path / "away"), str(tmp_path / "marker")
 
-    def adding(key: Any, line: str) -> list[Any]:
-        if not os.path.exists(marker):  # noqa: PTH110
-            for path in (marker, added):
-                Path(path).write_text("b\n")
+    def moving(key: Any, line: str) -> list[Any]:
+        if not Path(marker).exists():
+            Path(marker).touch()
+            Path(there).rename(away)
         return []
 
-    first = Step(mapper=adding, reducers=0)
-    steps = [first, Step(inputs=[first, others], reducers=0)]
+    first = Step(mapper=moving, reducers=0)
+    steps = [first, Step(inputs=[first, folder.parent], reducers=0)]
     before = runs.run(steps=steps)
-    Path(added).unlink()
+    Path(away).rename(there)
     assert runs.run(steps=steps).files != before.files
 
 
