@@ -70,3 +70,20 @@ class Procedures:
             self._ask(wanted)
         else:
             self._waiting[procedure] = wanted
+
+
+def carry_out(steps: Steps[T], perform: Callable[[Request[Any]], Any]) -> T:
+    """Run a procedure outside of a lifecycle. It must wait for nothing but its requests."""
+    try:
+        request = next(steps)
+        while True:
+            assert isinstance(request, Request)
+            try:
+                answer = perform(request)
+            except Exception as error:
+                request = steps.throw(error)
+            else:
+                request = steps.send(answer)
+    except StopIteration as stop:
+        result: T = stop.value
+        return result

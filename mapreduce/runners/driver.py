@@ -2,6 +2,7 @@
 and for Spark. It carries out the run's requests; the runner runs its tasks."""
 
 import contextlib
+import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -16,8 +17,7 @@ from mapreduce.data import outputs
 from mapreduce.data.outputs import Part
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import checks, effects, lifecycle, requests, schemas, store_keys, tracker
-from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.reuse import preview
+from mapreduce.jobs.procedures import Request, carry_out
 from mapreduce.jobs.reuse.effects import fingerprinting
 from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
 from mapreduce.jobs.run import Run
@@ -99,14 +99,18 @@ class Driver:
             yield
         except BaseException as error:
             reuser = self._tracker.reuser(self.run)
-            is_worth_it = reuser and reuser.is_worth_keeping and not self.ended
-            if reuser and is_worth_it and (kept := preview.carry_out(reuser.keep(), self._perform)):
-                error.add_note(kept)
+            if reuser and reuser.is_worth_keeping and not self.ended:
+                if isinstance(error, KeyboardInterrupt) and not self.spec.reuses:
+                    print("saving the finished work before the job ends", file=sys.stderr)
+                if kept := carry_out(reuser.keep(), self._perform):
+                    error.add_note(kept)
             raise
 
     def preview(self) -> list[str]:
         """What a run would reuse, instead of the run."""
-        return preview.carry_out(preview.preview(self.run), self._perform)
+        from mapreduce.jobs.reuse.preview import preview
+
+        return carry_out(preview(self.run), self._perform)
 
     @property
     def ended(self) -> bool:

@@ -24,6 +24,7 @@ from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError
 from mapreduce.jobs import checks, lifecycle, requirements, store_keys
+from mapreduce.jobs.procedures import carry_out
 from mapreduce.jobs.reuse import preview
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
@@ -420,7 +421,7 @@ class ClientService:
         run = runs.new_run(_run_id(spec.name), spec, code, self._scheduler)
         run.code = code  # of any size, as the store has no copy for this run
         driver = RunDriver(self._dispatcher, run, is_dry=True)
-        return {"lines": preview.carry_out(preview.preview(run), driver.perform)}
+        return {"lines": carry_out(preview.preview(run), driver.perform)}
 
     def workers(self) -> list[WorkerStatus]:
         """The workers that are up."""

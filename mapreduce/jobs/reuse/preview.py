@@ -1,17 +1,12 @@
 """A dry run: what a run would reuse, and why the rest would run. It changes nothing."""
 
-from collections.abc import Callable
-from typing import Any, TypeVar
-
 from mapreduce.jobs import effects
-from mapreduce.jobs.procedures import Request, Steps
+from mapreduce.jobs.procedures import Steps
 from mapreduce.jobs.reuse import reasons, report
 from mapreduce.jobs.reuse.lookup import Lookup
 from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.subjob import Subjob
-
-T = TypeVar("T")
 
 
 def preview(run: Run) -> Steps[list[str]]:
@@ -48,20 +43,3 @@ def _partly(using: Resources, lookup: Lookup, subjob: Subjob) -> str:
             counts.append(f"{left:,} of {report.tasks(len(own), kind)}")
     is_all = len(found.results) == len(found.fingerprints)
     return f"{' and '.join(counts)} would run" + ("" if is_all else f": {why}")
-
-
-def carry_out(steps: Steps[T], perform: Callable[[Request[Any]], Any]) -> T:
-    """Run a procedure outside of a lifecycle. It must wait for nothing but its requests."""
-    try:
-        request = next(steps)
-        while True:
-            assert isinstance(request, Request)
-            try:
-                answer = perform(request)
-            except Exception as error:
-                request = steps.throw(error)
-            else:
-                request = steps.send(answer)
-    except StopIteration as stop:
-        result: T = stop.value
-        return result

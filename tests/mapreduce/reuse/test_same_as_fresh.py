@@ -14,7 +14,7 @@ import fsspec
 import msgspec
 import pytest
 
-from mapreduce import JOB_INPUTS, Input, Job, Mapper, Reducer, Step
+from mapreduce import JOB_INPUTS, Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.jobs.reuse import ingredients
 from mapreduce.jobs.specs import JobSpec, StepSpec
 from tests.mapreduce.reuse.here import Here, read
@@ -301,6 +301,19 @@ def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs, rea
     runs.run(f"{runs.books}/*.parquet", **options, **ONLY_MAPS)
     write("a.parquet", "int16")
     runs.run(f"{runs.books}/*.parquet", **options, **ONLY_MAPS)
+
+
+def test_a_pipeline_with_a_join_and_a_sort_in_a_program(runs: Runs, tmp_path: Path) -> None:
+    def written(name: str, reuse: bool, **prices: int) -> Ran:
+        counts = Dataset.read(runs.books).flat_map(str.split).count_by()
+        joined = counts.join(Dataset.from_items(prices.items())).sort(reducers=2)
+        joined.write(tmp_path / name, runner="inline", reuse=reuse)
+        return read(tmp_path / name)
+
+    first = written("first", True, to=1, be=2)
+    assert not any(written("same", True, to=1, be=2).tasks)
+    changed = written("changed", True, to=1, be=3)
+    assert first.files != changed.files == written("fresh", False, to=1, be=3).files
 
 
 def test_numbers_and_lists_are_inputs_like_files(runs: Runs) -> None:
