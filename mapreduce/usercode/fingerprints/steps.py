@@ -19,6 +19,7 @@ from mapreduce.jobs.specs import JobSpec
 from mapreduce.usercode.executables.streaming import Executable
 from mapreduce.usercode.fingerprints import libraries, sent, settings
 from mapreduce.usercode.fingerprints.reach import Reach, Undigestible
+from mapreduce.usercode.fingerprints.values import Digests
 from mapreduce.usercode.isolation import randomness
 from mapreduce.usercode.shipping import loading
 from mapreduce.usercode.shipping.loading import Program
@@ -102,7 +103,6 @@ class _Job:
     def _print(self, step: int, roles: Roles, reads_pickles: bool) -> CodePrint:
         executables = [code for code in roles.values() if isinstance(code, Executable)]
         reach = Reach()
-        reach.add("the seed of random numbers", self._seeds[step])
         try:
             reads_pickles = self._follow(reach, roles, reads_pickles)
             text = self._files.text(executables)
@@ -113,6 +113,7 @@ class _Job:
                 **(sent.importable_modules(self._followed(reach)) if reads_pickles else {}),
                 **self._versions(frozenset(reach.libraries | self._files.imports(executables))),
                 **settings.ingredients(reach, has_executables=bool(executables)),
+                "the seed of random numbers": Digests(repr).of("", self._seeds[step]),
             }
         except (Undigestible, OSError, SyntaxError) as error:
             return CodePrint(never=str(error))

@@ -1,0 +1,29 @@
+"""Changes that reach a map task although its file, its code and its own options stay the same."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.mapreduce.reuse.test_same_as_fresh import NAMED, Runs
+
+
+def test_a_new_file_may_change_the_number_of_automatic_reducers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    runs = Runs(tmp_path)
+    size_bytes = sum(book.stat().st_size for book in runs.books.iterdir())
+    monkeypatch.setattr("mapreduce.jobs.auto_reducers.MIB", size_bytes)
+    assert runs.run(reducers="auto").tasks == [3, 1]
+    runs.add("b3")
+    assert runs.run(reducers="auto").tasks == [4, 2]
+
+
+def test_maps_write_other_named_outputs_if_these_are_merged(tmp_path: Path) -> None:
+    runs, named = Runs(tmp_path), {**NAMED, "outputs": {"extra": "csv:header=a,b"}}
+    assert runs.run(**named).files != runs.run(**named, merged=True).files
+
+
+def test_a_changed_parameter_is_named(tmp_path: Path) -> None:
+    runs = Runs(tmp_path)
+    runs.run(params={"least": 1})
+    assert "the parameter least changed" in runs.run(params={"least": 2}).notes
