@@ -402,6 +402,10 @@ def test_each_person_has_a_cache_that_others_can_neither_use_nor_change(cluster,
 
 @needs_bwrap
 def test_sandboxed_reduces_read_the_pieces_of_an_earlier_run(tmp_path):
+    class Bulky(Mapper):
+        def map(self, key, value):
+            yield value, os.urandom(1 << 14)  # too much to travel with the task's result
+
     class Last(Reducer):
         def reduce(self, key, values):
             yield key, "last"
@@ -411,7 +415,7 @@ def test_sandboxed_reduces_read_the_pieces_of_an_earlier_run(tmp_path):
         Cluster(boxed.config.path) as client,
     ):
         for reducer in Reducer, Last:
-            job = Job("boxed", mapper=paths_mapper(), reducer=reducer, reuse=True)
-            result = client.run(job, "range:20000")
+            job = Job("boxed", mapper=Bulky, reducer=reducer, reuse=True)
+            result = client.run(job, "range:2")
         assert result.summary["steps"][0]["map"]["reused"]
-        assert sorted(result) == [(number, "last") for number in range(20000)]
+        assert sorted(result) == [(0, "last"), (1, "last")]
