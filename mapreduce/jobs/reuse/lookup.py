@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from mapreduce.data.outputs import is_main
 from mapreduce.jobs import effects as run_effects
 from mapreduce.jobs.code_prints import StepPrints
-from mapreduce.jobs.reuse import effects, ingredients, versions
+from mapreduce.jobs.reuse import effects, ingredients, reasons, versions
 from mapreduce.jobs.reuse.contract import Wanted
 from mapreduce.jobs.reuse.ingredients import Recipe, TaskPrints, digest
 from mapreduce.jobs.reuse.requests import Resources, WholeSubjob
@@ -77,8 +77,9 @@ class Lookup:
         self.job_key = digest("last run", run.spec.name)
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()
 
-    def last_recipe(self, subjob: Subjob) -> Recipe | None:
-        return self.last_run.recipes.get(label(self._run, subjob))
+    def why_it_runs(self, subjob: Subjob) -> str:
+        name, last = label(self._run, subjob), self.last_run
+        return reasons.of(self.recipes[subjob], last.recipes.get(name), name in last.accepted)
 
     # Whole subjobs -------------------------------------------------------------------------------
 
@@ -192,10 +193,11 @@ class Lookup:
 
     def _older_code(self, subjob: Subjob) -> tuple[StepPrints, ...]:
         """The code whose tasks are kept despite changes, the latest first."""
-        last, own = self.last_recipe(subjob), self.recipes[subjob].code
+        name = label(self._run, subjob)
+        last, own = self.last_run.recipes.get(name), self.recipes[subjob].code
         if last is None or not self._run.spec.reuse_despite_changes:
             return ()
-        older = last.code, *self.last_run.accepted.get(label(self._run, subjob), ())
+        older = last.code, *self.last_run.accepted.get(name, ())
         return tuple(code for code in older if code != own and code.maps.keys() == own.maps.keys())
 
     def _task_prints(self, subjob: Subjob, layout: Layout) -> TaskPrints:

@@ -2,7 +2,7 @@
 
 from mapreduce.jobs import effects
 from mapreduce.jobs.procedures import Steps
-from mapreduce.jobs.reuse import reasons, report
+from mapreduce.jobs.reuse import report
 from mapreduce.jobs.reuse.lookup import Lookup
 from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
 from mapreduce.jobs.run import Run
@@ -30,7 +30,7 @@ def _lines(using: Resources, lookup: Lookup) -> list[str]:
 
 
 def _partly(using: Resources, lookup: Lookup, subjob: Subjob) -> str:
-    why = reasons.of(lookup.recipes[subjob], lookup.last_recipe(subjob))
+    why = lookup.why_it_runs(subjob)
     if using.run.spec.reuse_check:
         why = f"a sample is checked; besides that, {why}"
     if subjob.needs:  # its splits follow from files that only a real run has

@@ -6,13 +6,16 @@ from mapreduce.jobs.reuse.ingredients import Recipe
 SHOWN = 3
 
 
-def of(new: Recipe, old: Recipe | None) -> str:
-    """Why not all tasks of a subjob are in the cache. `old` is from the job's last run."""
+def of(new: Recipe, old: Recipe | None, had_older_code: bool) -> str:
+    """Why not all tasks of a subjob are in the cache. The other arguments describe the job's last
+    run."""
     if reasons := _never(new) or (_changes(new, old) if old else []):
         more = f", and {len(reasons) - SHOWN:,} more" if len(reasons) > SHOWN else ""
         return ", ".join(reasons[:SHOWN]) + more
     if old is None:
         return "the cache knows no earlier run of this step"
+    if had_older_code:
+        return "the last run kept results of older code despite changes"
     if new.needs != old.needs or not all(new.needs):
         return "its input comes from a step that has changed"
     return "the last run did not finish them, or the cache no longer has them"

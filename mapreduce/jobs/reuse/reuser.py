@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.procedures import Procedure, Steps
-from mapreduce.jobs.reuse import effects, reasons, report
+from mapreduce.jobs.reuse import effects, report
 from mapreduce.jobs.reuse.contract import KEPT_S, Finished
 from mapreduce.jobs.reuse.lookup import Found, LastRun, Lookup, label
 from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache, WholeSubjob
@@ -55,7 +55,8 @@ class Reuser:
         self._difference = ""
         """What `reuse_check` has found."""
         self._ttl_s = None if run.spec.reuses else KEPT_S
-        self._is_recorded = False
+        self._recorded: set[str] | None = None
+        """The keys of `LastRun.accepted`, once the job's record is that of this run."""
         self.is_busy = False
         """True while it waits for the fingerprints of code, or saves."""
 
@@ -95,8 +96,7 @@ class Reuser:
             else:
                 subjob.checked = len(found.checked)
                 if len(found.results) + len(found.checked) < len(found.fingerprints):
-                    last = lookup.last_recipe(subjob)
-                    subjob.why_it_runs = reasons.of(lookup.recipes[subjob], last)
+                    subjob.why_it_runs = lookup.why_it_runs(subjob)
         done = as_won(found.results, number) if found else ()
         self._work[subjob] = _Work(layout, number, found, {won.attempt.task: won for won in done})
         return done
@@ -233,9 +233,9 @@ class Reuser:
             for subjob, work in self._work.items()
             if work.found and work.found.accepted
         }
-        if lookup is None or (self._is_recorded and not accepted):
+        if lookup is None or self._recorded == accepted.keys():
             return
-        self._is_recorded = True
+        self._recorded = set(accepted)
         record = LastRun({label(run, one): own for one, own in lookup.recipes.items()}, accepted)
         with contextlib.suppress(Exception):
             yield from UseCache(

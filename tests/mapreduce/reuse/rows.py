@@ -223,7 +223,9 @@ class Rows:
         ran = project.run("--reuse-despite-changes")
         assert ran.tasks == [1, 2, 1, 1]
         assert ran.summary["steps"][0]["map"]["reused_despite_changes"] == FILES - 1
-        assert project.run().tasks[:2] == [FILES - 1, 2]  # these results never pass for new ones
+        ran = project.run()
+        assert ran.tasks[:2] == [FILES - 1, 2]  # these results never pass for new ones
+        assert "the last run kept results of older code" in ran.notes
 
     def test_a_check_runs_a_sample_and_finds_what_reuse_cannot_see(self, project: Project) -> None:
         project.edit("return line.split()", f"return line.split() * (1 + {_exists(project)})")
