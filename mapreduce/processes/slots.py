@@ -136,7 +136,9 @@ class Slot:
         limits, env = self._config.allowance, self.setup.env
         threads = self.setup.request.cpus or max(1, limits.cpus // limits.slots)
         counts = thread_counts(threads, {**os.environ, **env})
-        return {**env, **counts, VISIBLE_DEVICES: ",".join(self.devices)}
+        # Jobs that were written before requests existed use GPUs without asking for them.
+        devices = {VISIBLE_DEVICES: ",".join(self.devices)} if self.devices else {}
+        return {**env, **counts, **devices}
 
     def kill(self) -> None:
         if self.process is not None:

@@ -35,7 +35,7 @@ from mapreduce import Mapper
 class MyMapper(Mapper):
     def map(self, key, value):
         print("using", os.environ["TOKEN"])
-        yield os.environ["TOKEN"].upper(), os.environ["CUDA_VISIBLE_DEVICES"]
+        yield os.environ["TOKEN"].upper(), os.getenv("CUDA_VISIBLE_DEVICES", "")
 """
 
 

@@ -79,7 +79,7 @@ def test_tasks_have_their_gpus_for_themselves_and_the_third_waits(large):
 def test_a_warm_process_keeps_its_device_until_another_task_needs_it(large):
     first = seen(large, "one", gpus=1, memory=5 * GIB)
     assert seen(large, "one", index=1, gpus=1, memory=5 * GIB) == first
-    assert seen(large, "plain")["CUDA_VISIBLE_DEVICES"] == ""
+    assert seen(large, "plain").get("CUDA_VISIBLE_DEVICES") == os.getenv("CUDA_VISIBLE_DEVICES")
     both = seen(large, "both", gpus=2)
     assert (first["CUDA_VISIBLE_DEVICES"], both["CUDA_VISIBLE_DEVICES"]) == ("4", "4,7")
     assert both["pid"] != first["pid"]
