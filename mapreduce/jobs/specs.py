@@ -113,6 +113,8 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     """The version of Python that pickled the code, such as "3.11"."""
     owner: str = ""
     """Who created the job, by the name of their key; "" if there was none. The master sets it."""
+    series: str = ""
+    """For a job with a generated name: that of its `Job`. Reuse compares the runs of a series."""
     arguments: bytes = b""
     """The arguments of the command that created the job: see `dynamo.cli.jobs.job_creation`."""
 

@@ -246,8 +246,8 @@ class TaskProcess:
             for part in outcome.result.parts:
                 if not is_written_for(part, subjob.run):
                     raise msgspec.ValidationError(f"{part.name} with chunks of another run")
-            if any(piece.origin for piece in outcome.result.pieces):
-                raise msgspec.ValidationError("pieces of another run")
+        if outcome.result and any(piece.origin for piece in outcome.result.pieces):
+            raise msgspec.ValidationError("pieces of another run")
 
     def _stopped(self, task_spec: TaskSpec, reason: str) -> Outcome:
         self.kill()

@@ -127,5 +127,5 @@ def test_ctrl_c_in_a_program_keeps_the_finished_work(cluster: JobCluster, tmp_pa
         job = Job("pressed", mapper=LastWaits, combine_files=False, reuse=True)
         result = client.run(job, "/books")
         assert result.summary["steps"][0]["map"]["reused"] == MAPS - 1
-        assert "first run" not in str(result.summary["notes"])
+        assert "the last run did not finish them" in str(result.summary["notes"])
         assert len(list(result)) == 5 * MAPS

@@ -74,7 +74,7 @@ class Lookup:
             step = subjob.step
             own = ingredients.recipe(run, subjob, code[step], self._files[step], self.recipes)
             self.recipes[subjob], self.fingerprints[subjob] = own, own.fingerprint
-        self.job_key = digest("last run", run.spec.name)
+        self.job_key = digest("last run", run.spec.series or run.spec.name)
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()
 
     def why_it_runs(self, subjob: Subjob) -> str:

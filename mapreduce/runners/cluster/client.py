@@ -85,10 +85,11 @@ class Cluster:
         pairs are stored as objects in the folder /tmp/mapreduce/NAME. Raises `JobError` if the job
         is not valid; then nothing has changed.
         """
+        series = "" if name else job.name
         name = name or f"{job.name[:90]}-{secrets.token_hex(4)}"
         folder = f"{TEMPORARY}/{name}" if output is None else str(output)
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
-        self._create(msgspec.structs.replace(spec, name=name), code)
+        self._create(msgspec.structs.replace(spec, name=name, series=series), code)
         return self._handle(name)
 
     def _create(self, spec: JobSpec, code: bytes) -> None:
