@@ -76,6 +76,8 @@ def run(
             "Dataset.read() without a path is for job files, whose inputs are on the command "
             "line: give it a path here"
         )
+    if output and output.startswith(KEYS) and how.get("runner") != "cluster":
+        raise JobError(f'the output {output!r} names keys of the store: give runner="cluster"')
     return job.run(output=output, **how)
 
 

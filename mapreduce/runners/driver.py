@@ -14,9 +14,11 @@ import msgspec
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data import outputs
+from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import checks, effects, lifecycle, requests, schemas, store_keys, tracker
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.procedures import Request, carry_out
 from mapreduce.jobs.reuse.effects import fingerprinting
 from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
@@ -30,6 +32,7 @@ from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId, JobState
+from mapreduce.terminal import safe_name
 from mapreduce.usercode.shipping import modules, sidefiles
 
 
@@ -57,6 +60,7 @@ class Driver:
         progress: Progress | None = None,
     ) -> None:
         self._began_ns = time.time_ns()
+        spec, notes = _with_local_output(spec)
         checks.check(spec)
         if limit is not None and spec.reuses:
             raise JobError("a run with a limit of records can't reuse tasks: leave out one of them")
@@ -69,6 +73,7 @@ class Driver:
         self.spec = modules.zipped(spec, scratch)
         work = between or str(scratch)
         self.run = Run(spec.name, self.spec, scheduler, "local", work, limit=limit)
+        self.run.driver_notes += notes
         self._store = store
         self._tracker = Tracker(scheduler)
         self._progress = progress
@@ -186,3 +191,13 @@ class Driver:
             case requests.Delete(results):
                 effects.delete(self._store, self.run, results)
         return None  # No later leader needs the others. A folder undoes a failed commit itself.
+
+
+def _with_local_output(spec: JobSpec) -> tuple[JobSpec, list[Note]]:
+    """Only a cluster has a store for keys. Here keys:NAME is a folder, as in earlier versions."""
+    if not spec.output.startswith(KEYS):
+        return spec, []
+    folder = f"./{spec.output}"
+    text = f"the output is the folder {folder}; to write keys, run the job on a cluster"
+    note = Note(topic="warning", text=safe_name(text))
+    return msgspec.structs.replace(spec, output=folder), [note]

@@ -15,7 +15,6 @@ from mapreduce.data.outputs.parts import (
     named_part_name,
     part_name,
 )
-from mapreduce.errors import JobError
 
 __all__ = [
     "Output",
@@ -38,9 +37,7 @@ def open_output(kind: Files, path: str, store: Store, run: str = "") -> Output:
     """The output folder at `path`, which is an fsspec URL, keys:PREFIX or a plain path; `kind`
     says where plain paths are. `run` is the run that writes the output."""
     # Imported at first use, because importing fsspec takes longer than a small task.
-    if path.startswith(KEYS):
-        if kind == "local":
-            raise JobError(f"the output {path!r} names keys of the store: run the job on a cluster")
+    if kind == "store" and path.startswith(KEYS):
         from mapreduce.data.outputs.keys import KeysOutput
 
         return KeysOutput(store, path, run)

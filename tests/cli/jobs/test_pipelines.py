@@ -76,7 +76,7 @@ def test_a_function_returns_a_pipeline_for_its_parameters(format: str) -> None:
 def test_wrong_uses_of_a_pipeline_are_explained() -> None:
     assert "needs an input" in run("words.py -o out", 2)
     assert "sets --reducers itself" in run("words.py hamlet -o out --reducers 2", 2)
-    assert "run the job on a cluster" in run("words.py hamlet -o keys:n:", 2)
+    assert "run the job on a cluster" in run("words.py hamlet -o keys:n:", 0)
     Path("done.py").write_text("from mapreduce import Dataset\njob = lambda: [Dataset.read()]\n")
     assert "a Dataset without an action" in run("done.py hamlet -o out", 2)
 

@@ -8,7 +8,6 @@ import pytest
 
 from examples import hadoop_wordcount
 from mapreduce import Executable, Job, Mapper
-from mapreduce.errors import JobError
 from tests.mapreduce.battery import pipelines
 from tests.mapreduce.battery.jobs import BATTERY
 from tests.mapreduce.battery.jobs.common import Case
@@ -66,11 +65,6 @@ def test_programs_and_hadoops_classes_run_on_spark(job: Job, tmp_path: Path) -> 
 
 def test_lists_broadcasts_and_partition_folders_work_on_spark(tmp_path: Path) -> None:
     check_sales(output=tmp_path / "out", runner="spark")
-
-
-def test_spark_refuses_keys_as_output() -> None:
-    with pytest.raises(JobError, match="run the job on a cluster"):
-        Job("copy").run([1], output="keys:n:", runner="spark")
 
 
 def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:

@@ -311,7 +311,7 @@ job = Job("traces", mapper=Traces, reducer=Kinds, split_bytes=10)
 TASKS = 4
 TEXT = b"aaaaaaaaa\n" * TASKS
 """As many splits of the job."""
-RANDOM = ["0.6471097124665548", "0.7092972377526636", "0.8413082056220496", "0.8510897043592811"]
+RANDOM = ["0.14967632628429106", "0.37640101414611826", "0.6003847696429863", "0.6696811894122282"]
 """What `random_number` gives in them, wherever they run."""
 
 

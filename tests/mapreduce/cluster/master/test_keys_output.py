@@ -7,7 +7,7 @@ import pytest
 from dynamo import files
 from dynamo.net.server import permissions
 from dynamo.store import MemoryStore
-from mapreduce import Job
+from mapreduce import Dataset, Job
 from mapreduce.data.outputs import keys
 from mapreduce.errors import BadRecord, JobError
 from mapreduce.jobs.specs import Outcome, TaskResult
@@ -141,11 +141,14 @@ def test_a_master_refuses_prefixes_of_reserved_keys(prefix, store, tmp_path):
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_runners_without_a_store_refuse_keys(runner, tmp_path, monkeypatch):
+def test_runners_without_a_store_write_no_keys_and_say_so(runner, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(JobError, match="run the job on a cluster"):
-        Job("copy").run([1], output=OUTPUT, runner=runner)
+    with pytest.raises(JobError, match='give runner="cluster"'):
+        Dataset.from_items([("a", 1)]).write(OUTPUT, runner=runner)
     assert not list(tmp_path.iterdir())
+    (note,) = Job("copy").run([1], output=OUTPUT, runner=runner).notes
+    assert "to write keys, run the job on a cluster" in note.text
+    assert (tmp_path / OUTPUT / "_SUCCESS").exists()
 
 
 def test_the_number_of_reducers_survives_a_takeover(store, tmp_path, monkeypatch):

@@ -319,7 +319,7 @@ def test_bad_jobs_fail_before_anything_has_changed(runner: Runner, tmp_path: Pat
 def test_wrong_jobs_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="is not a valid job name"):
         Job("no name", mapper=Words)
-    with pytest.raises(JobError, match="0 or more reduce tasks, not -1"):
+    with pytest.raises(JobError, match='0 or more reduce tasks, or "auto", not -1'):
         Job("wc", mapper=Words, reducer=Sum, reducers=-1)
     with pytest.raises(JobError, match="combiner without a reducer"):
         Job("wc", mapper=Words, combiner=Sum)
