@@ -520,6 +520,8 @@ class TestAnyClient:
     def test_only_the_meant_calls_are_published(self, client):
         published = set(client._zerorpc_list())
         assert published == {
+            *("run_job_with", "interrupt_job", "preview_job", "preview_run"),
+            *("cache_usage", "clear_cache"),
             "new_job", "replace_job", "run_job", "kill_job", "job_status", "jobs", "output",
             "workers", "leader",
             "report", "kill_task", "pause_job", "resume_job", "remove_job", "drain_worker",
