@@ -72,8 +72,7 @@ class Randomness:
                 _set_own_state(generator, state)
 
     def common_seeds(self) -> str:
-        """What the numbers of all tasks depend on: the job, and each generator that its code has
-        seeded or drawn from while it was loaded."""
+        """The generators that the job's code has seeded or drawn from while it was loaded."""
         used = {}
         with kept():
             for module in _imported():
@@ -81,7 +80,7 @@ class Randomness:
                 _seed(module, self._job)
                 if drawn != _draw(module):
                     used[module.__name__] = drawn
-        return f"{self._job} {used}"
+        return str(used)
 
     def _seed_for_task(self, module: ModuleType) -> None:
         name = module.__name__
@@ -137,9 +136,12 @@ class Randomness:
 
 
 def common_seeds(spec: JobSpec) -> list[str]:
-    """For each step of the job that is loaded now, what the numbers of all its tasks depend on."""
-    job = next((one.common_seeds() for one in sys.meta_path if isinstance(one, Randomness)), "")
-    return [f"{job} {_described_step(spec, step)}" for step in range(len(spec.steps))]
+    """For each step of the job that is loaded now, what the numbers of all its tasks depend on
+    besides the job's parameters."""
+    used = next((one.common_seeds() for one in sys.meta_path if isinstance(one, Randomness)), "")
+    return [
+        f"{_file(spec)} {used} {_described_step(spec, step)}" for step in range(len(spec.steps))
+    ]
 
 
 @contextlib.contextmanager
@@ -201,8 +203,11 @@ def _imported() -> list[ModuleType]:
 
 def _described(spec: JobSpec) -> str:
     """What is the same in every runner: the job's file name and parameters."""
-    file = spec.code.filename.rpartition("/")[2]
-    return f"{file} {sorted(spec.params.items())}"
+    return f"{_file(spec)} {sorted(spec.params.items())}"
+
+
+def _file(spec: JobSpec) -> str:
+    return spec.code.filename.rpartition("/")[2]
 
 
 def _described_step(spec: JobSpec, step: int) -> str:

@@ -26,4 +26,4 @@ def test_maps_write_other_named_outputs_if_these_are_merged(tmp_path: Path) -> N
 def test_a_changed_parameter_is_named(tmp_path: Path) -> None:
     runs = Runs(tmp_path)
     runs.run(params={"least": 1})
-    assert "the parameter least changed" in runs.run(params={"least": 2}).notes
+    assert "run: the parameter least changed" in runs.run(params={"least": 2}).notes
