@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from benchmarks.cluster import cluster
 from dynamo import files
-from dynamo.cli.store import file_transfer
 from dynamo.net.client import Client
+from mapreduce.runners.cluster import transfers
 
 VALUE = b"x" * 100
 SMALL_FILE_BYTES = 1000
@@ -88,11 +88,10 @@ def put_folder(client: Client, size: int) -> float:
         file.flush()
         source = Path(file.name)
         uploads = [
-            file_transfer.Upload(source, f"/small/{number}", SMALL_FILE_BYTES)
-            for number in range(size)
+            transfers.Upload(source, f"/small/{number}", SMALL_FILE_BYTES) for number in range(size)
         ]
         began = time.perf_counter()
-        file_transfer.upload(client, uploads)
+        transfers.upload(client, uploads)
         return time.perf_counter() - began
 
 

@@ -290,6 +290,7 @@ def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, An
 def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive: bool) -> None:
     from dynamo import files
     from dynamo.cli.store import file_transfer
+    from mapreduce.runners.cluster import transfers
 
     if sources == ["-"]:
         with open_store(config) as store:
@@ -307,7 +308,7 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
     uploads = file_transfer.plan_uploads(sources, target, recursive=recursive)
     with open_store(config) as store:
         try:
-            file_transfer.upload(store, uploads)
+            transfers.upload(store, uploads)
         except BatchFailed as error:
             for path in list(error.failed)[:NAMED]:
                 click.echo(f"not stored: {path}", err=True)

@@ -27,7 +27,6 @@ from dynamo.cli import options
 from dynamo.cli.jobs import job_creation, waiting
 from dynamo.cli.jobs.examples import EXAMPLES
 from dynamo.cli.options import open_store
-from dynamo.cli.store import file_transfer
 from dynamo.cli.ui import command as ui_command
 from dynamo.cli.views import job_view
 from dynamo.config import ClusterConfig
@@ -38,6 +37,7 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.runners.cluster import transfers
 
 WORDCOUNT = EXAMPLES / "wordcount.py"
 FILES = 600
@@ -99,7 +99,7 @@ def count_words(config: ClusterConfig) -> bool:
     with open_store(config) as store:
         _timed(
             f"put {len(uploads)} files of Python's library, {size_mib:.1f} MiB, into the store",
-            lambda: file_transfer.upload(store, uploads),
+            lambda: transfers.upload(store, uploads),
         )
         record = run_job(config)
         job_view.print_summary(record)
@@ -109,7 +109,7 @@ def count_words(config: ClusterConfig) -> bool:
         return compare(output_lines(store), expected)
 
 
-def library_uploads() -> list[file_transfer.Upload]:
+def library_uploads() -> list[transfers.Upload]:
     """About 600 source files of Python's own library, and their paths in the store."""
     library = Path(sysconfig.get_path("stdlib"))
     found = sorted(
@@ -121,7 +121,7 @@ def library_uploads() -> list[file_transfer.Upload]:
         )
     )
     return [
-        file_transfer.Upload(
+        transfers.Upload(
             path, f"{INPUT}/{path.relative_to(library).as_posix()}", path.stat().st_size
         )
         for path in found[:FILES]

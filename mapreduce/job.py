@@ -155,7 +155,8 @@ class Job:
         progress: Progress | bool | None = None,
         reuse: bool | None = None,
     ) -> RunResult:
-        """Run over `inputs`: files, folders or globs; with runner "cluster" paths in the store.
+        """Run over `inputs`: files, folders or globs. With runner "cluster", those that begin with
+        / are in the store, and relative ones are local and are uploaded.
         A list is read as `Items`, unless it has texts or other inputs: these are paths.
 
         Without an `output` folder the result holds the pairs as the objects that the reducer

@@ -12,12 +12,12 @@ from pathlib import Path
 from playwright.sync_api import sync_playwright
 
 from dynamo.cli import options
-from dynamo.cli.store import file_transfer
 from dynamo.config import ClusterConfig
 from examples import demo
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.runners.cluster import transfers
 
 PICTURE = Path(__file__).with_suffix(".png")
 WIDTH, HEIGHT = 1100, 1000
@@ -36,7 +36,7 @@ def main() -> None:
         config = write_config(Path(folder), slots=1, settings=demo.dashboard_setting())
         with demo.running(config) as cluster:
             with options.open_store(config) as store:
-                file_transfer.upload(store, demo.library_uploads())
+                transfers.upload(store, demo.library_uploads())
             record = demo.run_job(config, during=lambda: kill_worker(config, cluster))
             if record["state"] != "succeeded":
                 raise SystemExit(f"the job has not succeeded: {record['error']}")

@@ -263,6 +263,7 @@ STORE_DOOR = (
     "dynamo.store",
     "dynamo.paths",
     "dynamo.files",
+    "dynamo.smallfiles",
     "dynamo.manifest",
     "dynamo.catalog",
     "dynamo.values.versions",

@@ -306,7 +306,7 @@ def _remove(master: Connection, names: Sequence[str], with_output: bool, yes: bo
 
 
 def _delete_uploads(config: ClusterConfig, master: Connection) -> None:
-    from dynamo.cli.jobs import input_copies  # slow to import
+    from mapreduce.runners.cluster import input_copies  # slow to import
 
     inputs = [path for record in master.jobs() for path in record["inputs"]]
     with open_store(config) as store:

@@ -17,13 +17,13 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.jobs.waiting import wait_and_tell
 from dynamo.cli.options import open_store
-from dynamo.cli.store import file_transfer
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
 from mapreduce.jobs import store_keys, variables
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.runners.cluster import transfers
 from mapreduce.terminal import safe_name
 from mapreduce.usercode.shipping import modules, sidefiles
 
@@ -77,7 +77,7 @@ def described(
         inputs=inputs,
         output=output,
         options={key: value for key, value in options.items() if value not in (None, (), {})},
-        digests={str(path): file_transfer.digest(path) for path in _local_files(spec, source)},
+        digests={str(path): transfers.digest(path) for path in _local_files(spec, source)},
         secrets=tuple(name for name in env if env[name] is not None),
     )
     return msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments)), code
@@ -143,7 +143,7 @@ def unchanged(
     changed = [
         safe_name(Path(path).name)
         for path, digest in (arguments.digests if arguments else {}).items()
-        if Path(path).is_file() and file_transfer.digest(Path(path)) != digest
+        if Path(path).is_file() and transfers.digest(Path(path)) != digest
     ]
 
     def start(name: str) -> None:

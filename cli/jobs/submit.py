@@ -5,6 +5,7 @@ import itertools
 import pdb
 import signal
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ import msgspec
 
 from dynamo import ending, keyfiles
 from dynamo.cli.errors import CommandError
-from dynamo.cli.jobs import input_copies, job_creation
+from dynamo.cli.jobs import job_creation
 from dynamo.cli.jobs.job_creation import NewJob, run_and_wait
 from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, reuse_flags
@@ -28,6 +29,7 @@ from mapreduce.cluster.connection import Connection, Record
 from mapreduce.cluster.master import replacement
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
+from mapreduce.runners.cluster import input_copies
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
@@ -288,7 +290,9 @@ def submit(
         job = job_creation.described(name, source, inputs.paths + stored, output, options)
         _check(store, master, job, replace)
         every = [inputs, *(one for _, one in own)]
-        input_copies.upload(store, *every)
+        uploaded = input_copies.upload(store, *every)
+        if copies := {copy.path for one in every for copy in one.copies}:
+            click.echo(_upload_summary(uploaded, len(copies) - len(uploaded)), err=True)
         if dry_run:
             _print_preview(job_creation.preview(config, master, job))
             return
@@ -312,6 +316,22 @@ def _check(store: Store, master: Connection, job: NewJob, replace: bool) -> None
         replacement.check_replaceable(old, replace)
     if not (old and old.replaces_output and old.output == spec.output):  # the master may restore it
         records.check_output(store, spec, old)
+
+
+def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
+    """
+    >>> _upload_summary([input_copies.Copy(Path("a"), "/uploads/1/a", 812, (812, 0, 0))], 2)
+    'uploaded 1 file of the input, 812 B; 2 files were in the store already'
+    """
+    parts = []
+    if uploaded:
+        size_bytes = sum(copy.size_bytes for copy in uploaded)
+        number = show.number_of(len(uploaded), "file")
+        parts.append(f"uploaded {number} of the input, {show.size(size_bytes)}")
+    if there:
+        were = "was" if there == 1 else "were"
+        parts.append(f"{show.number_of(there, 'file')} {were} in the store already")
+    return "; ".join(parts)
 
 
 def _refuse(master: Connection, name: str) -> None:

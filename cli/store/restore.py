@@ -12,7 +12,6 @@ from dynamo.backup.format import Backup, Entry, Value
 from dynamo.backup.restoring import Found, Restore
 from dynamo.backup.saving import SUCCESS
 from dynamo.cli.options import config_option, json_option, open_master, open_store
-from dynamo.cli.store import file_transfer
 from dynamo.cli.store.backup import counted, open_folder, warn, warn_of_unfinished
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
@@ -20,6 +19,7 @@ from dynamo.errors import NotPermitted, RequestError
 from dynamo.store import Store
 from mapreduce.cluster import restored_jobs
 from mapreduce.runners.bars import copy_bar
+from mapreduce.runners.cluster import transfers
 
 NAMED = 5
 """At most this many keys are named in an error."""
@@ -188,7 +188,7 @@ def _remove_output(store: Store, folder: str) -> None:
     paths = list(store.list(folder))
     for is_success in (True, False):
         chosen = (path for path in paths if path.endswith(SUCCESS) == is_success)
-        file_transfer.for_each(lambda path: files.remove(store, path), chosen)
+        transfers.for_each(lambda path: files.remove(store, path), chosen)
 
 
 def _adapted(backup: Backup, entry: Entry) -> Entry:

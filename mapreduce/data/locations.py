@@ -74,6 +74,15 @@ def source_of(kind: Files, path: str) -> Source:
     return "key"
 
 
+def is_uploaded(path: str) -> bool:
+    """True for the inputs that a Python program uploads to a cluster: relative plain paths.
+
+    >>> [is_uploaded(path) for path in ("books/*", "/books", "keys:a", "s3://books", "-")]
+    [True, False, False, False, False]
+    """
+    return source_of("store", path) == "store" and not path.startswith("/") and path != STDIN
+
+
 def file_name(path: str) -> str:
     """The name of the file itself: of a URL without its query, and without the archive around it.
 

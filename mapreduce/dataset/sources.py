@@ -10,7 +10,7 @@ from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.inputs.numbers import parsed
-from mapreduce.data.locations import RANGE
+from mapreduce.data.locations import RANGE, is_uploaded
 from mapreduce.dataset.nodes import Source
 from mapreduce.dataset.operations import Operation
 from mapreduce.dataset.records import Pairs, Unpack, Values
@@ -83,8 +83,12 @@ def stored_bytes(source: Source, files: Files, store: Store) -> float:
     paths = (
         glob.escape(one.output) if isinstance(one, Result) else str(one) for one in source.origins
     )
+    return sum(_bytes_at(path, "local" if is_uploaded(path) else files, store) for path in paths)
+
+
+def _bytes_at(path: str, files: Files, store: Store) -> float:
     try:
-        splits = inputs.plan(files, [InputSpec(path) for path in paths], store, split_bytes=1 << 40)
+        splits = inputs.plan(files, [InputSpec(path)], store, split_bytes=1 << 40)
     except DynamoError:
         return math.inf
     parts = (part for split in splits for part in split.slices)

@@ -119,8 +119,9 @@ class JobSetup:
     def add_input_path(
         self, path: str | Path, input_format: str | None = None, mapper: type | str | None = None
     ) -> None:
-        """Add an input: a file, a folder or a glob. On a cluster it is a path in the store. With
-        its own format and mapper, this is Hadoop's MultipleInputs."""
+        """Add an input: a file, a folder or a glob. On a cluster a relative path is uploaded, and
+        an absolute one is in the store. With its own format and mapper, this is Hadoop's
+        MultipleInputs."""
         self._inputs.append((path, input_format, mapper))
 
     def set_output_path(self, path: str | Path) -> None:

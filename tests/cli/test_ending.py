@@ -19,6 +19,7 @@ from dynamo.store import MemoryStore
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.runners.cluster import transfers
 from tests.waiting import DEADLINE_S, wait_until
 
 JOB = """
@@ -156,12 +157,12 @@ def test_an_upload_that_is_interrupted_leaves_nothing(
             assert told[0].wait(DEADLINE_S)
             return super().multi_put(items, **options)
 
-    monkeypatch.setattr(file_transfer, "Event", Noted)
+    monkeypatch.setattr(transfers, "Event", Noted)
     (tmp_path / "large").write_bytes(bytes(40 * CHUNK_BYTES))
     store = Interrupting()
     with ending.held_back(), pytest.raises(KeyboardInterrupt):
         signal.signal(signal.SIGINT, once())
-        file_transfer.upload(
+        transfers.upload(
             store, file_transfer.plan_uploads([str(tmp_path / "large")], "/x", recursive=False)
         )
     assert list(store.list("")) == []

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from dynamo.cli.options import open_master, open_store
-from dynamo.cli.store import file_transfer
 from dynamo.config import ClusterConfig
 from examples import demo
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.processes import Process
+from mapreduce.runners.cluster import transfers
 from tests.waiting import DEADLINE_S, wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -37,7 +37,7 @@ def test_a_worker_and_a_node_killed_in_the_middle_change_nothing(
     uploads = sorted(demo.library_uploads(), key=lambda one: one.size_bytes)[-LARGEST:]
     expected = demo.sequential_count(one.source for one in uploads)
     with demo.running(config) as cluster, open_store(config) as store:
-        file_transfer.upload(store, uploads)
+        transfers.upload(store, uploads)
         orphans: list[Process] = []
         killing = partial(kill_in_the_middle, config, cluster, worker, node, orphans)
         record = demo.run_job(config, during=killing)

@@ -1,4 +1,4 @@
-"""The copies that `mapreduce submit` makes of local inputs.
+"""The copies that `mapreduce submit` and `Cluster.submit` make of local inputs.
 
     /uploads/DIGEST/books/emma.txt   one file; DIGEST follows from its name and contents
     /uploads/lists/DIGEST/books      a folder or a glob: JSON with the path of each file, by its

@@ -15,10 +15,11 @@ from typing import Any, Protocol
 import msgspec
 
 from dynamo import files
-from dynamo.errors import DynamoError
+from dynamo.errors import DynamoError, RequestError
 from dynamo.finalizers import in_a_thread
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce.cluster.connection import Record
+from mapreduce.data.locations import is_uploaded
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import notebook
 from mapreduce.runners.cluster.connections import Connections
@@ -78,19 +79,49 @@ class Cluster:
         *inputs: Any,
         output: str | Path | None = None,
         name: str | None = None,
+        progress: bool = False,
     ) -> JobHandle:
-        """Start a job and return immediately. `inputs` are paths in the store.
+        """Start a job and return without waiting for it.
+
+        Inputs that begin with / are paths in the store. Relative paths are local files, folders or
+        globs: new and changed files are uploaded first, with a bar if `progress` is true.
 
         The default for `name` is a new name that begins with `job.name`. Without an `output`, the
         pairs are stored as objects in the folder /tmp/mapreduce/NAME. Raises `JobError` if the job
-        is not valid; then nothing has changed.
+        is not valid; then no job was created.
         """
         series = "" if name else job.name
         name = name or f"{job.name[:90]}-{secrets.token_hex(4)}"
         folder = f"{TEMPORARY}/{name}" if output is None else str(output)
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
-        self._create(msgspec.structs.replace(spec, name=name, series=series), code)
+        spec = msgspec.structs.replace(spec, name=name, series=series)
+        if any(is_uploaded(one.path) for one in spec.inputs):
+            self._create_with_copies(spec, code, progress)
+        else:
+            self._create(spec, code)
         return self._handle(name)
+
+    def _create_with_copies(self, spec: JobSpec, code: bytes, progress: bool) -> None:
+        """Upload the local inputs, and create the job over their copies."""
+        from mapreduce.cluster import records  # these two are slow to import
+        from mapreduce.runners.cluster import input_copies
+
+        local = list(dict.fromkeys(one.path for one in spec.inputs if is_uploaded(one.path)))
+        found = input_copies.find(self.store, local, progress)
+        paths = dict(zip(local, found.paths, strict=True))
+        inputs = tuple(
+            msgspec.structs.replace(one, path=paths.get(one.path, one.path)) for one in spec.inputs
+        )
+        spec = msgspec.structs.replace(spec, inputs=inputs)
+        records.check_output(self.store, records.complete(spec, code), None)
+        input_copies.upload(self.store, found, shown=progress)
+        self._create(spec, code)
+        if not input_copies.are_stored(self.store, found):  # perhaps before the job was planned
+            with contextlib.suppress(RequestError):  # it has ended already
+                self._master.kill_job(spec.name)
+            raise RequestError(
+                f"uploaded inputs of job {spec.name} were deleted while it started; submit it again"
+            )
 
     def _create(self, spec: JobSpec, code: bytes) -> None:
         if spec.files or spec.modules:
@@ -111,10 +142,10 @@ class Cluster:
         output: str | Path | None = None,
         progress: Progress | bool | None = None,
     ) -> RunResult:
-        """Run a job and wait for its end. Without an `output`, the pairs are deleted when the
-        result is garbage-collected. If the wait is interrupted, the job is killed. Raises
-        `JobFailed`."""
-        running = self.submit(job, *inputs, output=output)
+        """Run a job over `inputs` as for `submit`, and wait for its end. Without an `output`, the
+        pairs are deleted when the result is garbage-collected. If the wait is interrupted, the job
+        is killed. Raises `JobFailed`."""
+        running = self.submit(job, *inputs, output=output, progress=progress is True)
         try:
             running.wait(progress=progress, printed=True)
             result = running.results()

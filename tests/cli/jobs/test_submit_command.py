@@ -14,13 +14,14 @@ from click.testing import CliRunner
 
 from dynamo import files
 from dynamo.cli.dynamo import main as dynamo_main
-from dynamo.cli.jobs import input_copies, job_creation
+from dynamo.cli.jobs import job_creation
 from dynamo.cli.options import open_master
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from dynamo.store import MemoryStore
 from mapreduce.data import inputs
 from mapreduce.errors import InputMissing
+from mapreduce.runners.cluster import input_copies
 from tests.cli.conftest import Call, done, failed
 from tests.cli.jobs.test_jobs import SLOW
 from tests.waiting import DEADLINE_S, wait_until
@@ -218,7 +219,7 @@ def test_a_path_that_is_here_and_in_the_store_is_refused(
 
 
 def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each argument stays one input, and a file that is named twice is read once."""
+    """Each argument stays one input, and a file that is named twice has one copy."""
     monkeypatch.chdir(tmp_path)
     for folder in ("x", "y"):
         Path(folder).mkdir()
@@ -228,8 +229,9 @@ def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.Mo
     found = input_copies.find(store, ["x/a", "x/b", "keys:k", "x/b", "y/a", "x/_c", "y"])
     input_copies.upload(store, found)
     assert [path if path == "keys:k" else words(store, path) for path in found.paths] == [
-        "xa", "xb", "keys:k", "ya", "x_c", "yb",
+        "xa", "xb", "keys:k", "xb", "ya", "x_c", "ya yb",
     ]  # fmt: skip
+    assert len(found.copies) == 5
     assert found.paths[-1].endswith("/y")
     assert input_copies.find(store, ["x/a", "x/b"]).paths == found.paths[:2]
     Path("x", "b").write_text("new")  # of the same size
@@ -247,6 +249,7 @@ def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.Mo
         ["./x/*"],
         ["?/_*"],
         ["x/b", "x", "y"],
+        ["x", "x/b", "./x"],
     ],
 )
 def test_copies_have_the_splits_of_the_local_files(tmp_path, monkeypatch, given):

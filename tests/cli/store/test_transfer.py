@@ -10,6 +10,7 @@ from dynamo.cli.store import file_transfer
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.files import CHUNK_BYTES
 from dynamo.store import MemoryStore, Written
+from mapreduce.runners.cluster import transfers
 
 
 class Refusing(MemoryStore):
@@ -38,7 +39,7 @@ def files_with_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
 def upload(store: MemoryStore, folder: Path, contents: Mapping[str, bytes]) -> None:
     for name, data in contents.items():
         (folder / name).write_bytes(data)
-    file_transfer.upload(store, file_transfer.plan_uploads([str(folder)], "/x", recursive=True))
+    transfers.upload(store, file_transfer.plan_uploads([str(folder)], "/x", recursive=True))
 
 
 def test_small_files_and_large_ones_arrive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -66,7 +67,7 @@ def test_after_a_batch_that_fails_whole_no_more_is_begun(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(smallfiles, "BATCH_FILES", 2)
-    monkeypatch.setattr(file_transfer, "BATCHES_AT_ONCE", 1)
+    monkeypatch.setattr(transfers, "BATCHES_AT_ONCE", 1)
     given = {"0": b"", "1": b"", "2": b"refused", "3": b"refused", "4": bytes(9), "5": bytes(9)}
     store = Refusing()
     with pytest.raises(BatchFailed, match=r"4 of 6 files failed \('/x/2', '/x/3', '/x/4' and 1"):

@@ -1,11 +1,12 @@
-"""The inputs of `mapreduce submit`, and the copies of local ones in the store.
+"""The inputs of `mapreduce submit` and `Cluster.submit`, and the copies of local ones in the store.
 
 The path of a copy follows from its name and contents (`mapreduce.data.inputs.uploads`). So a copy
 never changes: unchanged files are uploaded once, changed files get a new path, and jobs that run,
 or run again, keep the input that they were given.
 
 Each argument stays one input, and its files keep their names. So the job has the same splits and
-random numbers as with `mapreduce run`.
+random numbers as with `mapreduce run`. A file that several inputs name has one copy, so a step that
+would read the file once reads the copy once.
 """
 
 import contextlib
@@ -17,17 +18,13 @@ import os
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-import click
 import msgspec
 
 from dynamo import files
-from dynamo.cli.store import file_transfer
-from dynamo.cli.store.file_transfer import Upload
-from dynamo.cli.views import show
 from dynamo.errors import FileMissing, RequestError
 from dynamo.store import Store
 from mapreduce.cluster.records import may_read
@@ -38,6 +35,7 @@ from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.store import paths_of
 from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_url
 from mapreduce.errors import InputMissing
+from mapreduce.runners.cluster import transfers
 
 DIGEST_DIGITS = 16
 
@@ -45,7 +43,7 @@ Version = tuple[int, int, int]
 """The size of a local file, and the times of its last changes."""
 
 
-class Copy(Upload, frozen=True):
+class Copy(transfers.Upload, frozen=True):
     """A local file and its path in the store. `version` changes when the local file does."""
 
     version: Version
@@ -69,14 +67,15 @@ class _Group(NamedTuple):
     """The files by their names in the folder, in the order in which a job reads them."""
 
 
-def find(store: Store, given: Iterable[str]) -> Inputs:
-    """Find the inputs, and read the local ones to name their copies. Uploads nothing."""
+def find(store: Store, given: Iterable[str], shown: bool = True) -> Inputs:
+    """Find the inputs, and read the local ones to name their copies, with a progress bar if
+    `shown`. There is one path for each input. Uploads nothing."""
     found = _found(store, given)
     local = [file for one in found if isinstance(one, _Group) for file in one.files.values()]
     versions = {file: _version(file) for file in local}
-    digests = _digests(versions)
+    digests = _digests(versions, shown)
     paths: list[str] = []
-    copies: list[Copy] = []
+    copies: dict[str, Copy] = {}
     lists: dict[str, bytes] = {}
     equals: Counter[str] = Counter()
     for one in found:
@@ -85,25 +84,27 @@ def find(store: Store, given: Iterable[str]) -> Inputs:
             continue
         named = {}
         for name, file in one.files.items():
-            named[name] = _path_of_copy(one.folder or "", name, digests[file], equals)
-            copies.append(Copy(file, named[name], versions[file][0], versions[file]))
+            if (real := real_path(file)) not in copies:
+                path = _path_of_copy(one.folder or "", name, digests[file], equals)
+                copies[real] = Copy(file, path, versions[file][0], versions[file])
+            named[name] = copies[real].path
         if one.folder is None:
             paths += named.values()
         else:
             listing = msgspec.json.encode(named)
             paths.append(f"{uploads.LISTS}/{_digest(listing)}/{one.folder}".rstrip("/"))
             lists[paths[-1]] = listing
-    return Inputs(tuple(paths), tuple(copies), lists)
+    return Inputs(tuple(paths), tuple(copies.values()), lists)
 
 
-def upload(store: Store, *inputs: Inputs) -> None:
-    """Upload the files that are not in the store yet. Their paths name their contents, so a file
-    that is there is the same."""
+def upload(store: Store, *inputs: Inputs, shown: bool = True) -> list[Copy]:
+    """Upload the files that are not in the store yet, and return them. Their paths name their
+    contents, so a file that is there is the same."""
     copies = {copy.path: copy for one in inputs for copy in one.copies}
     lists = {path: listing for one in inputs for path, listing in one.lists.items()}
     uploaded = [copies[path] for path in _absent(store, {p: copies[p].size_bytes for p in copies})]
     if uploaded:
-        file_transfer.upload(store, uploaded)
+        transfers.upload(store, uploaded, shown)
     changed = [one for one in uploaded if _version(one.source) != one.version]
     for one in changed:
         files.remove(store, one.path, purge=True)
@@ -111,8 +112,7 @@ def upload(store: Store, *inputs: Inputs) -> None:
         raise RequestError(f"{changed[0].source} changed while it was uploaded; submit it again")
     for path in _absent(store, {path: len(listing) for path, listing in lists.items()}):
         files.write(store, path, io.BytesIO(lists[path]))
-    if copies:
-        click.echo(_summary(uploaded, len(copies) - len(uploaded)), err=True)
+    return uploaded
 
 
 def are_stored(store: Store, *inputs: Inputs) -> bool:
@@ -144,7 +144,7 @@ def delete_unused(store: Store, inputs: Iterable[str]) -> int:
         for path in files.paths_under(store, uploads.FOLDER)
         if path not in used and not any(may_read(one, _digest_folder(path)) for one in others)
     ]
-    file_transfer.for_each(lambda path: files.remove(store, path, purge=True), unused)
+    transfers.for_each(lambda path: files.remove(store, path, purge=True), unused)
     return sum(not uploads.is_list(path) for path in unused)
 
 
@@ -156,39 +156,17 @@ def _digest_folder(path: str) -> str:
     return "/".join(path.split("/")[:3])
 
 
-def _summary(uploaded: Sequence[Copy], there: int) -> str:
-    """
-    >>> _summary([Copy(Path("a"), "/uploads/1/a", 812, (812, 0, 0))], 2)
-    'uploaded 1 file of the input, 812 B; 2 files were in the store already'
-    """
-    parts = []
-    if uploaded:
-        size_bytes = sum(copy.size_bytes for copy in uploaded)
-        number = show.number_of(len(uploaded), "file")
-        parts.append(f"uploaded {number} of the input, {show.size(size_bytes)}")
-    if there:
-        were = "was" if there == 1 else "were"
-        parts.append(f"{show.number_of(there, 'file')} {were} in the store already")
-    return "; ".join(parts)
-
-
 # Local files -------------------------------------------------------------------------------------
 
 
 def _found(store: Store, given: Iterable[str]) -> list[str | _Group]:
     """The inputs in their order: paths for the cluster, and groups of local files."""
     has_files = functools.cache(lambda prefix: any(store.list(prefix)))
-    found: list[str | _Group] = []
-    seen: set[str] = set()
-    for text in given:
-        if not _is_local(
-            text, lambda text: has_files(_literal_folder(text)) and _is_in(store, text)
-        ):
-            found.append(text)
-        elif (group := _group(text, seen)).files:
-            found.append(group)
-            seen.update(map(real_path, group.files.values()))
-    return found
+
+    def is_in_store(text: str) -> bool:
+        return has_files(_literal_folder(text)) and _is_in(store, text)
+
+    return [_group(text) if _is_local(text, is_in_store) else text for text in given]
 
 
 def _is_local(given: str, is_in_store: Callable[[str], bool]) -> bool:
@@ -228,12 +206,10 @@ def _is_in(store: Store, path: str) -> bool:
         return False
 
 
-def _group(given: str, seen: set[str]) -> _Group:
-    """The files that a job reads if its input is this file, folder or glob, without those that it
-    has `seen` in earlier inputs."""
+def _group(given: str) -> _Group:
+    """The files that a job reads if its input is this file, folder or glob."""
     found = LocalSource().find(given, 1)
-    new = (file for file in found if file.real_path not in seen)
-    files = {file.name or Path(given).name: Path(file.path) for file in new}
+    files = {file.name or Path(given).name: Path(file.path) for file in found}
     if Path(given).is_file():
         return _Group(None, files)
     folder, _ = split_glob(given, os.path.lexists)
@@ -261,12 +237,12 @@ def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:DIGEST_DIGITS]
 
 
-def _digests(sizes: Mapping[Path, Version]) -> dict[Path, str]:
+def _digests(sizes: Mapping[Path, Version], shown: bool) -> dict[Path, str]:
     digests: dict[Path, str] = {}
 
     def read(path: Path, report: files.Progress) -> None:
-        digests[path] = file_transfer.digest(path, report)
+        digests[path] = transfers.digest(path, report)
 
     total_bytes = sum(size for size, *_ in sizes.values())
-    file_transfer.transfer("comparing input", total_bytes, read, sizes)
+    transfers.transfer("comparing input", total_bytes, read, sizes, shown)
     return digests

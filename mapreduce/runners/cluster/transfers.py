@@ -1,0 +1,135 @@
+"""Works on several files in parallel, with a progress bar: reads, and uploads to the store."""
+
+import hashlib
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from pathlib import Path
+from threading import Event
+from typing import TypeVar
+
+import msgspec
+
+from dynamo import files
+from dynamo.errors import BatchFailed, DynamoError
+from dynamo.files import Progress
+from dynamo.paths import check_writable
+from dynamo.smallfiles import in_batches, write_many
+from dynamo.store import Store
+from mapreduce.runners.bars import copy_bar
+
+AT_ONCE = 32
+"""Default parallelism of `for_each`, for actions that mostly wait for round trips."""
+BATCHES_AT_ONCE = 4
+"""Batches of small files, and large files, in flight; each takes some MiB of memory."""
+
+Item = TypeVar("Item")
+
+
+class Upload(msgspec.Struct, frozen=True):
+    """One local file and the path it will have in the store."""
+
+    source: Path
+    path: str
+    size_bytes: int
+
+
+def for_each(
+    action: Callable[[Item], object],
+    items: Iterable[Item],
+    on_interrupt: Callable[[], object] = lambda: None,
+    at_once: int = AT_ONCE,
+) -> None:
+    """Call `action` for all items, `at_once` in parallel. After the first error no more are
+    started.
+
+    Waits for running actions, also after Ctrl-C; `on_interrupt` can make them stop."""
+    with ThreadPoolExecutor(at_once) as pool:
+        futures = [pool.submit(action, item) for item in items]
+        try:
+            done, _ = wait(futures, return_when=FIRST_EXCEPTION)
+            for future in done:
+                future.result()
+        except KeyboardInterrupt:
+            on_interrupt()
+            raise
+        finally:
+            pool.shutdown(wait=True, cancel_futures=True)
+
+
+def transfer(
+    title: str,
+    total_bytes: int,
+    action: Callable[[Item, Progress], object],
+    items: Iterable[Item],
+    shown: bool = True,
+) -> None:
+    """Call `action` for all items, a few in parallel, with a progress bar if `shown`. Each call
+    gets the function that reports how many bytes it has moved. After Ctrl-C that raises
+    InterruptedError."""
+    interrupted = Event()
+    with copy_bar(title, total_bytes, shown=shown) as progress:
+
+        def report(moved_bytes: int) -> None:
+            if interrupted.is_set():
+                raise InterruptedError
+            progress(moved_bytes)
+
+        for_each(lambda item: action(item, report), items, interrupted.set, BATCHES_AT_ONCE)
+
+
+def digest(path: Path, progress: Progress = lambda read_bytes: None) -> str:
+    computed = hashlib.sha256()
+    with path.open("rb") as file:
+        while block := file.read(files.CHUNK_BYTES):
+            computed.update(block)
+            progress(len(block))
+    return computed.hexdigest()
+
+
+def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
+    """Store all files, with a progress bar if `shown`; small files are sent in batches.
+
+    If some files can't be stored, the others are, and the error names the failed ones. After a
+    batch of which no file could be stored, no more are sent: all remaining files fail with its
+    error.
+    """
+    check_writable(store, [one.path for one in uploads])
+    total = sum(one.size_bytes for one in uploads)
+    done: set[str] = set()
+    failed: dict[str, DynamoError] = {}
+    fatal: list[DynamoError] = []
+
+    def one(batch: Sequence[Upload], report: Progress) -> None:
+        if fatal:
+            failed.update({upload.path: fatal[0] for upload in batch})
+            return
+        try:
+            done.update(_store(store, batch, report))
+        except BatchFailed as error:
+            done.update(error.done)
+            failed.update(error.failed)
+            if not error.done:
+                fatal.extend(error.failed.values())
+
+    batches = in_batches(uploads, lambda one: one.size_bytes)
+    title = "1 file up" if len(uploads) == 1 else f"{len(uploads):,} files up"
+    transfer(title, total, one, batches, shown)
+    if len(uploads) == len(failed) == 1:
+        raise next(iter(failed.values()))
+    if failed:
+        raise BatchFailed("put", dict.fromkeys(done), failed, "files")
+
+
+def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
+    """Returns the stored paths; raises `BatchFailed` with those that failed."""
+    if len(batch) > 1:
+        done = write_many(store, {one.path: one.source.read_bytes() for one in batch})
+        report(sum(one.size_bytes for one in batch))
+        return done
+    (one,) = batch
+    with one.source.open("rb") as source:
+        try:
+            files.write(store, one.path, source, progress=report)
+        except DynamoError as error:
+            raise BatchFailed("put", {}, {one.path: error}, "files") from error
+    return [one.path]

@@ -1,0 +1,103 @@
+"""Python programs upload the inputs that have relative paths: on a real cluster."""
+
+from collections import Counter
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from dynamo import config, files
+from dynamo.cli.mapreduce import main
+from dynamo.errors import DynamoError
+from mapreduce import Cluster, Dataset
+from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.errors import InputMissing
+from tests.mapreduce.runners.cluster.test_cluster import INI
+from tests.running import running
+
+pytestmark = pytest.mark.slow
+
+BOOKS = {"a.txt": "To be or\nnot to be\n", "b.txt": "that is\n", "old/b.txt": "that is\n"}
+COUNTS = Counter("".join(BOOKS.values()).lower().split())
+WORDS = Dataset.read("books/").flat_map(str.split).count_by(str.lower)
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    path = tmp_path_factory.mktemp("cluster") / "cluster.ini"
+    path.write_text(INI.format(*free_ports(2)))
+    with running(config.load(path)), Cluster(path) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def there(cluster, tmp_path, monkeypatch):
+    """The options of an action on the cluster, in a folder with books/."""
+    monkeypatch.chdir(tmp_path)
+    Path("books/old").mkdir(parents=True)
+    for name, text in BOOKS.items():
+        Path("books", name).write_text(text)
+    return {"runner": "cluster", "cluster": cluster.config.path}
+
+
+def copies(cluster: Cluster) -> set[str]:
+    return {path for path in files.paths_under(cluster.store, "/uploads") if path.endswith(".txt")}
+
+
+def test_a_local_folder_is_counted_into_the_store(there):
+    WORDS.write("/out/words", format="parquet", **there)
+    rows = Dataset.read("/out/words").collect(**there)
+    assert {row["key"]: row["value"] for row in rows} == COUNTS
+
+
+def test_only_a_changed_file_is_uploaded_and_mapped_again(cluster, there):
+    options = {**there, "reuse": True, "task_per_file": True}
+    WORDS.write("/out/first", **options)
+    before = copies(cluster)
+    Path("books/a.txt").write_text("changed\n")
+    result = WORDS.write("/out/second", **options)
+    assert [Path(path).name for path in copies(cluster) - before] == ["a.txt"]
+    assert result.summary["steps"][0]["map"]["reused"] == 2
+
+
+def test_several_inputs_have_the_items_that_they_have_here(there):
+    overlapping = Dataset.read("books/b.txt", "books/old/b.txt", "books", "books/a*")
+    lines = overlapping.union(Dataset.read("books/a.txt").map(str.upper))
+    assert lines.collect(**there) == lines.collect(runner="inline")
+
+
+def test_a_small_local_side_is_broadcast_and_results_persist(there, capsys):
+    marked = Dataset.read("books/b.txt").map(lambda line: (line.split()[0], "marked"))
+    joined = WORDS.join(marked)
+    joined.explain(**there)
+    assert "join(broadcast)" in capsys.readouterr().out
+    assert joined.persist(**there).take(1) == [("that", (2, "marked"))]
+
+
+def test_nothing_is_uploaded_for_a_job_that_is_refused(cluster, there):
+    Path("books/new.txt").write_text("new\n")
+    before = copies(cluster)
+    with pytest.raises(InputMissing, match="no such local file"):
+        Dataset.read("books", "boks").collect(**there)
+    with pytest.raises(DynamoError, match="no input"):
+        Dataset.read(Path("books").absolute()).collect(**there)
+    with pytest.raises(DynamoError):
+        WORDS.write("relative", **there)
+    assert copies(cluster) == before
+
+
+def test_copies_are_kept_as_long_as_their_job(cluster, there):
+    def delete_uploads() -> None:
+        words = ["rm", "--uploads", "--config", str(cluster.config.path)]
+        assert not CliRunner().invoke(main, words).exit_code
+
+    Path("own.txt").write_text("own\n")
+    before = copies(cluster)
+    job = cluster.submit(Dataset.read().to_job(), "own.txt")
+    job.wait()
+    (own,) = copies(cluster) - before
+    delete_uploads()
+    assert own in copies(cluster)
+    job.remove(output=True)
+    delete_uploads()
+    assert own not in copies(cluster)
