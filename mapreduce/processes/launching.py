@@ -18,10 +18,11 @@ machines. So user code that depends on them gives the same result whichever atte
 _BOOT = (
     "import gc, json, sys; gc.disable(); sys.path[:], path = json.loads(sys.argv[3]); "
     "from mapreduce.tasks import child; sys.path[:] = path; "
-    "child.main(int(sys.argv[1]), int(sys.argv[2]), sys.argv[4])"
+    "words = sys.argv[:]; del sys.argv[1:]; child.main(int(words[1]), int(words[2]), words[4])"
 )
 """The program of a child. It imports this package with one module path, and user code with another.
-Garbage collection is off meanwhile: imports create no garbage."""
+Garbage collection is off meanwhile: imports create no garbage. Its arguments are removed, because
+user code would take them for those of the user's program."""
 
 
 def launched(

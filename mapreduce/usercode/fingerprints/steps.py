@@ -122,6 +122,8 @@ class _Job:
             return CodePrint(never="the code reads `context.run`, which differs in each run")
         if {"context.job", "get_job_name"} & reach.attributes or "job_name" in text:
             ingredients["the job's name"] = self._spec.name
+        if "sys.argv" in reach.attributes:  # the runner inline lets tasks see them
+            ingredients["`sys.argv`"] = ascii(sys.argv[1:])
         sees_task = bool(_TASK & reach.attributes or _TASK_PROPERTY.search(text))
         local = (file.path for file in self._spec.files if file.path and not file.digest)
         return CodePrint(ingredients, sees_task=sees_task, files=(*reach.paths, *local))

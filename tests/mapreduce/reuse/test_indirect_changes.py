@@ -1,9 +1,11 @@
 """Changes that reach a map task although its file, its code and its own options stay the same."""
 
+import sys
 from pathlib import Path
 
 import pytest
 
+from mapreduce import Dataset
 from tests.mapreduce.reuse.test_same_as_fresh import NAMED, Runs
 
 
@@ -27,3 +29,11 @@ def test_a_changed_parameter_is_named(tmp_path: Path) -> None:
     runs = Runs(tmp_path)
     runs.run(params={"least": 1})
     assert "run: the parameter least changed" in runs.run(params={"least": 2}).notes
+
+
+def test_the_arguments_of_the_program_count_or_are_not_there(monkeypatch) -> None:
+    arguments = Dataset.range(1).flat_map(lambda _: sys.argv[1:])
+    for word in ("one", "two"):
+        monkeypatch.setattr(sys, "argv", ["program", word])
+        assert arguments.collect(runner="inline", reuse=True) == [word]
+    assert arguments.collect(runner="local") == []
