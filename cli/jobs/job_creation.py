@@ -61,14 +61,20 @@ def create(
 ) -> None:
     """Create a job on the master; `options` are those of `job_options.JobCommand`. With
     `replace` it may replace a job of the same name that is not running."""
-    send(config, master, described(name, source, inputs, output, options), replace=replace)
+    send(config, master, described(config, name, source, inputs, output, options), replace=replace)
 
 
 def described(
-    name: str, source: Path | None, inputs: tuple[str, ...], output: str, options: dict[str, Any]
+    config: ClusterConfig,
+    name: str,
+    source: Path | None,
+    inputs: tuple[str, ...],
+    output: str,
+    options: dict[str, Any],
 ) -> NewJob:
     """Describe a job. The arguments are those of `create`."""
-    spec, code = describe(name, source, inputs, output, **options)
+    with open_store(config, may_be_down=True) as store:
+        spec, code = describe(name, source, inputs, output, store, **options)
     env = variables.parsed(options.get("env", ()))
     options = {**options, "env": tuple(name for name in env if env[name] is None)}
     arguments = Arguments(
@@ -186,7 +192,7 @@ def described_again(config: ClusterConfig, master: Connection, name: str) -> New
         options["reuse"] = True
     try:
         with contextlib.chdir(given.folder):
-            return described(name, source, given.inputs, given.output, options)
+            return described(config, name, source, given.inputs, given.output, options)
     except FileNotFoundError:
         raise RequestError(
             f"job {name!r} was created in the folder {given.folder}, which is not on this "

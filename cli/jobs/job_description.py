@@ -17,6 +17,7 @@ import msgspec
 from dynamo.cli.jobs import executable_description
 from dynamo.cli.jobs.job_options import flag_of, in_bytes
 from dynamo.errors import DynamoError, RequestError
+from dynamo.store import Store
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import NO_MODULE, SourceError
 from mapreduce.jobs import requirements, variables
@@ -28,11 +29,17 @@ from mapreduce.usercode.shipping.modules import importable_here, with_beside
 
 
 def describe(
-    name: str, source: Path | None, inputs: tuple[str, ...], output: str, **options: Any
+    name: str,
+    source: Path | None,
+    inputs: tuple[str, ...],
+    output: str,
+    store: Store | None = None,
+    **options: Any,
 ) -> tuple[JobSpec, bytes]:
     """The specification of a job and the bytes of its code, which are empty without SOURCE.
 
     `options` are those of a `JobCommand`; the paths of side files and modules are still local.
+    `store` is that of the cluster, if the job is for one.
     """
     given = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
     if source is None:
@@ -46,6 +53,8 @@ def describe(
             job = _complete_job(code, code_spec, given)
             if loading.is_pipeline(job):
                 pipeline = _for_pipeline(given, output)
+                if small_sides := job.small_sides(store):  # files may grow before tasks compile it
+                    pipeline["small_sides"] = small_sides
                 code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
                 job = loading.compiled(job, code_spec)
             spec = job.spec(code_spec, inputs, output, given.get("input_format"))
@@ -119,7 +128,7 @@ def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
         raise SourceError(f"{code.filename} failed when it was run:\n{traceback}") from None
 
 
-def _for_pipeline(given: dict[str, Any], output: str) -> dict[str, str]:
+def _for_pipeline(given: dict[str, Any], output: str) -> dict[str, Any]:
     """Move the options on which the steps of a `Dataset` depend to the arguments of `to_job`."""
     renamed = {"output_format": "format"}
     chosen = [name for name in ("input_format", "output_format", "partition_by") if name in given]

@@ -287,7 +287,7 @@ def submit(
         inputs = input_copies.find(store, given)
         own = [(mapper, input_copies.find(store, [one])) for mapper, one in options["own_inputs"]]
         options["own_inputs"] = tuple((mapper, path) for mapper, one in own for path in one.paths)
-        job = job_creation.described(name, source, inputs.paths + stored, output, options)
+        job = job_creation.described(config, name, source, inputs.paths + stored, output, options)
         _check(store, master, job, replace)
         every = [inputs, *(one for _, one in own)]
         uploaded = input_copies.upload(store, *every)

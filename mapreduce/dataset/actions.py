@@ -8,12 +8,11 @@ import itertools
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from dynamo.store import MemoryStore
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.formats import by_ending
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset import compiler, records, sizes, sources, writers
-from mapreduce.dataset.nodes import Apply, Join, Node, Source, in_order
+from mapreduce.dataset.nodes import Apply, Node, Source, in_order
 from mapreduce.dataset.operations import Limit
 from mapreduce.errors import JobError
 from mapreduce.job import Job
@@ -32,7 +31,7 @@ def job_of(
     last: Node,
     output: str,
     output_format: str | None,
-    measure: sizes.Measure,
+    small_sides: sizes.SmallSides,
     options: Options,
     max_splits: int = 0,
 ) -> Job:
@@ -51,7 +50,7 @@ def job_of(
         if is_partitioned and output_format == "text":
             output_format = "parquet"
     writer, written = writers.writer_for(output_format, output, is_partitioned)
-    steps = compiler.steps_of(last, writer, options["input_format"], measure)
+    steps = compiler.steps_of(last, writer, options["input_format"], small_sides)
     if max_splits and _only_maps_sources(steps[-1]):
         steps[-1] = dataclasses.replace(steps[-1], max_splits=max_splits)
     return Job(steps=steps, output_format=written, **options)
@@ -88,7 +87,8 @@ def prepared(
     how = run_options(last, options)
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
     with _measuring(last, how) as measure:
-        return job_of(last, output, output_format, measure, of_job, max_splits), how
+        small_sides = sizes.small_sides(last, measure)
+    return job_of(last, output, output_format, small_sides, of_job, max_splits), how
 
 
 def run_options(last: Node, options: Options) -> dict[str, Any]:
@@ -108,14 +108,14 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def _measuring(last: Node, how: Options) -> Iterator[sizes.Measure]:
-    has_choice = any(isinstance(node, Join) and node.broadcast is None for node in in_order(last))
+    has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
     if has_choice and how.get("runner") == "cluster":
         from mapreduce.runners.cluster.client import Cluster  # it brings gevent and zerorpc
 
         with Cluster(how.get("cluster", "cluster.ini")) as cluster:
-            yield functools.cache(lambda one: sources.stored_bytes(one, "store", cluster.store))
+            yield functools.cache(lambda one: sources.stored_bytes(one, cluster.store))
     else:
-        yield functools.cache(lambda one: sources.stored_bytes(one, "local", MemoryStore()))
+        yield functools.cache(lambda one: sources.stored_bytes(one, None))
 
 
 def taken(last: Node, count: int, options: Options) -> list[Any]:

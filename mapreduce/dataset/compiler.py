@@ -56,10 +56,10 @@ def _stays_a_table(last: Operation, following: Operation) -> bool:
 
 
 def steps_of(
-    last: Node, writer: Operation, input_format: str, measure: sizes.Measure
+    last: Node, writer: Operation, input_format: str, small_sides: sizes.SmallSides
 ) -> list[Step]:
     """The steps that compute `last`, and pass its items through `writer`."""
-    compiler = _Compiler(input_format, measure)
+    compiler = _Compiler(input_format, dict(zip(sizes.joins_of(last), small_sides, strict=True)))
     nodes = in_order(last)
     readers = Counter(parent for node in nodes for parent in node.parents)
     streams: dict[Node, list[_Stream]] = {}
@@ -72,10 +72,10 @@ def steps_of(
 
 
 class _Compiler:
-    def __init__(self, input_format: str, measure: sizes.Measure) -> None:
+    def __init__(self, input_format: str, small_sides: Mapping[Join, int | None]) -> None:
         self.steps: list[Step] = []
         self._input_format = input_format
-        self._measure = measure
+        self._small_sides = small_sides
 
     def streams(self, node: Node, parents: Sequence[list[_Stream]]) -> list[_Stream]:
         """The streams of a node, from those of its parents."""
@@ -93,7 +93,7 @@ class _Compiler:
                 return [stream for parent in parents for stream in parent]
 
     def _joined(self, join: Join, sides: Sequence[list[_Stream]]) -> list[_Stream]:
-        small = sizes.small_side(join, self._measure)
+        small = self._small_sides[join]
         if small is None:
             # A reducer gets values in the order of the inputs, and `MergeJoin` needs that order.
             inputs = self._keyed(sides[1], Tag(False)) + self._keyed(sides[0], Tag(True))

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import functools
 import operator
 import os
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Iterator
 from typing import Any, Generic, Literal, NoReturn, TypeVar, get_args, overload
 
+from dynamo.store import Store
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
 from mapreduce.data.formats.contract import check_pyarrow
-from mapreduce.dataset import actions, batches, frames, groups, operations, records, sources
+from mapreduce.dataset import actions, batches, frames, groups, operations, records, sizes, sources
 from mapreduce.dataset.arguments import check_choice, check_count, check_reducers, checked_needs
 from mapreduce.dataset.awaited import Awaited
 from mapreduce.dataset.joins import How
@@ -389,12 +391,26 @@ class Dataset(Generic[T_co]):
         print(actions.explained(job))
 
     def to_job(
-        self, name: str = "pipeline", *, output: str = "", format: str | None = None, **options: Any
+        self,
+        name: str = "pipeline",
+        *,
+        output: str = "",
+        format: str | None = None,
+        small_sides: sizes.SmallSides | None = None,
+        **options: Any,
     ) -> Job:
         """The job that `write` would run, for a job file or `Cluster.submit`. It looks at no file,
-        so a side of a join that comes from files is sent to the tasks only with `broadcast`."""
-        options["name"] = name
-        return actions.job_of(self._node, output, format, sources.known_bytes, options)
+        so a side of a join that comes from files is sent to the tasks only with `broadcast`, or
+        with the result of the method `small_sides`."""
+        if small_sides is None:
+            small_sides = sizes.small_sides(self._node, sources.known_bytes)
+        return actions.job_of(self._node, output, format, small_sides, {**options, "name": name})
+
+    def small_sides(self, store: Store | None = None) -> sizes.SmallSides:
+        """Choose the sides of joins to send to the tasks, by the present sizes of the files. These
+        are local, or with a cluster's `store` where that cluster would find them."""
+        measure = functools.cache(lambda source: sources.stored_bytes(source, store))
+        return sizes.small_sides(self._node, measure)
 
     def __iter__(self) -> NoReturn:
         raise TypeError("a Dataset has no items before a job has run: call collect() or take(n)")

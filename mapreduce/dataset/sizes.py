@@ -1,7 +1,7 @@
 """Estimates the sizes of datasets before they are computed, to find the small side of a join."""
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
 from mapreduce.dataset.operations import Top
@@ -12,10 +12,19 @@ SMALL_BYTES = 10 << 20
 
 Measure = Callable[[Source], float]
 """Returns the bytes in a source; infinity if they are not known."""
+SmallSides = Sequence[int | None]
+"""For each of `joins_of`, the index of the parent to send to the tasks, or None to shuffle both."""
 
 
-def small_side(join: Join, measure: Measure) -> int | None:
-    """The index of the parent to send to the tasks; None if both have to be shuffled."""
+def joins_of(last: Node) -> list[Join]:
+    return [node for node in in_order(last) if isinstance(node, Join)]
+
+
+def small_sides(last: Node, measure: Measure) -> SmallSides:
+    return [_small_side(join, measure) for join in joins_of(last)]
+
+
+def _small_side(join: Join, measure: Measure) -> int | None:
     if join.broadcast is not None or join.how == "outer":
         return 1 if join.broadcast else None
     left, right = (_estimate(parent, measure) for parent in join.parents)

@@ -4,8 +4,8 @@ import glob
 import math
 
 from dynamo.errors import DynamoError
-from dynamo.store import Store
-from mapreduce.api import Input, Items, Origin, Result
+from dynamo.store import MemoryStore, Store
+from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.inputs import Files, InputSpec
@@ -76,17 +76,20 @@ def _known_bytes(origin: Origin) -> float:
     return parsed(str(origin))[0] * ITEM_BYTES if _is_range(origin) else math.inf
 
 
-def stored_bytes(source: Source, files: Files, store: Store) -> float:
-    """The size of a source. Infinity if it can't be found: the job will say why."""
-    if (known := known_bytes(source)) < math.inf:
+def stored_bytes(source: Source, store: Store | None) -> float:
+    """The size of a source, here or for the cluster with that `store`. Infinity for the inputs of
+    a command, and if it can't be found: the job will say why."""
+    if (known := known_bytes(source)) < math.inf or JOB_INPUTS in source.origins:
         return known
     paths = (
         glob.escape(one.output) if isinstance(one, Result) else str(one) for one in source.origins
     )
-    return sum(_bytes_at(path, "local" if is_uploaded(path) else files, store) for path in paths)
+    return sum(_bytes_at(path, store) for path in paths)
 
 
-def _bytes_at(path: str, files: Files, store: Store) -> float:
+def _bytes_at(path: str, store: Store | None) -> float:
+    files: Files = "local" if store is None or is_uploaded(path) else "store"
+    store = MemoryStore() if store is None else store
     try:
         splits = inputs.plan(files, [InputSpec(path)], store, split_bytes=1 << 40)
     except DynamoError:

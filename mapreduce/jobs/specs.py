@@ -41,7 +41,7 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     """The user's name of the source file, for tracebacks and messages."""
     job: str | None = None
     """The name of a `Job` or a `Dataset` in the source, or of a function that returns one."""
-    pipeline: dict[str, str] = {}
+    pipeline: dict[str, str | list[int | None]] = {}
     """The arguments of `Dataset.to_job`. With the same ones, tasks get the same steps."""
     mappers: tuple[str, ...] = ()
     """The mappers of single inputs. `InputSpec.mapper` is an index into them, from 1."""

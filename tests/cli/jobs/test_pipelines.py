@@ -1,5 +1,6 @@
 """Job files with a pipeline, and outputs as partition folders and keys, through the commands."""
 
+import io
 import json
 from collections import Counter
 from pathlib import Path
@@ -8,9 +9,13 @@ import pyarrow.dataset
 import pytest
 from click.testing import CliRunner
 
+from dynamo import files
+from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
+from mapreduce.dataset import sizes
+from mapreduce.runners.local import inline
 from tests.cli.conftest import TEXT, Call
 
 COUNTS = Counter(TEXT.split())
@@ -26,12 +31,25 @@ def job(least: int = 1):
     words = Dataset.read().flat_map(str.split).distinct().filter(lambda word: len(word) >= least)
     return words.map(lambda word: {"word": word, "size": len(word)})
 """
+JOINED = """
+from mapreduce import Dataset
+
+def job(names: str = "names"):
+    marked = Dataset.read(names).map(lambda word: (word, "marked"))
+    return Dataset.read().flat_map(str.split).map(lambda word: (word, 1)).join(marked)
+"""
+MARKED = ["be\t(1, 'marked')"] * COUNTS["be"]
 
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    for name, text in {"words.py": WORDS, "rows.py": ROWS, "hamlet": TEXT}.items():
+    for name, text in {
+        "words.py": WORDS,
+        "rows.py": ROWS,
+        "joined.py": JOINED,
+        "hamlet": TEXT,
+    }.items():
         Path(name).write_text(text)
 
 
@@ -71,6 +89,32 @@ def test_a_function_returns_a_pipeline_for_its_parameters(format: str) -> None:
     run(f"rows.py hamlet -o out --runner inline {options}")
     found = rows_in("out", format.partition(":")[0])
     assert found == {word: len(word) for word in COUNTS if len(word) >= 3}
+
+
+@pytest.mark.parametrize("is_small", [True, False])
+def test_tasks_join_as_was_chosen_when_the_job_was_described(
+    is_small: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    small, large = "be\n", "be\n" + "other\n" * 100
+    monkeypatch.setattr(sizes, "SMALL_BYTES", 100)
+    Path("names").write_text(small if is_small else large)
+    spec, code = describe("joined", Path("joined.py"), ("hamlet",), "out")
+    assert bool(spec.steps[-1].broadcast) == is_small
+    Path("names").write_text(large if is_small else small)
+    inline.run(spec, code)
+    assert lines_in("out") == MARKED
+
+
+@pytest.mark.slow
+def test_a_small_side_in_the_store_is_broadcast(mapreduce: Call, config: ClusterConfig) -> None:
+    with open_store(config) as store:
+        files.write(store, "/names", io.BytesIO(b"be\n"))
+    line = "submit joined.py hamlet -o /out/joined --set names=/names --fetch got"
+    result = mapreduce(*line.split())
+    assert result.exit_code == 0, result.output
+    assert lines_in("got") == MARKED
+    steps = json.loads(Path("got/_SUCCESS").read_text())["steps"]
+    assert [(step.get("reduce") or {}).get("tasks", 0) for step in steps] == [0, 0]
 
 
 def test_wrong_uses_of_a_pipeline_are_explained() -> None:
