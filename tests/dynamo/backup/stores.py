@@ -47,6 +47,8 @@ def contents(store, prefix=""):
     found = {}
     keys = [key for key in store.list(prefix) if not key.startswith(OWN) or "mine" in key]
     for key, reading in store.multi_get(keys).items():
+        if not reading.values:  # the cleanup of a job has deleted it since the listing
+            continue
         try:
             files.manifests_in(key, reading)
         except CorruptData:
