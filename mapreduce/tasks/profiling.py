@@ -5,6 +5,9 @@ clock, the time of a loop without calls would go to the next line that has one. 
 that advances only where the time is spent: see `_Clock`.
 
 Profilers that read the stack from a signal handler in C need no such help, but can crash the task.
+
+Async functions run in another thread. The time that the task waits for them is divided among their
+lines: see `_AsyncLines`.
 """
 
 import contextlib
@@ -15,8 +18,9 @@ import signal
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from types import FrameType
 
 from msgspec.structs import replace
 from pyinstrument.frame_info import ATTRIBUTE_MARKER_LINE_NUMBER, parse_frame_info
@@ -24,7 +28,9 @@ from pyinstrument.stack_sampler import StackSampler
 
 from mapreduce.jobs import profiles
 from mapreduce.jobs.profiles import HotLine
+from mapreduce.tasks import async_stacks
 from mapreduce.terminal import safe_name
+from mapreduce.usercode import awaiting
 from mapreduce.usercode.shipping.ownership import is_own_file
 
 PERIOD_S = 0.0049
@@ -37,6 +43,8 @@ _ENGINE = tuple(f"{Path(__file__).parents[1] / name}{os.sep}" for name in ("data
 _GENERATED = "<frozen ", "<string>", "<built-in>", "<thread>"
 """Names in the place of a file, for code that the user has not written."""
 _OUTSIDE = HotLine()
+_AWAITED = HotLine(function="awaited")
+"""Stands for the lines of async functions, until the time is divided among them."""
 _LONGEST_QUEUE_S = 0.1
 
 
@@ -46,12 +54,14 @@ class Profiler:
     def __init__(self) -> None:
         self._seconds: defaultdict[HotLine, float] = defaultdict(float)
         self._line_of = functools.cache(_line_of)
+        self._async_lines = _AsyncLines()
 
     @contextlib.contextmanager
     def sampling(self) -> Iterator[None]:
         """Sample this thread inside the `with` block."""
         sampler, clock = StackSampler(), _Clock()
         with contextlib.ExitStack() as stack:
+            stack.enter_context(_in_a_thread(self._async_lines.watch))
             if _can_use_signal():
                 stack.enter_context(clock.running())
                 sampler.timer_func = functools.partial(getattr, clock, "now_s")  # no Python frame
@@ -60,7 +70,10 @@ class Profiler:
             yield
 
     def lines(self) -> tuple[HotLine, ...]:
-        return profiles.merged(replace(line, seconds=s) for line, s in self._seconds.items())
+        seconds = dict(self._seconds)
+        divided = self._async_lines.divided(seconds.pop(_AWAITED)) if _AWAITED in seconds else {}
+        parts = (*seconds.items(), *divided.items())
+        return profiles.merged(replace(line, seconds=s) for line, s in parts)
 
     def _add(self, stack: Sequence[str], seconds: float, _: object) -> None:
         innermost_first = map(self._line_of, reversed(stack))
@@ -71,14 +84,66 @@ def _line_of(frame: str) -> HotLine | None:
     """The line that a frame's time belongs to; None if it belongs to the caller."""
     identifier, attributes = parse_frame_info(frame)
     function, file, first_line = identifier.split("\0")
+    if file == awaiting.__file__ and function in ("start", "take"):
+        return _AWAITED
+    numbers = (one[1:] for one in attributes if one[0] == ATTRIBUTE_MARKER_LINE_NUMBER)
+    return _line_at(file, int(next(numbers, first_line)), function)
+
+
+def _line_at(file: str, line: int, function: str) -> HotLine | None:
     if file.startswith(_ENGINE) and file != __file__:
         return _OUTSIDE
     if file.startswith(_GENERATED) or not is_own_file(file):
         return None
-    numbers = (one[1:] for one in attributes if one[0] == ATTRIBUTE_MARKER_LINE_NUMBER)
-    line = int(next(numbers, first_line))
     source = linecache.getline(file, line).strip()[:SOURCE_CHARACTERS]
     return HotLine(file=safe_name(file), line=line, function=function, source=safe_name(source))
+
+
+class _AsyncLines:
+    """The shares of the lines of async functions. A moment belongs to the line that the event loop
+    executes, or if there is none, in equal parts to the lines at which calls wait."""
+
+    def __init__(self) -> None:
+        self._shares: defaultdict[HotLine, float] = defaultdict(float)
+        self._line_at = functools.cache(_line_at)
+
+    def watch(self, done: threading.Event) -> None:
+        before_s = time.perf_counter()
+        while not done.wait(WAITS_PERIOD_S):
+            now_s = time.perf_counter()
+            for thread in async_stacks.loop_threads():
+                running = self._lines([async_stacks.running(thread)])
+                lines = running or self._lines(async_stacks.waiting(thread)) or [_OUTSIDE]
+                for line in lines:
+                    self._shares[line] += (now_s - before_s) / len(lines)
+            before_s = now_s
+
+    def divided(self, seconds: float) -> dict[HotLine, float]:
+        shares = self._shares or {_OUTSIDE: 1.0}
+        total = sum(shares.values())
+        return {line: seconds * share / total for line, share in shares.items()}
+
+    def _lines(self, stacks: Sequence[async_stacks.Stack]) -> list[HotLine]:
+        """The innermost line of each stack that has one."""
+        found = (next(filter(None, map(self._line_of, stack)), None) for stack in stacks)
+        return list(filter(None, found))
+
+    def _line_of(self, frame: FrameType) -> HotLine | None:
+        code = frame.f_code
+        return self._line_at(code.co_filename, frame.f_lineno or code.co_firstlineno, code.co_name)
+
+
+@contextlib.contextmanager
+def _in_a_thread(watch: Callable[[threading.Event], None]) -> Iterator[None]:
+    """Run `watch` during the `with` block. It must return when its event is set."""
+    done = threading.Event()
+    thread = threading.Thread(target=watch, args=(done,))
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
 
 
 class _Clock:
@@ -95,20 +160,16 @@ class _Clock:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        done = threading.Event()
-        thread = threading.Thread(target=self._add_waits, args=(threading.get_native_id(), done))
-        thread.start()
         signal.signal(signal.SIGPROF, self._add_cpu)
         signal.siginterrupt(signal.SIGPROF, False)
         signal.setitimer(signal.ITIMER_PROF, PERIOD_S, PERIOD_S)
         try:
-            yield
+            with _in_a_thread(functools.partial(self._add_waits, threading.get_native_id())):
+                yield
         finally:
             signal.setitimer(signal.ITIMER_PROF, 0)
             signal.signal(signal.SIGPROF, signal.SIG_IGN)  # discards one that is on its way
             signal.signal(signal.SIGPROF, signal.SIG_DFL)
-            done.set()
-            thread.join()
 
     def _add_cpu(self, *_: object) -> None:
         self._cpu_s = time.process_time()

@@ -131,6 +131,12 @@ class _Calls(Generic[Item, T]):
                 task.cancel()
 
 
+class LoopThread(threading.Thread):
+    """The thread of an event loop. The profiler finds the loop by it."""
+
+    loop: "asyncio.AbstractEventLoop"
+
+
 @per_process
 def _event_loop() -> "asyncio.AbstractEventLoop":
     """A loop that runs in a new thread until the run ends."""
@@ -147,7 +153,8 @@ def _event_loop() -> "asyncio.AbstractEventLoop":
         # Clients from `per_process` are dropped, not closed, and would complain of that.
         loop.set_exception_handler(lambda loop, context: None)
 
-    thread = threading.Thread(target=serve, name="event-loop", daemon=True)
+    thread = LoopThread(target=serve, name="event-loop", daemon=True)
+    thread.loop = loop
     thread.start()
     current_scope().ending.callback(thread.join)
     current_scope().ending.callback(loop.call_soon_threadsafe, has_ended.set)

@@ -1,5 +1,6 @@
 """Real jobs: what their attempts have used, their hot keys, and their profiles."""
 
+import asyncio
 import gzip
 import importlib.util
 import inspect
@@ -9,7 +10,7 @@ import time
 
 import pytest
 
-from mapreduce import Executable, Job, Mapper, Reducer, Step
+from mapreduce import Dataset, Executable, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError
 from mapreduce.jobs import stragglers
 from mapreduce.jobs.specs import TaskResult
@@ -141,6 +142,37 @@ def test_the_profile_has_the_lines_that_compute_and_those_that_wait(runner, line
     assert hottest["map"].source == source[5].strip()
     assert hottest["reduce"].source == "time.sleep(0.3)"
     assert hottest["reduce"].seconds > 0.1
+
+
+async def fetch(item):
+    await asyncio.sleep(0.4)
+    burn(0.05)
+    return item
+
+
+class Fetches(Mapper):
+    async def map(self, key, value):
+        await asyncio.sleep(0.4)
+        burn(0.05)
+        yield key, value
+
+
+@pytest.mark.parametrize("runner", RUNNERS)
+@pytest.mark.parametrize(
+    "job",
+    [
+        Job("async", mapper=Fetches, reducers=0, inputs="range:8:each=8", profile=True),
+        Dataset.range(8, per_task=8).map(fetch).to_job(profile=True),
+    ],
+    ids=["mapper", "dataset"],
+)
+def test_the_profile_has_the_lines_of_async_functions(job, runner):
+    began = time.perf_counter()
+    profile = job.run(runner=runner).profile
+    assert sum(one.seconds for one in profile if one.source == "await asyncio.sleep(0.4)") > 0.05
+    assert sum(one.seconds for one in profile if one.function == "burn") > 0.05
+    # Calls that wait together count once.
+    assert sum(one.seconds for one in profile) < 1.5 * (time.perf_counter() - began)
 
 
 def test_the_profile_is_the_sum_of_all_tasks_and_steps(tmp_path):
