@@ -113,7 +113,7 @@ def test_trouble_occurs() -> None:
         *("drains", "pieces lost", "pieces missing", "skipped"),
         *("leaders", "two leaders", "killed in a commit", "decisions refused", "replies refused"),
         *("reported again", "adopted", "early", "preempted", "backups", "returned"),
-        *("Pause(paused=True)", "Pause(paused=False)", "Kill()", "TaskKilled"),
+        *("Pause(paused=True)", "Pause(paused=False)", "Kill(interrupted=False)", "TaskKilled"),
         *("succeeded", "failed", "killed"),
     )
     never = [event for event in expected if not counted[event]]
