@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from mapreduce import sizes
+import mapreduce.sizes as sizes
 
 
 class Resources(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -19,9 +19,9 @@ from uuid import uuid4
 import dynamo.keyfiles as keyfiles
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError
-from dynamo.net.client import deletion_log
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
+from dynamo.net.client.deletion_log import tell_nodes
 from dynamo.net.client.router import Router
 from dynamo.net.identity import Identity
 from dynamo.net.transport.hub import HubThread
@@ -129,7 +129,7 @@ class Client(Store):
     def log_deletion(self, path: str, files: int, size_bytes: int, purge: bool) -> bool:
         """True if a node has logged that this user is about to delete the folder `path`."""
         arguments = self._addresses, self._context, path, files, size_bytes, purge
-        return self._hub.call(lambda: deletion_log.tell_nodes(*arguments))
+        return self._hub.call(lambda: tell_nodes(*arguments))
 
     def put_async(
         self,

@@ -3,11 +3,11 @@
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 
+import mapreduce.data.inputs.uploads as uploads
 from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Reading, Store
 from mapreduce.data.formats.ranges import READ_ON_BYTES
-from mapreduce.data.inputs import uploads
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
 from mapreduce.data.locations import is_open_file

@@ -146,11 +146,13 @@ def test_functions_are_mappers_reducers_or_factories(mapper: Any, reducer: Any) 
 
 
 async def awaited(number: int) -> list[Pair]:
-    return [(number, await asyncio.sleep(0, -number))]
+    await asyncio.sleep(0)
+    return [(number, -number)]
 
 
 async def yielded(number: int) -> AsyncIterator[Pair]:
-    yield number, await asyncio.sleep(0, -number)
+    await asyncio.sleep(0)
+    yield number, -number
 
 
 @pytest.mark.parametrize("mapper", [awaited, yielded])

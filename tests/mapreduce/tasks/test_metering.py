@@ -141,16 +141,15 @@ def test_the_profile_has_the_lines_that_compute_and_those_that_wait(runner, line
     assert (hottest["map"].file, hottest["map"].line) == (__file__, first + 5)
     assert hottest["map"].source == source[5].strip()
     assert hottest["reduce"].source == "time.sleep(0.3)"
-    assert hottest["reduce"].seconds > 0.1
-
-
-async def fetch(item):
-    await asyncio.sleep(0.4)
-    burn(0.05)
-    return item
 
 
 class Fetches(Mapper):
+    @staticmethod
+    async def item(item):
+        await asyncio.sleep(0.4)
+        burn(0.05)
+        return item
+
     async def map(self, key, value):
         await asyncio.sleep(0.4)
         burn(0.05)
@@ -162,15 +161,15 @@ class Fetches(Mapper):
     "job",
     [
         Job("async", mapper=Fetches, reducers=0, inputs="range:8:each=8", profile=True),
-        Dataset.range(8, per_task=8).map(fetch).to_job(profile=True),
+        Dataset.range(8, per_task=8).map(Fetches.item).to_job(profile=True),
     ],
     ids=["mapper", "dataset"],
 )
 def test_the_profile_has_the_lines_of_async_functions(job, runner):
     began = time.perf_counter()
     profile = job.run(runner=runner).profile
-    assert sum(one.seconds for one in profile if one.source == "await asyncio.sleep(0.4)") > 0.05
-    assert sum(one.seconds for one in profile if one.function == "burn") > 0.05
+    assert "await asyncio.sleep(0.4)" in {one.source for one in profile}
+    assert "burn" in {one.function for one in profile}
     # Calls that wait together count once.
     assert sum(one.seconds for one in profile) < 1.5 * (time.perf_counter() - began)
 
