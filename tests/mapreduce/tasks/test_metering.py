@@ -166,12 +166,12 @@ class Fetches(Mapper):
     ids=["mapper", "dataset"],
 )
 def test_the_profile_has_the_lines_of_async_functions(job, runner):
-    began = time.perf_counter()
-    profile = job.run(runner=runner).profile
+    result = job.run(runner=runner)
+    profile = result.profile
     assert "await asyncio.sleep(0.4)" in {one.source for one in profile}
     assert "burn" in {one.function for one in profile}
-    # Calls that wait together count once.
-    assert sum(one.seconds for one in profile) < 1.5 * (time.perf_counter() - began)
+    # Calls that wait together count once, so the lines add up to no more than their job.
+    assert sum(one.seconds for one in profile) < 1.5 * result.summary["seconds"]
 
 
 def test_the_profile_is_the_sum_of_all_tasks_and_steps(tmp_path):
