@@ -4,8 +4,6 @@ import pytest
 
 from mapreduce.runners.local.cache_folder import CacheFolder
 
-pytest.register_assert_rewrite("tests.mapreduce.reuse.rows")
-
 
 @pytest.fixture(autouse=True)
 def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
