@@ -66,9 +66,14 @@ from dynamo import files
 from dynamo.net.client import Client
 
 socket.gethostname = lambda: "another machine"
-pauses = [signal.SIGSTOP]
+moved = []
+
+def pause_once(size_bytes):  # after the last chunk: a put that is under way would time out
+    moved.append(size_bytes)
+    if min(moved) > 0 and sum(moved) == os.path.getsize(sys.argv[3]):
+        os.kill(os.getpid(), signal.SIGSTOP)
+
 with Client(sys.argv[1], key=sys.argv[2]) as store, open(sys.argv[3], "rb") as source:
-    pause_once = lambda _: pauses and os.kill(os.getpid(), pauses.pop())
     files.write(store, "/a", source, progress=pause_once)
 """
 
