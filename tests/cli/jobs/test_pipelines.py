@@ -140,8 +140,11 @@ def test_a_submitted_pipeline_writes_partition_folders(mapreduce: Call) -> None:
 @pytest.mark.parametrize(
     "code", [["words.py"], ["--mapper", "awk '{for (n = 1; n <= NF; n++) print $n \"\\t\" 1}'"]]
 )
-def test_a_job_writes_keys(code: list[str], mapreduce: Call, config: ClusterConfig) -> None:
+def test_a_job_writes_keys(
+    code: list[str], mapreduce: Call, config: ClusterConfig, request: pytest.FixtureRequest
+) -> None:
     name = f"keys{len(code)}"
+    request.addfinalizer(lambda: mapreduce("rm", name))  # others' `rm --output` would refuse it
     output = ["--input", "/texts/hamlet", "--output", f"keys:{name}:"]
     assert mapreduce("new_job", name, *code, *output).exit_code == 0
     result = mapreduce("run_job", name, "--wait")
