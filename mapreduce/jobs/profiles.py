@@ -13,7 +13,7 @@ from mapreduce.errors import JobError
 
 LINES_KEPT = 30
 """For each task, step and job."""
-NOT_INSTALLED = 'profiling needs pyinstrument: pip install "dynamo-mapreduce[profile]"'
+NOT_INSTALLED = 'profiling needs pyinstrument: pip install "pyinstrument>=5.1,<6"'
 
 
 class HotLine(msgspec.Struct, frozen=True, kw_only=True):

@@ -217,5 +217,5 @@ def test_a_job_is_not_profiled_unless_it_asks(line):
 def test_without_the_profiler_a_job_is_refused_before_it_runs(monkeypatch):
     monkeypatch.setitem(sys.modules, "pyinstrument", None)
     assert importlib.util.find_spec("pyinstrument") is None
-    with pytest.raises(JobError, match=r"pip install .dynamo-mapreduce\[profile\]"):
+    with pytest.raises(JobError, match=r'pip install "pyinstrument>=5\.1,<6"'):
         Job("profiled", mapper=Loops, profile=True)
