@@ -65,21 +65,19 @@ def _reset() -> bool:
 
 def _own_peak_bytes() -> int:
     # On Linux `ru_maxrss` is at least the size of the parent that has started this process.
-    return _status_bytes(b"VmHWM:") or _maxrss_bytes(resource.RUSAGE_SELF)
+    return _high_water_bytes() or _maxrss_bytes(resource.RUSAGE_SELF)
 
 
 def _present_bytes() -> int:
-    if size_bytes := _status_bytes(b"VmRSS:"):
-        return size_bytes
     import psutil  # late, so that tasks on Linux start sooner
 
     return int(psutil.Process().memory_info().rss)
 
 
-def _status_bytes(field: bytes) -> int:
-    """A size in /proc/self/status, or 0 if there is none."""
+def _high_water_bytes() -> int:
+    """The mark in /proc/self/status, which psutil lacks; 0 if there is none."""
     with contextlib.suppress(OSError, ValueError), _STATUS.open("rb", buffering=0) as file:
-        return int(file.read(4096).partition(field)[2].partition(b"kB")[0]) << 10
+        return int(file.read(4096).partition(b"VmHWM:")[2].partition(b"kB")[0]) << 10
     return 0
 
 
