@@ -74,6 +74,11 @@ def flag_of(name: str) -> str:
     return next(option.opts[0] for option in _OPTIONS if option.name == name)
 
 
+dry_run_option = click.option(
+    "--dry-run", is_flag=True, help="Only tell which tasks --reuse would skip, and why others run."
+)
+
+
 def reuse_flags(command: Command) -> Command:
     """Give a command only the options of reuse."""
     for one in reversed(options.declared(JobOptions)):

@@ -5,7 +5,7 @@ from typing import Any
 import click
 
 from dynamo.cli.jobs import executable_description, job_description
-from dynamo.cli.jobs.job_options import JobCommand, name_value_pairs
+from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, name_value_pairs
 from dynamo.cli.options import local_files
 from dynamo.cli.views import job_view
 from dynamo.errors import RequestError
@@ -43,9 +43,7 @@ from mapreduce.terminal import safe_text
     callback=name_value_pairs,
     help="Spark: a setting, as for spark-submit.",
 )
-@click.option(
-    "--dry-run", is_flag=True, help="Only say what --reuse would skip, and why the rest would run."
-)
+@dry_run_option
 def run(
     inputs: tuple[str, ...],
     output: str,

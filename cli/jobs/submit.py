@@ -17,7 +17,7 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs import job_creation
 from dynamo.cli.jobs.job_creation import NewJob, run_and_wait
 from dynamo.cli.jobs.job_description import default_name, source_in
-from dynamo.cli.jobs.job_options import JobCommand, reuse_flags
+from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
 from dynamo.cli.options import config_option, local_files, open_master, open_store
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
@@ -33,9 +33,6 @@ from mapreduce.runners.cluster import input_copies
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
-dry_run_option = click.option(
-    "--dry-run", is_flag=True, help="Only tell which tasks --reuse would skip, and why others run."
-)
 trust_option = click.option(
     "--trust", is_flag=True, help="Let another person's job run code and read files here."
 )

@@ -77,10 +77,10 @@ class Step:
     # A repr or a hash with the inputs would visit each path through the graph.
     inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
     broadcast: "Sequence[Step]" = field(default=(), repr=False, hash=False)
-    max_splits: int = field(default=0, kw_only=True)
-    cpus: int = field(default=0, kw_only=True)
-    memory: int | str = field(default=0, kw_only=True)
-    gpus: int = field(default=0, kw_only=True)
+    max_splits: int = 0
+    cpus: int = 0
+    memory: int | str = 0
+    gpus: int = 0
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "memory", memory_bytes(self.memory))

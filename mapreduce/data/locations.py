@@ -117,3 +117,11 @@ def anchored(path: str, folder: str) -> str:
         return path
     scheme = outermost.removesuffix(local)
     return "::".join([*inner, scheme + str(Path(folder, local))])
+
+
+def cache_home() -> Path:
+    """The user's folder for our caches. As XDG specifies, a relative variable does not count."""
+    home = Path(os.environ.get("XDG_CACHE_HOME", ""))
+    if not home.is_absolute():
+        home = Path(os.path.expanduser("~/.cache"))  # noqa: PTH111 - it never raises
+    return home / "dynamo-mapreduce"

@@ -1,17 +1,15 @@
 """Runs the job of a dataset."""
 
-import contextlib
 import dataclasses
-import functools
 import inspect
 import itertools
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.formats import by_ending
 from mapreduce.data.locations import KEYS
-from mapreduce.dataset import compiler, records, sizes, sources, writers
+from mapreduce.dataset import compiler, records, sizes, writers
 from mapreduce.dataset.nodes import Apply, Node, Source, in_order
 from mapreduce.dataset.operations import Limit
 from mapreduce.errors import JobError
@@ -86,8 +84,7 @@ def prepared(
     """The job, and the arguments with which to run it."""
     how = run_options(last, options)
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
-    with _measuring(last, how) as measure:
-        small_sides = sizes.small_sides(last, measure)
+    small_sides = _small_sides(last, how)
     return job_of(last, output, output_format, small_sides, of_job, max_splits), how
 
 
@@ -106,16 +103,14 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
     return how | given
 
 
-@contextlib.contextmanager
-def _measuring(last: Node, how: Options) -> Iterator[sizes.Measure]:
+def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
     has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
     if has_choice and how.get("runner") == "cluster":
         from mapreduce.runners.cluster.client import Cluster  # it brings gevent and zerorpc
 
         with Cluster(how.get("cluster", "cluster.ini")) as cluster:
-            yield functools.cache(lambda one: sources.stored_bytes(one, cluster.store))
-    else:
-        yield functools.cache(lambda one: sources.stored_bytes(one, None))
+            return sizes.by_files(last, cluster.store)
+    return sizes.by_files(last, None)
 
 
 def taken(last: Node, count: int, options: Options) -> list[Any]:

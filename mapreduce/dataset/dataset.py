@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import operator
 import os
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Iterator
@@ -409,8 +408,7 @@ class Dataset(Generic[T_co]):
     def small_sides(self, store: Store | None = None) -> sizes.SmallSides:
         """Choose the sides of joins to send to the tasks, by the present sizes of the files. These
         are local, or with a cluster's `store` where that cluster would find them."""
-        measure = functools.cache(lambda source: sources.stored_bytes(source, store))
-        return sizes.small_sides(self._node, measure)
+        return sizes.by_files(self._node, store)
 
     def __iter__(self) -> NoReturn:
         raise TypeError("a Dataset has no items before a job has run: call collect() or take(n)")

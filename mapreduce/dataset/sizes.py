@@ -1,11 +1,13 @@
 """Estimates the sizes of datasets before they are computed, to find the small side of a join."""
 
+import functools
 import math
 from collections.abc import Callable, Sequence
 
+from dynamo.store import Store
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
 from mapreduce.dataset.operations import Top
-from mapreduce.dataset.sources import ITEM_BYTES
+from mapreduce.dataset.sources import ITEM_BYTES, stored_bytes
 
 SMALL_BYTES = 10 << 20
 """A side of up to this size is sent to the tasks. As objects it takes about ten times as much."""
@@ -22,6 +24,11 @@ def joins_of(last: Node) -> list[Join]:
 
 def small_sides(last: Node, measure: Measure) -> SmallSides:
     return [_small_side(join, measure) for join in joins_of(last)]
+
+
+def by_files(last: Node, store: Store | None) -> SmallSides:
+    """The small sides by the present sizes of the files, here or for the cluster with `store`."""
+    return small_sides(last, functools.cache(lambda source: stored_bytes(source, store)))
 
 
 def _small_side(join: Join, measure: Measure) -> int | None:

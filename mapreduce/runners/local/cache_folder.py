@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
 
 _HEAD = struct.Struct(">II")
@@ -65,12 +66,9 @@ class CacheFolder:
     @classmethod
     def default(cls) -> Self:
         """The user's cache. Raises `JobError` for invalid limits in the environment."""
-        home = Path(os.environ.get("XDG_CACHE_HOME", ""))
-        if not home.is_absolute():
-            home = Path(os.path.expanduser("~/.cache"))  # noqa: PTH111 - it never raises
         size_bytes = _setting("MAPREDUCE_CACHE_MIB", 1 << 20, Limits().size_bytes)
         age_s = _setting("MAPREDUCE_CACHE_DAYS", _DAY_S, Limits().age_s)
-        return cls(home / "dynamo-mapreduce" / "reuse", Limits(int(size_bytes), age_s))
+        return cls(cache_home() / "reuse", Limits(int(size_bytes), age_s))
 
     def read(self, name: str) -> Iterator[bytes]:
         """The frames that were written. Raises `OSError` if the file is missing or damaged. Once

@@ -13,6 +13,7 @@ from typing import Any
 
 from mapreduce.api import Mapper, Step, TaskObject
 from mapreduce.data import shuffle
+from mapreduce.data.locations import ITEMS
 from mapreduce.jobs.code_prints import CodePrint, StepPrints
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
@@ -80,7 +81,7 @@ class _Job:
         for number in sorted({one.mapper for one, _ in inputs}):
             given = [one for one, writer in inputs if one.mapper == number and writer is None]
             reads_pickles = any(one.format.startswith("pickle") for one in given)
-            items = (one.path for one in given if one.path.startswith("items:"))
+            items = (one.path for one in given if one.path.startswith(ITEMS))
             in_items = [code for path in items for code in self._files.code_in_items(path)]
             roles = {**self._map_roles(step, number), "code in the items": in_items or None}
             maps[number] = self._print(index, roles, reads_pickles)

@@ -46,10 +46,7 @@ class Randomness:
 
     def begin(self, subjob: SubjobSpec, task_spec: TaskSpec) -> None:
         """Seed the generators for a task."""
-        task, split = task_spec.attempt.task, task_spec.split
-        # The number of a map task changes when a file is added before its split.
-        step = _described_step(subjob.spec, subjob.step)
-        self._task = f"{step} {task.kind} {(split and split.name) or task.index}"
+        self._task = f"{_described_step(subjob.spec, subjob.step)} {task_spec.share_name}"
         for module in _imported():
             self._seed_for_task(module)
 

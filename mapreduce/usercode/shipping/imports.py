@@ -22,7 +22,7 @@ from pathlib import Path
 from types import CodeType, FunctionType
 
 from mapreduce.errors import SourceError
-from mapreduce.usercode.shipping.shadowing import is_fixed
+from mapreduce.usercode.shipping.shadowing import is_fixed, spec_of
 from mapreduce.usercode.shipping.source_check import names_in, parsed
 
 _IMPORT = dis.opmap["IMPORT_NAME"]
@@ -149,11 +149,7 @@ def _absolute(level: int, module: str, names: Iterable[str], package: str) -> li
 
 def location_of_name(module: str) -> str | None:
     """The file or folder of a module, which may not be imported yet."""
-    try:
-        spec = importlib.util.find_spec(module)
-    except ValueError:  # it is imported, but has no location
-        return None
-    if spec is None:
+    if (spec := spec_of(module)) is None:
         return None
     folders = spec.submodule_search_locations or ()
     return spec.origin if spec.has_location else next(iter(folders), None)

@@ -21,6 +21,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
 from mapreduce.jobs import masking, requirements, variables
 from mapreduce.jobs.specs import JobSpec
@@ -34,8 +35,7 @@ ERROR_LINES = 30
 
 
 def cache_folder() -> Path:
-    home = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    return Path(home, "dynamo-mapreduce", "requirements").absolute()
+    return cache_home() / "requirements"
 
 
 def key_of(spec: JobSpec) -> str:

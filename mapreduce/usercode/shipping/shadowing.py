@@ -4,7 +4,7 @@ import filecmp
 import importlib.util
 import inspect
 from collections.abc import Sequence
-from importlib.machinery import BuiltinImporter, FrozenImporter
+from importlib.machinery import BuiltinImporter, FrozenImporter, ModuleSpec
 from pathlib import Path
 
 _SHARED = ("mapreduce", "dynamo")
@@ -17,6 +17,14 @@ def is_fixed(name: str) -> bool:
     return name in _SHARED or spec is not None
 
 
+def spec_of(name: str) -> ModuleSpec | None:
+    """Where `import` finds a module; None if nowhere."""
+    try:
+        return importlib.util.find_spec(name)
+    except ValueError:  # it is imported, but has no location
+        return None
+
+
 def shadowed_by(folders: Sequence[str]) -> set[str]:
     """The top-level modules in `folders` of which `import` now finds another version."""
     paths = (path for folder in folders for path in Path(folder).iterdir())
@@ -25,13 +33,7 @@ def shadowed_by(folders: Sequence[str]) -> set[str]:
 
 
 def _has_other_version(name: str, sent: Path) -> bool:
-    if not name.isidentifier() or is_fixed(name):
-        return False
-    try:
-        spec = importlib.util.find_spec(name)
-    except ValueError:  # it is imported, but has no location
-        return False
-    if spec is None:
+    if not name.isidentifier() or is_fixed(name) or (spec := spec_of(name)) is None:
         return False
     locations = spec.submodule_search_locations or [str(spec.origin)]
     return not any(_is_copy(sent, Path(location)) for location in locations)
