@@ -74,6 +74,8 @@ class Context:
     """Emitted pairs that the caller of the user's method has not collected yet."""
     where: Callable[[bool], str] | None = field(default=None, repr=False)
     """Describes, for errors, the method being called and, if given True, its current record."""
+    is_async: bool = field(default=False, repr=False)
+    """True once the engine has found the task's mapper to be async."""
 
     def __post_init__(self) -> None:
         if type(self.params) is dict:

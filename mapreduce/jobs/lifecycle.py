@@ -153,6 +153,9 @@ class Lifecycle:
                 self.reuser.won(action)
                 if attempt.task.kind == "map":
                     subjobs[attempt.task.job].map_won(result)
+                # This is in time, because a stage gets no backups before its first result.
+                if result.is_async and self.run.spec.backups is None:
+                    self._emit(events.BackupsForbidden(attempt.task.job))
             case events.OutputLost(task=task):
                 self._emit(action)
                 self.reuser.lost(task)

@@ -284,6 +284,8 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     skipped: tuple[Skipped, ...] = ()
     notes: tuple[Note, ...] = ()
     isolation: IsolationCost | None = None
+    is_async: bool = False
+    """True if its mapper was async. Only tasks see that of a mapper that a function returns."""
     heavy_keys: tuple[HeavyKey, ...] = ()
     """Set by the task that computes the split points of a total order; heaviest first."""
     shuffle_core: str = ""

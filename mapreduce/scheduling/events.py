@@ -129,6 +129,12 @@ class JobResumed(Event, frozen=True):
     job: str
 
 
+class BackupsForbidden(Event, frozen=True):
+    """The job's tasks have turned out to call other systems: none gets a backup from now on."""
+
+    job: str
+
+
 class WorkerReported(Event, frozen=True):
     """A heartbeat of a worker, the first at its start. `node` is the store node it is attached to,
     or "". `running` lists the attempts it has."""

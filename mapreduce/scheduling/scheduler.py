@@ -31,6 +31,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from mapreduce.scheduling import (
     backups,
     events,
@@ -75,6 +77,7 @@ class Scheduler(SchedulerTables):
             events.JobKilled: self._job_killed,
             events.JobPaused: lambda event: self._pause(event.job, True),
             events.JobResumed: lambda event: self._pause(event.job, False),
+            events.BackupsForbidden: self._forbid_backups,
             events.JobCommitted: self._job_committed,
             events.CommitFailed: self._commit_failed,
             events.TaskKilled: self._task_killed,
@@ -150,6 +153,10 @@ class Scheduler(SchedulerTables):
     def _pause(self, name: str, paused: bool) -> None:
         if job := self._active.get(name):
             job.paused = paused
+
+    def _forbid_backups(self, event: events.BackupsForbidden) -> None:
+        if job := self._active.get(event.job):
+            job.options = replace(job.options, backups=False)
 
     def _job_killed(self, event: events.JobKilled) -> None:
         job = self._active.get(event.job)

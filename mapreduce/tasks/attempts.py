@@ -97,6 +97,7 @@ def run(
         records=task.selection.records,
         skipped=tuple(task.selection.skipped),
         shuffle_core=shuffle.CORE,
+        is_async=task.context.is_async,
     )
 
 

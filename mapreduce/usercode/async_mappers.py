@@ -15,7 +15,7 @@ from mapreduce.api import MAP_METHODS, Context, Mapper, Pair, check_methods, met
 from mapreduce.data.formats import Batch, TableBatch
 from mapreduce.data.once import Once
 from mapreduce.data.shuffle import Results
-from mapreduce.errors import JobError, is_placed, place_of
+from mapreduce.errors import is_placed, place_of
 from mapreduce.jobs.options import CONCURRENCY
 from mapreduce.snapshots import snapshot
 from mapreduce.usercode import awaiting, calling, functions
@@ -50,15 +50,12 @@ def _is_plain(mapper: Any) -> bool:
 
 def map_pairs(mapper: Any, batches: Iterable[Batch], concurrency: int) -> Iterator[Pair]:
     """All pairs of an async mapper for the records of `batches`: `map` is called for each record,
-    `map_batch` and `map_table` for each batch. `setup` and `cleanup` may be async too."""
+    `map_batch` and `map_table` for each batch. `setup` and `cleanup` may be async too.
+    `concurrency` is 0 if the step gives none, and the mapper could not be seen to be async."""
     name = check_methods(mapper, Mapper)
     calling.check_async_mapper(name, getattr(mapper, name))
-    if not concurrency:
-        raise JobError(
-            f"{place_of(getattr(mapper, name))} is async, which could not be seen before the job "
-            "began: give its step concurrency=N (--concurrency N)"
-        )
-    results = _Task(mapper, name, concurrency).results(batches)
+    mapper.context.is_async = True
+    results = _Task(mapper, name, concurrency or CONCURRENCY).results(batches)
     return Results(results) if name == "map_table" else (pair for one in results for pair in one)
 
 

@@ -10,11 +10,17 @@ from collections import Counter
 import pytest
 
 from dynamo.cli.jobs.job_description import describe
+from dynamo.store import MemoryStore
 from mapreduce import Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError, JobFailed, NotAPair
+from mapreduce.jobs import effects
+from mapreduce.jobs.lifecycle import Begin
 from mapreduce.jobs.options import CONCURRENCY
 from mapreduce.jobs.run import Run
+from mapreduce.jobs.tracker import Assign, RunEvent, Tracker
+from mapreduce.scheduling import events
 from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.tasks import attempts
 from mapreduce.usercode import awaiting
 from mapreduce.usercode.isolation.per_process import new_scope
 from tests.mapreduce.usercode.service import (
@@ -277,9 +283,42 @@ def test_async_mappers_are_found_in_a_file_without_running_it(source, given, exp
     assert (spec.steps[0].concurrency, spec.has_backups(spec.steps[0])) == expected
 
 
-def test_a_mapper_that_was_not_seen_to_be_async_needs_a_concurrency():
-    with pytest.raises(JobError, match=r"Picky.map .* is async.*give its step concurrency=N"):
-        Job("hidden", mapper=lambda: Picky()).run("range:1", runner="inline")
+def test_a_mapper_that_a_function_returns_has_the_default_concurrency(words):
+    with serving(together=CONCURRENCY) as service:
+        job = Job("made", mapper=lambda: Asks(), params={"url": service.url})
+        assert list(job.run(words, runner="inline")) == ANSWERS
+    assert (service.calls, service.most_at_once) == (Counter(WORDS), CONCURRENCY)
+
+
+@pytest.mark.parametrize(
+    ("kind", "backups", "expected"), [(Picky, None, 0), (Picky, True, 1), (Mapper, None, 1)]
+)
+def test_the_first_result_of_an_async_mapper_turns_backups_off(
+    kind, backups, expected, monkeypatch
+):
+    results, attempt = [], attempts.run
+
+    def noted(*arguments, **options):
+        results.append(attempt(*arguments, **options))
+        return results[-1]
+
+    monkeypatch.setattr(attempts, "run", noted)
+    job = Job("made", mapper=lambda: kind(), backups=backups)
+    job.run("range:1", runner="inline")
+
+    spec, _ = job.pickled("range:2:each=1", output="/out", as_objects=True, same_machine=True)
+    scheduler = Scheduler()
+    run, tracker = Run("made-1", spec, scheduler, "store", "/work"), Tracker(scheduler)
+    effects.plan_first(MemoryStore(), run)
+    for worker in "w1", "w2":
+        tracker.handle(events.WorkerReported(worker, "", slots=1), 0.0)
+    fast, slow = (one for one in tracker.handle(RunEvent(run, Begin()), 0.0) if type(one) is Assign)
+    tracker.handle(events.AttemptSucceeded(fast.task.attempt, fast.worker, results[0]), 0.5)
+    for now in range(1, 60):
+        tracker.handle(events.WorkerReported(fast.worker, "", 1), now)
+        tracker.handle(events.WorkerReported(slow.worker, "", 1, (slow.task.attempt,)), now)
+        tracker.handle(events.Tick(), now)
+    assert run.status().backups == expected
 
 
 def test_concurrency_without_an_async_mapper_is_refused(tmp_path):
