@@ -127,6 +127,10 @@ def stages(record: Record) -> list[Stage]:
             for name, counts in bars.stages(record).items()
             if counts["total"]
         ),
+        *(
+            Stage(name, round(100 * keys["done"] / keys["total"], 2), 0.0, job_view.keys_text(keys))
+            for name, keys in bars.keys_stage(record).items()
+        ),
     ]
 
 

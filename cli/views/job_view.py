@@ -13,7 +13,7 @@ from msgspec.structs import asdict
 
 from dynamo.cli.views import show, usage_view
 from dynamo.keyfiles import Role
-from mapreduce.runners.bars import label, stages
+from mapreduce.runners.bars import keys_stage, label, stages
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:
@@ -72,6 +72,7 @@ def summary(record: Record) -> list[str]:
     lines += [_line(name, counts) for name, counts in past]
     no_waiting = {"waiting": 0} if ended(record) else {}
     lines += [_line(name, {**counts, **no_waiting}) for name, counts in stages(record).items()]
+    lines += [f"  {name:<8} {keys_text(counts)}" for name, counts in keys_stage(record).items()]
     lines += _usage(record["told"], record["steps"])
     lines += _running(record["tasks"])
     lines += _slowest(record["slowest"])
@@ -236,6 +237,14 @@ def state_text(record: Record) -> str:
     if taken is None:
         return state
     return f"{state} {'in' if ended(record) else 'for'} {show.duration(taken)}"
+
+
+def keys_text(stage: Record) -> str:
+    """
+    >>> keys_text({"done": 4096, "total": 100_000})
+    '4,096 of 100,000 written'
+    """
+    return f"{stage['done']:,} of {stage['total']:,} written"
 
 
 def stage_text(stage: Record) -> str:

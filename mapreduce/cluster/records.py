@@ -90,6 +90,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     started_at: float | None = None
     ended_at: float | None = None
     committing: bool = False
+    written_keys: tuple[int, int] = (0, 0)
+    """See `JobStatus.written_keys`."""
     paused: bool = False
     """True if no further task starts until the job is resumed."""
     map: StageRecord = StageRecord()

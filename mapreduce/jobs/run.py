@@ -93,6 +93,8 @@ class Run:
         """Name -> the part that is published instead of a task's own (`mapreduce.jobs.schemas`)."""
         self.visible: tuple[Part, ...] = ()
         """The parts of the job's output, from the moment at which they are being published."""
+        self.written_keys = 0, 0
+        """See `JobStatus.written_keys`. The thread that commits sets it."""
         self.keep_parts = False
         """True if parts of a failed commit may still be visible. Then none may be deleted."""
         self.ending: End | None = None
@@ -243,6 +245,7 @@ class Run:
             state=state,
             error=error,
             committing=self.last.is_scheduled and statuses[-1].committing,
+            written_keys=self.written_keys,
             first_error=next((one.first_error for one in statuses if one.first_error), ""),
             backups=sum(one.backups for one in statuses),
             parallel=tuple(statuses[index:][1:]),

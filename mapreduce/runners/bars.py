@@ -31,6 +31,18 @@ def stages(status: "JobStatus | Mapping[str, Any]") -> dict[str, Mapping[str, An
     return found
 
 
+def keys_stage(status: "JobStatus | Mapping[str, Any]") -> dict[str, Mapping[str, Any]]:
+    """The commit of an output keys:PREFIX like one of `stages`, with pairs in the place of tasks.
+    It is empty before that commit, and for other outputs.
+
+    >>> keys_stage({"written_keys": (3, 8)})
+    {'keys': {'done': 3, 'total': 8, 'underway': 0}}
+    """
+    record = status if isinstance(status, Mapping) else msgspec.structs.asdict(status)
+    done, total = record.get("written_keys", (0, 0))
+    return {"keys": {"done": done, "total": total, "underway": 0}} if total else {}
+
+
 def share_done(stage: Mapping[str, Any]) -> float:
     """How much of a stage is done, in tasks. Running tasks count with the share of their input
     that they have read.
@@ -77,7 +89,7 @@ def job_bars() -> "Iterator[Callable[[JobStatus | Mapping[str, Any]], None]]":
         bars = {}
 
         def show(status: "JobStatus | Mapping[str, Any]") -> None:
-            for name, stage in stages(status).items():
+            for name, stage in (stages(status) | keys_stage(status)).items():
                 total = stage["total"] or None
                 if name not in bars:
                     bars[name] = progress.add_task(name, total=total)

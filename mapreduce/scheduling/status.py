@@ -61,6 +61,8 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
     steps: int = 1
     sampling: bool = False
     """True while the input is sampled for the step's total order."""
+    written_keys: tuple[int, int] = (0, 0)
+    """From the commit of an output keys:PREFIX on: how many pairs it has put, and of how many."""
     first_error: str = ""
     """The error of the first failed attempt, with its task and worker."""
     paused: bool = False

@@ -54,6 +54,7 @@ def refreshed(
         **msgspec.structs.asdict(_step(status)),
         parallel=tuple(map(_step, status.parallel)),
         committing=status.committing,
+        written_keys=status.written_keys,
         first_error=record.first_error or status.first_error,
         set_aside=status.set_aside,
         backups=record.backups + status.backups,

@@ -11,7 +11,7 @@ as complete. `discard` deletes a part that is not needed.
 import contextlib
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
 from dynamo.errors import DynamoError
@@ -35,6 +35,9 @@ class PartWriter(Protocol):
 
 class Output(ABC):
     """The output folder of one job."""
+
+    on_progress: Callable[[int, int], object] = staticmethod(lambda done, total: None)
+    """A commit that writes pair by pair tells this how many it has written, and of how many."""
 
     @abstractmethod
     def check_absent(self) -> None:

@@ -70,18 +70,23 @@ class KeysOutput(StoreOutput):
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
         """Put the pairs in their order, so that the last one of a key stays. A master that was
         paused may still put the one batch that it had begun."""
+        done, total = 0, sum(part.records for part in parts)
         try:
             for batch in (one for part in parts for one in _batches(self.read_part(part))):
                 if self._is_done():
-                    return
+                    break
+                self.on_progress(done, total)
                 self._store.multi_put({self._prefix + key: batch[key] for key in batch})
-            self._store.put(self._done, b"")
+                done += len(batch)  # fewer than its pairs if some have the same key
+            else:
+                self._store.put(self._done, b"")
         except (DynamoError, *UNDECODABLE) as error:
             if not self._is_done():
                 raise JobError(
                     f"{error}\nonly some keys of {self} may be written; running the job again "
                     "writes all"
                 ) from error
+        self.on_progress(total, total)
 
     def _is_done(self) -> bool:
         """True if a master has completed the commit. Users may have changed the keys since, so

@@ -1,16 +1,22 @@
 """Outputs `keys:PREFIX`, and `reducers="auto"`, under masters that take over from each other."""
 
 import io
+import re
 
+import msgspec
 import pytest
 
 from dynamo import files
+from dynamo.cli.ui import job_page
+from dynamo.cli.views import job_view
 from dynamo.net.server import permissions
 from dynamo.store import MemoryStore
 from mapreduce import Dataset, Job
 from mapreduce.data.outputs import keys
 from mapreduce.errors import BadRecord, JobError
 from mapreduce.jobs.specs import Outcome, TaskResult
+from mapreduce.runners import bars
+from mapreduce.runners.cluster import handle, notebook
 from mapreduce.scheduling.events import AttemptId, JobState
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
@@ -79,6 +85,32 @@ def test_only_winners_write_and_no_part_is_left(leaders, store, tmp_path):
         yield_until(lambda: set(map(state, masters.terms)) == {JobState.SUCCEEDED}, "the end")
         yield_until(lambda: not list(files.chunks_of(store, run)), "the sweep")
     assert written(store) == {"n:a": (b"1",), "n:b": (b"2",)}
+
+
+def test_users_see_how_many_keys_are_written(store, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    with succession(store, tmp_path) as masters:
+        worker = TaskServer()
+        term, assigned = begin(masters, worker, output=OUTPUT)
+
+        def record():
+            return msgspec.to_builtins(term.requests.job_status("wc"))
+
+        assert not bars.keys_stage(record())
+        store.closed_for = "n:c"
+        for task, pairs in zip(assigned.run, ([("a", 1), ("b", 1)], [("c", 1), ("c", 2)])):
+            result = TaskResult(parts=(part_of(store, record()["run"], pairs),))
+            worker.report(term, Outcome(attempt=task.attempt, result=result))
+        yield_until(lambda: store.waiting, "the second batch")
+        assert "  keys     2 of 4 written" in job_view.summary(record())
+        assert job_page.stages(record())[-1][:2] == ("keys", 50.0)
+        assert "2 of 4" in notebook.job(record())
+        with bars.job_bars() as show:
+            show(handle._as_status(record()))
+        assert re.search("keys .*2/4", capsys.readouterr().err)
+        store.open()
+        yield_until(lambda: state(term) is JobState.SUCCEEDED, "the end")
+        assert record()["written_keys"] == (4, 4)
 
 
 def test_a_killed_job_writes_no_key(store, tmp_path):
