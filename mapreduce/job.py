@@ -27,7 +27,7 @@ from mapreduce.api import (
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import InputMissing, JobError
-from mapreduce.jobs import checks, graph, options, variables
+from mapreduce.jobs import checks, graph, masking, options, variables
 from mapreduce.jobs import requirements as requirements_file
 from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
@@ -229,6 +229,7 @@ class Job:
         )
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._described(code, given, output, *names), given)
+        masking.warn_of_short(spec.env)
         return msgspec.structs.replace(spec, partition_by="") if as_objects else spec, data
 
     def _inputs(self, inputs: Iterable[Given]) -> tuple[Input, ...]:

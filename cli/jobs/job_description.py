@@ -20,9 +20,10 @@ from dynamo.errors import DynamoError, RequestError
 from dynamo.store import Store
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import NO_MODULE, SourceError
-from mapreduce.jobs import requirements, variables
+from mapreduce.jobs import masking, requirements, variables
 from mapreduce.jobs.options import JobOptions, StepOptions, names
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
+from mapreduce.processes.masked_output import masked_output
 from mapreduce.tasks import child
 from mapreduce.usercode.shipping import loading, modules, sidefiles, source_check
 from mapreduce.usercode.shipping.modules import importable_here, with_beside
@@ -49,8 +50,9 @@ def describe(
     code, defined = _read(source)
     if source_check.JOB in defined and "mapper" not in given:
         code_spec = Code(filename=str(source), job=source_check.JOB)
-        with variables.applied(variables.resolved(given.get("env", ()))):
-            job = _complete_job(code, code_spec, given)
+        env = variables.resolved(given.get("env", ()))
+        with variables.applied(env), masked_output(env):
+            job = _complete_job(code, code_spec, given, env)
             if loading.is_pipeline(job):
                 pipeline = _for_pipeline(given, output)
                 if small_sides := job.small_sides(store):  # files may grow before tasks compile it
@@ -101,7 +103,9 @@ def _read(source: Path) -> tuple[bytes, list[str]]:
         raise SourceError(f"{error}; {expected}") from None
 
 
-def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
+def _complete_job(
+    source: bytes, code: Code, given: Mapping[str, Any], env: Mapping[str, str]
+) -> Any:
     """The `Job` or `Dataset` in a source file. A traceback of its own errors begins there."""
     if own := [option for option in ("own_inputs", *names(StepOptions)) if option in given]:
         raise RequestError(
@@ -124,7 +128,7 @@ def _complete_job(source: bytes, code: Code, given: Mapping[str, Any]) -> Any:
         trace = error.__traceback__
         while trace and trace.tb_next and trace.tb_frame.f_code.co_filename == __file__:
             trace = trace.tb_next
-        traceback = child.describe(error.with_traceback(trace))
+        traceback = masking.masked(child.describe(error.with_traceback(trace)), env)
         raise SourceError(f"{code.filename} failed when it was run:\n{traceback}") from None
 
 
@@ -182,6 +186,7 @@ def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
             changes[option] = getattr(spec, option) | value
     changes["name"] = name
     changes["env"] = spec.env | variables.resolved(given.get("env", ()))
+    masking.warn_of_short(changes["env"])
     files = given.get("files", ())
     if "requirements" in given:
         changes["requirements"] = requirements.read(given["requirements"])

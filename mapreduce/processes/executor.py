@@ -21,7 +21,7 @@ import msgspec
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
 from mapreduce.jobs import masking, skipping
-from mapreduce.jobs.progress import AttemptProgress
+from mapreduce.jobs.progress import STATUS_CHARACTERS, AttemptProgress
 from mapreduce.jobs.specs import ChildConfig, MapOutputUpdate, Outcome, SubjobSpec, TaskSpec
 from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.processes import scratch, task_limits
@@ -302,7 +302,9 @@ class Executor:
         with self._lock:
             if running := self._running.get(progress.attempt):
                 self._stop_clock_to_install(running, progress)
-                status = masking.masked(progress.status, running.subjob.spec.env)
+                status = masking.masked(progress.status, running.subjob.spec.env)[
+                    :STATUS_CHARACTERS
+                ]
                 self._progress[progress.attempt] = msgspec.structs.replace(progress, status=status)
 
     def _stop_clock_to_install(self, running: _Attempt, progress: AttemptProgress) -> None:

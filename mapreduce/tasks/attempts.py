@@ -21,6 +21,7 @@ from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
+from mapreduce.jobs import masking
 from mapreduce.jobs.progress import ProgressReporter
 from mapreduce.jobs.specs import ITEMS_FILE, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.scheduling.usage import Usage
@@ -80,11 +81,12 @@ def run(
     if task_spec.probe is not None:
         return TaskResult(records=task.selection.records)
     counters = +task.counters
-    counters.update(task.context.counters)  # user counters are kept even if 0 or negative
+    # User counters are kept even if 0 or negative.
+    counters.update(masking.counters(task.context.counters, subjob.spec.env))
     if task.selection.skipped:
         counters["skipped_records"] = len(task.selection.skipped)
     _count_output(task_spec, counters, parts)
-    return msgspec.structs.replace(
+    result = msgspec.structs.replace(
         result,
         parts=parts,
         counters=dict(counters),
@@ -99,6 +101,7 @@ def run(
         shuffle_core=shuffle.CORE,
         is_async=task.context.is_async,
     )
+    return masking.result(result, subjob.spec.env)
 
 
 def opened(

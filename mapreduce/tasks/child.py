@@ -25,7 +25,7 @@ from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError, PieceLost, ScratchFailed
-from mapreduce.jobs import masking, worker_limits
+from mapreduce.jobs import worker_limits
 from mapreduce.jobs.progress import STATUS_CHARACTERS, AttemptProgress, ProgressReporter
 from mapreduce.jobs.specs import (
     ChildConfig,
@@ -220,7 +220,7 @@ class Child:
         """The job's code. While its requirements are installed, that is the attempt's status."""
 
         def tell(line: str) -> None:
-            text = masking.masked(f"requirements: {line}", subjob.spec.env) if line else ""
+            text = f"requirements: {line}" if line else ""
             if text:
                 print(text, file=sys.stderr)
             status = text[:STATUS_CHARACTERS]

@@ -13,6 +13,7 @@ from click.testing import CliRunner
 
 from dynamo import files
 from dynamo.cli.mapreduce import main
+from dynamo.cli.ui.questions import Questions
 from dynamo.config import load
 from dynamo.keyfiles import Role
 from mapreduce import Cluster, Job
@@ -20,7 +21,9 @@ from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
+from tests.cli.ui.test_pages import shown
 from tests.integration.test_keys import Keyed
+from tests.integration.test_metrics import addresses, read, with_metrics
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.mapreduce.wheels import wheel
 from tests.running import running
@@ -40,11 +43,11 @@ class MyMapper(Mapper):
 
 
 @contextlib.contextmanager
-def started(folder, more="", **options):
+def started(folder, more="", has_metrics=False, **options):
     """`more` are further lines of the last worker."""
     path = write_config(folder, nodes=1, slots=1, settings=SETTING, **options).path
     path.write_text(path.read_text() + more)
-    config = load(path)
+    config = with_metrics(load(path)) if has_metrics else load(path)
     with running(config) as servers:
         with Cluster(path) as admin:
             files.write(admin.store, "/in", io.BytesIO(b"a\n"))
@@ -57,7 +60,8 @@ def cluster(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
         patch.setenv("XDG_CACHE_HOME", str(folder / "cache"))
-        with started(folder, "cpus = 64\nmemory = 1 TiB\ngpus = 2\n", workers=2) as cluster:
+        more = "cpus = 64\nmemory = 1 TiB\ngpus = 2\n"
+        with started(folder, more, has_metrics=True, workers=2) as cluster:
             for name in ("ann", "eve"):
                 cluster.add(name, Role.USER)
             (folder / "job.py").write_text(SOURCE)
@@ -119,6 +123,50 @@ def test_no_other_user_can_read_a_value_anywhere(cluster):
     assert any(b"using ***" in text for text in seen)
     assert not any(SECRET.encode() in text for text in seen)
     assert cluster.config.masters[0].data.stat().st_mode & 0o077 == 0
+
+
+TALKS = """\
+import os, time
+from mapreduce import Mapper
+class MyMapper(Mapper):
+    def map(self, key, value):
+        token = os.environ["TOKEN"]
+        print(f"printed {token} PIN={os.environ['PIN']}")
+        if self.context.task.endswith(".1"):
+            raise ValueError(f"raised {token}")
+        self.context.count(f"counted {token}")
+        self.context.status = f"status {token}"
+        while not os.path.exists(self.context.params["gate"]):
+            time.sleep(0.01)
+        return []
+"""
+
+
+def test_no_page_of_the_dashboard_and_no_metric_has_a_value(cluster, tmp_path, monkeypatch):
+    def look(*expected):
+        pages = "/jobs", "/jobs/talks", "/jobs/talks/runs", "/cluster"
+        item = "/data/item?key=/out/talks/_SUCCESS"
+        seen.extend(shown(questions, page).text for page in (*pages, item))
+        return all(any(text in page for page in seen) for text in expected)
+
+    (tmp_path / "job.py").write_text(TALKS)
+    given = "--input", "/in", "--output", "/out/talks", "--set", f"gate={tmp_path}/gate"
+    env = "--reducers", "0", "--env", f"TOKEN={SECRET}", "--env", "PIN=q7z"
+    assert "PIN has" in types(cluster, "new_job", "talks", tmp_path / "job.py", *given, *env).stderr
+    assert types(cluster, "run_job", "talks").exit_code == 0
+    monkeypatch.setenv("DYNAMO_KEY", f"{cluster.folder}/eve.key")
+    seen = []
+    with contextlib.closing(Questions(cluster.config)) as questions:
+        wait_until(lambda: look("printed *** PIN=***", "raised ***", "status ***"), "the job")
+        seen.append(types(cluster, "status", "talks", "--json", person="eve").stdout)
+        (tmp_path / "gate").touch()
+        wait_until(lambda: look("counted ***", "Done in"), "its end")
+    seen += map(read, addresses(cluster.config))
+    for words in ("status", "talks"), ("history", "talks"), ("jobs",):
+        seen.append(types(cluster, *words, "--json", person="eve").stdout)
+    with as_person(cluster, "eve") as eve:
+        seen.append(str(eve.store.multi_get(list(eve.store.list("")))))
+    assert not any(SECRET in text or "PIN=q7z" in text for text in seen)
 
 
 def test_a_token_is_of_no_use_to_another_user(cluster):

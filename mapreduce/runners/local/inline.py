@@ -5,12 +5,17 @@ Errors of user code are neither caught nor retried, and breakpoints work in mapp
 
 import contextlib
 import tempfile
+import traceback
 from collections import deque
+from collections.abc import Iterator
 from pathlib import Path
 
 from dynamo.store import MemoryStore
+from mapreduce.errors import JobFailed
 from mapreduce.jobs import variables
+from mapreduce.jobs.masking import masked
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.processes.masked_output import masked_output
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
@@ -18,6 +23,7 @@ from mapreduce.scheduling import events
 from mapreduce.scheduling.resources import Capacity
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
+from mapreduce.tasks.child import describe
 from mapreduce.tasks.loaded_code import with_requirements
 from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.isolation import pools, randomness
@@ -39,7 +45,8 @@ def run(
     limit: int | None = None,
     progress: Progress | None = None,
 ) -> RunResult:
-    """Run a job over local files. Errors of user code are raised unchanged.
+    """Run a job over local files. Errors of user code are raised unchanged, unless they show
+    the value of one of its variables: then `JobFailed` is.
 
     `limit` is the most input records to map, for a first test. `program` is the program in `code`
     if this process already has it.
@@ -51,6 +58,8 @@ def run(
         side_files = SideFiles(driver.spec, driver.spec.name, "local", store, work)
         with (
             variables.applied(spec.env),
+            masked_output(spec.env),
+            _masked_errors(spec),
             with_requirements(spec, side_files),
             sidefiles.importable(side_files.modules()),
         ):
@@ -72,6 +81,20 @@ def run(
             ):
                 _run_tasks(driver, task_code, environment)
     return driver.result()
+
+
+@contextlib.contextmanager
+def _masked_errors(spec: JobSpec) -> Iterator[None]:
+    """An error may make its message of any attribute, so it can't be masked, only replaced. The new
+    one has its frames, for a debugger."""
+    try:
+        yield
+    except Exception as error:
+        messages = "".join(traceback.format_exception(error, limit=0)) if spec.env else ""
+        if masked(messages, spec.env) == messages:
+            raise
+        failed = JobFailed(spec.name, "failed", masked(describe(error), spec.env))
+        raise failed.with_traceback(error.__traceback__) from None
 
 
 def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) -> None:

@@ -22,6 +22,7 @@ from mapreduce.data.pieces import Piece
 from mapreduce.errors import JobError
 from mapreduce.jobs import masking, store_keys
 from mapreduce.jobs.specs import SideFile, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.processes.masked_output import masked_output
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import attempts
@@ -157,7 +158,7 @@ class _Attempt:
         try:
             # First, because Spark's paths are relative to the folder where it starts processes.
             subjob = _with_local_files(self._common.subjob)
-            with working_in(self._common.folder):
+            with working_in(self._common.folder), masked_output(subjob.spec.env):
                 check_paths(self._common.output, task_spec)
                 result = self._run(subjob, msgspec.structs.replace(task_spec, attempt=self.id))
         except BaseException as error:  # also SystemExit of user code

@@ -23,7 +23,7 @@ from pathlib import Path
 
 from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
-from mapreduce.jobs import masking, requirements, variables
+from mapreduce.jobs import requirements, variables
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.usercode.shipping.ownership import location_of, unload
 
@@ -55,9 +55,7 @@ def key_of(spec: JobSpec) -> str:
 def activated(spec: JobSpec, local_file: LocalFile, tell: Tell | None = None) -> Iterator[None]:
     """Let this process and its children find the job's libraries first, during the block. Installs
     them if needed. Raises `JobError`."""
-    folder = installed(
-        spec, local_file, tell or (lambda line: _print(masking.masked(line, spec.env)))
-    )
+    folder = installed(spec, local_file, tell or _print)
     _warn_of_loaded(folder)
     before = [*sys.path]
     site.addsitedir(str(folder))  # it also follows .pth files

@@ -18,6 +18,9 @@ import os, greet
 from mapreduce import Mapper
 class MyMapper(Mapper):
     def map(self, key, value):
+        print("printed", os.environ["TOKEN"])
+        os.system("echo echoed $TOKEN >&2")
+        self.context.count(f"with {os.environ['TOKEN']}")
         yield greet.__version__, f"{os.environ['TOKEN']} {os.environ['MKL_NUM_THREADS']}"
 """
 
@@ -44,10 +47,13 @@ def test_cpus_variables_and_requirements_reach_the_tasks(tmp_path):
     (tmp_path / "r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '5.0').name}\n")
     command = "run job.py range:1 -o out --reducers 0 --runner spark --master local[2]"
     needs = "--cpus 2 --env TOKEN=secret --requirements r.txt"
-    subprocess.run(
+    log = subprocess.check_output(
         [sys.executable, "-m", "mapreduce", *command.split(), *needs.split()],
         cwd=tmp_path,
         env=os.environ | {"XDG_CACHE_HOME": str(tmp_path / "cache")},
-        check=True,
+        stderr=subprocess.STDOUT,
+        text=True,
     )
     assert [part.read_text() for part in tmp_path.glob("out/part-*")] == ["5.0\tsecret 2\n"]
+    assert all(f"{word} ***" in log for word in ("printed", "echoed", "with")), log
+    assert "secret" not in log + (tmp_path / "out/_SUCCESS").read_text()
