@@ -22,10 +22,6 @@ from mapreduce.jobs.reuse.contract import Finished, Wanted
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
 
-CHECKED_BYTES = 256 << 20
-"""So much of the parts that a run restores is read, and compared with its checksums. Of the rest
-the master only lists the chunks: to read them alone would take longer than the workers' tasks."""
-
 
 class StoreCache:
     """The entries of the owner of `run`. `clock` returns seconds since 1970."""
@@ -39,7 +35,6 @@ class StoreCache:
         self._clock = clock
         self._room_bytes = limits.size_bytes
         """A run that saved more than this would only evict its own entries."""
-        self._unchecked_bytes = CHECKED_BYTES
         self.has_written = False
 
     # Results of tasks ----------------------------------------------------------------------------
@@ -68,26 +63,26 @@ class StoreCache:
         pieces = tuple(replace(piece, origin=entry.origin) for piece in pieces)
         parts = [part for part in result.parts if wanted.with_main_part or not is_main(part.name)]
         blocks = [key for piece in pieces for key in store_keys.block_keys("", piece)]
-        chunks = (key for part in parts for key in _manifest(part).chunk_keys)
         writer = store_keys.run_of(entry.origin.partition(":")[0])
         is_usable = (
             self._are_in_store(wanted.attempt.task.job, parts)
             and (not blocks or listed(store_keys.pieces(writer)).issuperset(blocks))
-            and all(key in listed(_chunks_of_its_run(key)) for key in chunks)
             and all(map(self._is_intact, parts))
         )
         return replace(result, pieces=pieces, parts=tuple(parts)) if is_usable else None
 
     def _is_intact(self, part: Part) -> bool:
-        if part.size_bytes > self._unchecked_bytes:
-            return True
-        self._unchecked_bytes -= part.size_bytes
+        """True if the chunks have what the task wrote. Every user can overwrite them, and keep
+        their CRC-32. This reads all of the part, but gives up when the run is killed."""
+        found = hashlib.sha256()
         try:
-            for _ in files.read_range(self._store, _manifest(part), 0, part.size_bytes):
-                pass
+            for block in files.read_range(self._store, _manifest(part), 0, part.size_bytes):
+                if self._run.ending:
+                    return False
+                found.update(block)
         except CorruptData:
             return False
-        return True
+        return found.digest() == part.sha256
 
     def save(self, finished: Sequence[Finished], ttl_s: float | None = None) -> int:
         new: dict[str, Entry] = {}
@@ -213,10 +208,6 @@ def _size_bytes(result: TaskResult) -> int:
     """A piece knows only its size before compression; the counter has what was stored."""
     pieces = result.counters.get("shuffle_bytes") or sum(one.size_bytes for one in result.pieces)
     return (pieces if result.pieces else 0) + sum(part.size_bytes for part in result.parts)
-
-
-def _chunks_of_its_run(chunk_key: str) -> str:
-    return files.chunks_prefix(keys.owner_of(keys.upload_of(chunk_key)))
 
 
 def _manifest(part: Part) -> Manifest:

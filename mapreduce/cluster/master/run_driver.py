@@ -20,7 +20,7 @@ from mapreduce.cluster.master.decisions import Decisions
 from mapreduce.cluster.master.fingerprinting import Fingerprinter
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.masterlog import MasterLog
-from mapreduce.cluster.master.threads import Threads
+from mapreduce.cluster.master.threads import Threads, in_own_thread
 from mapreduce.cluster.records import JobRecord
 from mapreduce.jobs import effects, requests
 from mapreduce.jobs.procedures import Request
@@ -113,7 +113,7 @@ class RunDriver:
             case FingerprintCode():
                 return leader.fingerprinter.of(run, lambda: bool(run.ending))
             case UseCache(effect):
-                return leader.threads.call(effect, Resources(self._cache, leader.store, run))
+                return in_own_thread(effect, Resources(self._cache, leader.store, run))
             case SaveWhole(subjobs):
                 return self._call(saved_subjobs.save_whole, subjobs, leader.term)
         return self._clean_up(request)

@@ -45,6 +45,15 @@ class Threads:
         self._pool.kill()
 
 
+def in_own_thread(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Like `Threads.call`, for a call that may take minutes: no other call has to wait for it."""
+    threads = Threads(1)
+    try:
+        return threads.call(function, *args, **kwargs)
+    finally:
+        threads.close()
+
+
 def _caught(call: Callable[..., Any], *args: Any, **kwargs: Any) -> tuple[Any, Exception | None]:
     """The result, or the error as a value: gevent prints exceptions that are raised in a thread."""
     try:

@@ -1,6 +1,7 @@
 """Output to a folder in the store. The token of a part is its manifest; the commit publishes it."""
 
 import contextlib
+import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any
@@ -114,15 +115,17 @@ class StorePartWriter:
         self._name = name
         self._writer = files.Writer(store, owner=run)
         self._records = 0
+        self._hash = hashlib.sha256()
 
     def write(self, data: bytes, records: int) -> None:
         self._writer.write(data)
+        self._hash.update(data)
         self._records += records
 
     def close(self) -> Part:
         manifest = self._writer.close()
-        token = msgspec.msgpack.encode(manifest)
-        return Part(self._name, token, manifest.size_bytes, self._records)
+        token, digest = msgspec.msgpack.encode(manifest), self._hash.digest()
+        return Part(self._name, token, manifest.size_bytes, self._records, sha256=digest)
 
     def abort(self) -> None:
         with contextlib.suppress(DynamoError):

@@ -1,8 +1,11 @@
 """The cluster's cache over a store in memory: limits, and eviction at any moment of a look-up."""
 
 import itertools
+import threading
 from collections.abc import Callable
+from types import SimpleNamespace
 
+import gevent
 import pytest
 
 from dynamo import files
@@ -13,12 +16,16 @@ from mapreduce.cluster.cache import eviction
 from mapreduce.cluster.cache.entries import DAY_S, Limits
 from mapreduce.cluster.cache.store_cache import StoreCache
 from mapreduce.cluster.master import runs
+from mapreduce.cluster.master.run_driver import RunDriver
+from mapreduce.cluster.master.threads import Threads
 from mapreduce.data import outputs
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.reuse.contract import KEPT_S, Finished, Wanted
+from mapreduce.jobs.reuse.requests import UseCache
+from mapreduce.jobs.run import End
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.tasks.piece_store import PieceSink
 from tests.mapreduce.specs import job_spec
@@ -127,6 +134,49 @@ def test_what_is_missing_or_damaged_is_not_restored(prefix: str) -> None:
         assert Running(store, "second").restore("a") is None
     store.delete(key)
     assert Running(store, "third").restore("a") is None
+
+
+def with_the_same_crc(data: bytes) -> bytes:
+    """Other bytes: the polynomial of CRC-32 is added to the first five."""
+    polynomial = bytes.fromhex("410671db01")
+    return bytes(a ^ b for a, b in zip(data, polynomial)) + data[len(polynomial) :]
+
+
+@pytest.mark.parametrize("mib", [1, pytest.param(257, marks=pytest.mark.slow)])
+def test_a_part_of_any_size_is_restored_only_as_its_task_wrote_it(mib: int) -> None:
+    store = MemoryStore()
+    run, block = Running(store, "a"), bytes(files.CHUNK_BYTES)
+    output = outputs.open_output("store", "/out", store, run.run.id)
+    part = output.write("part-00000", "", [(block, 1)] * mib)
+    finished = Finished("a", run.attempt(), TaskResult(parts=(part,)))
+    assert StoreCache(store, run.run, Limits()).save([finished])
+    assert Running(store, "second").restore("a")
+    last = max(store.list("file:{"))
+    store.delete(last)
+    store.put(last, with_the_same_crc(block))
+    assert sum(map(len, output.read_part(part))) == part.size_bytes  # the store notices nothing
+    assert Running(store, "third").restore("a") is None
+
+
+def test_a_run_that_is_killed_stops_reading_parts() -> None:
+    store = MemoryStore()
+    saved(store, "a")
+    killed = Running(store, "killed")
+    killed.run.ending = End(JobState.KILLED)
+    assert killed.restore("a") is None
+
+
+def test_long_look_ups_leave_the_master_its_threads() -> None:
+    store, threads, go_on = MemoryStore(), Threads(1), threading.Event()
+    keeper = SimpleNamespace(limits=LIMITS)
+    leader = SimpleNamespace(store=store, threads=threads, cache_keeper=keeper)
+    drivers = [RunDriver(leader, Running(store, name).run) for name in "ab"]
+    slow = UseCache(lambda _: go_on.wait(60))
+    look_ups = [gevent.spawn(driver.perform, slow) for driver in drivers]
+    gevent.sleep()
+    threads.call(go_on.set)
+    threads.close()
+    assert [one.get() for one in look_ups] == [True, True]
 
 
 def test_a_record_of_any_size_is_read_only_as_it_was_written() -> None:
