@@ -105,6 +105,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     ),
     "dynamo": ("dynamo.net",),
     "mapreduce.terminal": (),
+    "mapreduce.durations": (),
     "mapreduce.errors": ("mapreduce.terminal",),
     "mapreduce.sizes": ("mapreduce.errors",),
     "mapreduce.snapshots": (),
@@ -131,6 +132,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data",
     ),
     "mapreduce.jobs": (
+        "mapreduce.durations",
         "mapreduce.terminal",
         "mapreduce.errors",
         "mapreduce.snapshots",

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import click
 
+from mapreduce.durations import duration as duration
 from mapreduce.terminal import safe_name, safe_text
 
 INDENT = 4 * " "
@@ -75,18 +76,6 @@ def clock(seconds_since_1970: float) -> str:
     whole = int(seconds_since_1970)
     thousandths = int((seconds_since_1970 - whole) * 1000)
     return time.strftime("%H:%M:%S", time.localtime(whole)) + f".{thousandths:03d}"
-
-
-def duration(seconds: float | None) -> str:
-    """
-    >>> duration(0.123), duration(75), duration(None)
-    ('0.12 s', '1 min 15 s', '-')
-    """
-    if seconds is None:
-        return "-"
-    if seconds < 60:
-        return f"{seconds:.2f} s"
-    return f"{int(seconds) // 60} min {int(seconds) % 60} s"
 
 
 def row(cells: Cells, record: Any) -> tuple[Any, ...]:

@@ -1,5 +1,6 @@
 """A dry run: what a run would reuse, and why the rest would run. It changes nothing."""
 
+from mapreduce.durations import duration
 from mapreduce.jobs import effects
 from mapreduce.jobs.procedures import Steps
 from mapreduce.jobs.reuse import report
@@ -21,7 +22,7 @@ def _lines(using: Resources, lookup: Lookup) -> list[str]:
         subjob = run.of_step(step)
         if found := whole.get(subjob):
             results = *found.maps, *found.reduces
-            saved = report.duration(sum(result.busy_seconds for result in results))
+            saved = duration(sum(result.busy_seconds for result in results))
             text = f"no task would run: {len(results):,} are reused, which saves {saved} of work"
         else:
             text = _partly(using, lookup, subjob)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from mapreduce.durations import duration
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.scheduling.events import TaskId
@@ -64,14 +65,3 @@ def tasks(count: int, what: str = "") -> str:
     ('1 task', '1,200 map tasks')
     """
     return " ".join(filter(None, (f"{count:,}", what, "task" if count == 1 else "tasks")))
-
-
-def duration(seconds: float) -> str:
-    """
-    >>> [duration(seconds) for seconds in (0.25, 95, 7500)]
-    ['0.25 s', '1 min 35 s', '2 h 5 min']
-    """
-    minutes, rest = divmod(round(seconds), 60)
-    if minutes >= 60:
-        return f"{minutes // 60} h {minutes % 60} min"
-    return f"{minutes} min {rest} s" if minutes else f"{seconds:.2f} s"
