@@ -119,7 +119,7 @@ class StorePartWriter:
 
     def write(self, data: bytes, records: int) -> None:
         self._writer.write(data)
-        self._hash.update(data)
+        self._hash.update(files.as_bytes(data))
         self._records += records
 
     def close(self) -> Part:
