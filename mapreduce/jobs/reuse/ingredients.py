@@ -6,6 +6,7 @@
 
 That of a whole subjob is known before anything runs. That of a map task does not depend on the
 task's number if that can't show in its result, so it stays when a file is added before its split.
+The number of the step counts with the code, in the seed of random numbers.
 """
 
 import hashlib
@@ -132,7 +133,7 @@ def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, An
         **{f"the option {name}": fields[name] for name in counted},
         **{f"the parameter {name}": value for name, value in run.spec.params.items()},
         "the environment": variables.fingerprint(run.spec.env),
-        "the place of the step": (subjob.step, subjob.sampling),  # it seeds random numbers
+        "the sampling": subjob.sampling,
         "the runner": run.reuses_tasks,
     }
 

@@ -250,11 +250,22 @@ def test_despite_changes_of_shared_code_a_later_step_keeps_its_tasks(
     assert project.run("--reuse-despite-changes").tasks == [0, 0, 0, 1]
 
 
-def test_random_numbers_follow_from_the_place_of_a_step_and_the_name_of_a_split(runs: Runs) -> None:
-    own = Step(inputs=JOB_INPUTS, mapper=Telling, reducers=0)
+class InStep(Mapper):
+    def map(self, key: Any, line: str) -> Iterator[tuple[str, int]]:
+        yield line, self.context.step
+
+
+@pytest.mark.parametrize("mapper", [Telling, InStep])
+def test_a_step_in_another_place_has_another_number_and_other_random_numbers(
+    runs: Runs, mapper: type[Mapper]
+) -> None:
+    own = Step(inputs=JOB_INPUTS, mapper=mapper, reducers=0)
     other = Step(inputs="range:1", reducers=0)
     last = Step(inputs=[own, other], reducers=0)
     assert runs.run(steps=[own, other, last]).files != runs.run(steps=[other, own, last]).files
+
+
+def test_random_numbers_follow_from_the_name_of_a_split(runs: Runs) -> None:
     assert runs.run(runs.books).files != runs.run(runs.books.parent / "bo*" / "*").files
 
 

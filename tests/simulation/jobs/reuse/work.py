@@ -44,8 +44,11 @@ def read_files(store: Store, paths: Iterable[str]) -> list[int]:
 
 def code_prints(version: Version) -> tuple[StepPrints, ...]:
     return tuple(
-        StepPrints({0: CodePrint({"map": str(mapper)})}, CodePrint({"reduce": str(reducer)}))
-        for mapper, reducer in version.code
+        StepPrints(
+            {0: CodePrint({"map": str(mapper), "seed": str(step)})},
+            CodePrint({"reduce": str(reducer), "seed": str(step)}),
+        )
+        for step, (mapper, reducer) in enumerate(version.code)
     )
 
 
