@@ -24,6 +24,9 @@ FREE_BYTES = 3 << 20
 ALONE = 3, 8
 """By default two neighbours stay apart if each fills 1/3 to 1/8 of a split, depending on the rank
 of their border: together they would rarely be on one node."""
+FEW_SLICES = 400
+"""By default an input of fewer than about so many slices keeps each border that outranks both of
+its neighbours: see `_fixed_borders`."""
 
 
 class Sizes(NamedTuple):
@@ -84,7 +87,12 @@ def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> 
     [range(0, 1), range(1, 3), range(3, 4)]
     """
 
-    def fit(left: int, right: int, rank: float) -> bool:
+    fixed = _fixed_borders(size_bytes, ranks, sizes)
+
+    def fit(left: int, right: int, border: int) -> bool:
+        if border in fixed and left + right > SMALL_BYTES:
+            return False
+        rank = ranks[border]
         limit = sizes.limit(rank)
         alone_bytes = limit / (ALONE[0] + rank * (ALONE[1] - ALONE[0]))
         may_join = sizes.input_bytes is None or min(left, right) <= alone_bytes
@@ -98,24 +106,40 @@ def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> 
     return groups.ranges()
 
 
+def _fixed_borders(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> set[int]:
+    """The borders that no change reaches beyond. They are about three slices apart.
+
+    With 100 files a split by size alone may have a tenth of them, and one new file may change two
+    such splits. Whether a border is fixed depends on the four slices around it.
+    """
+    if sizes.input_bytes is None:
+        return set()
+    least_bytes = 4 * sizes.input_bytes / FEW_SLICES
+    return {
+        border
+        for border in range(1, len(ranks))
+        if ranks[border] == max(ranks[max(1, border - 1) : border + 2])
+        and sum(size_bytes[max(0, border - 2) : border + 2]) > least_bytes * (2 - ranks[border])
+    }
+
+
 class _Groups:
     """Runs of adjacent slices. At first each slice is one. Border N is before slice N."""
 
     def __init__(self, size_bytes: Sequence[int], ranks: Sequence[float]) -> None:
         count = len(size_bytes)
-        self._ranks = ranks
         self._borders = sorted(range(1, count), key=ranks.__getitem__)
         self._bytes = list(size_bytes)
         """The size of each group, at the border where it begins."""
         self._before = list(range(-1, count))
         self._after = list(range(1, count + 1))
 
-    def join(self, belong_together: Callable[[int, int, float], bool]) -> None:
-        """Remove borders, by rank. The function gets the sizes on both sides, and the rank."""
+    def join(self, belong_together: Callable[[int, int, int], bool]) -> None:
+        """Remove borders, by rank. The function gets the sizes on both sides, and the border."""
         kept = []
         for border in self._borders:
             start, stop = self._before[border], self._after[border]
-            if belong_together(self._bytes[start], self._bytes[border], self._ranks[border]):
+            if belong_together(self._bytes[start], self._bytes[border], border):
                 self._bytes[start] += self._bytes[border]
                 self._after[start], self._before[stop] = stop, start
             else:

@@ -139,6 +139,29 @@ def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, spl
     assert sum(lost) / len(lost) <= 2
 
 
+def test_one_of_100_files_that_is_added_changed_or_removed_changes_a_tenth_at_most(tmp_path):
+    """In bytes, with files like those of benchmarks/reuse.py."""
+    folder, dice = tmp_path / "in", random.Random(0)
+    sizes = {f"{number:03}.txt": dice.randrange(960_000, 980_000) for number in range(100)}
+    before = set(planned(folder, sizes))
+    assert len(before) <= 40
+
+    def share(changed):
+        new = set(planned(folder, changed)) - before
+        return sum(split.size_bytes for split in new) / sum(sizes.values())
+
+    shares = []
+    for name in list(sizes)[::2]:
+        shares.append(share({f"{name}.new": 970_000}))
+        (folder / f"{name}.new").unlink()
+        shares.append(share({name: sizes[name] + 1}))
+        (folder / name).unlink()
+        shares.append(share({}))
+        before = set(planned(folder, {name: sizes[name]}))
+    assert max(shares) <= 0.1
+    assert sum(shares) / len(shares) <= 0.05
+
+
 def test_a_ninth_book_leaves_the_splits_of_eight(tmp_path):
     before = shapes(planned(tmp_path / "in", dict(zip("abcdfghi", BOOKS))))
     assert set(before) < set(shapes(planned(tmp_path / "in", {"e": 400 * KIB})))
