@@ -1,6 +1,7 @@
 """Reuse with `submit` and `run_job` on a real cluster, and `mapreduce cache`."""
 
 import json
+import random
 import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -8,11 +9,15 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
+from mapreduce.cluster.cache.entries import ENTRIES
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
+from tests.mapreduce.cluster.test_cache import with_the_same_crc
+from tests.mapreduce.reuse import random_edits
 from tests.mapreduce.reuse.here import read
 from tests.mapreduce.reuse.rows import ALL, CLASSES, FILES, NONE, Failed, Project, Ran, Rows
 from tests.waiting import wait_until
@@ -44,6 +49,27 @@ def place(mapreduce: Call) -> Iterator[OnTheCluster]:
 
 class TestRows(Rows):
     pass
+
+
+@pytest.mark.parametrize(
+    ("source", "seed"),
+    [(random_edits.CLASSES, 398), (random_edits.PIPELINE, 587)],
+    ids=["classes", "pipeline"],
+)
+def test_after_random_edits_failures_and_evictions_reuse_equals_a_fresh_run(
+    tmp_path: Path, place: OnTheCluster, config: ClusterConfig, source: str, seed: int
+) -> None:
+    def evict(chance: random.Random) -> None:
+        """Delete or damage some of the job's entries and chunks."""
+        dice = random.Random(chance.random())  # the number of keys must not change later events
+        with open_store(config) as store:
+            for key in [*store.list(ENTRIES), *store.list("file:{words-")]:
+                if dice.random() < 0.3:
+                    store.delete(key)
+                    if dice.random() < 0.5:
+                        store.put(key, b"damaged")
+
+    random_edits.follow(random_edits.Project(tmp_path, source, place, evict), seed, rounds=4)
 
 
 @pytest.fixture
@@ -99,6 +125,19 @@ def test_despite_changes_does_not_hold_for_later_edits(words: Project, mapreduce
     assert last_tasks(mapreduce) == ALL
     done(mapreduce("run_job", "words", "--wait", "--update"))
     assert last_tasks(mapreduce) == NONE
+
+
+def test_a_part_that_was_overwritten_with_the_same_checksum_is_written_again(
+    words: Project, config: ClusterConfig
+) -> None:
+    words.book("long").write_text(" ".join(f"word{number}" for number in range(200)))
+    written = words.run().files["part-00000"]
+    with open_store(config) as store:
+        [key] = files.stat(store, "/out/words/part-00000").chunk_keys
+        store.delete(key)
+        store.put(key, forged := with_the_same_crc(written))
+        assert b"".join(files.read(store, "/out/words/part-00000")) == forged
+    assert words.run().tasks == [0, 0, 0, 1]
 
 
 def test_both_caches_are_listed_and_cleared(
