@@ -4,6 +4,7 @@ DynamoError
 ├── RequestError
 │   └── JobError        the user's error: the job can't run as it is
 │       ├── InputMissing    an input does not exist
+│       ├── NotUploaded     a task reads beyond the excerpt of a local input
 │       ├── OutputExists    the output exists already
 │       ├── OutputChanged   a pickled file is not what its job wrote
 │       ├── SourceError     the job's source file can't be used
@@ -49,6 +50,10 @@ class InputMissing(JobError):
     def __init__(self, path: str, remedy: str) -> None:
         super().__init__(f"no input {path!r}; {remedy}")
         self.path = path
+
+
+class NotUploaded(JobError):
+    """A task has read up to bytes that the excerpt of a local input lacks."""
 
 
 class OutputExists(JobError):

@@ -6,9 +6,9 @@ So `run_job` can report files that have changed, and can create the job again fr
 
 import contextlib
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 import msgspec
@@ -17,20 +17,31 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.jobs.waiting import wait_and_tell
 from dynamo.cli.options import open_store
+from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
+from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.master import replacement
+from mapreduce.data.locations import is_uploaded
 from mapreduce.jobs import store_keys, variables
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.runners.cluster import transfers
+from mapreduce.runners.cluster import input_copies, transfers
 from mapreduce.terminal import safe_name
 from mapreduce.usercode.shipping import modules, sidefiles
 
-NewJob = tuple[JobSpec, bytes]
-"""A job that is not on the master yet, and its code. Its side files and modules are local."""
 Start = Callable[[str], object]
 """A function that starts the job of that name."""
+
+
+class NewJob(NamedTuple):
+    """A job that is not on the master yet. Its side files and modules are local."""
+
+    spec: JobSpec
+    code: bytes
+    local: input_copies.Inputs
+    """The copies of local inputs that `spec` names. `upload` stores them."""
 
 
 class Arguments(msgspec.Struct, frozen=True):
@@ -61,7 +72,9 @@ def create(
 ) -> None:
     """Create a job on the master; `options` are those of `job_options.JobCommand`. With
     `replace` it may replace a job of the same name that is not running."""
-    send(config, master, described(config, name, source, inputs, output, options), replace=replace)
+    job = described(config, name, source, inputs, output, options)
+    upload(config, master, job, replace)
+    send(config, master, job, replace=replace)
 
 
 def described(
@@ -71,12 +84,23 @@ def described(
     inputs: tuple[str, ...],
     output: str,
     options: dict[str, Any],
+    local: Collection[str] = (),
 ) -> NewJob:
-    """Describe a job. The arguments are those of `create`."""
+    """Describe a job. The arguments are those of `create`. The inputs of the command that are
+    `local` will be uploaded, and so will the relative paths that a job file names itself."""
+    own_inputs = options.get("own_inputs", ())
+    given = {*inputs, *(path for _, path in own_inputs)}
     with open_store(config, may_be_down=True) as store:
-        spec, code = describe(name, source, inputs, output, store, **options)
+        named, code = describe(name, source, inputs, output, store, local, **options)
+        of_file = (one.path for one in named.inputs if one.path not in given)
+        spec, found = input_copies.of_job(store, named, {*local, *filter(is_uploaded, of_file)})
+    # The job keeps these copies when it is created again.
+    copies = {old.path: new.path for old, new in zip(named.inputs, spec.inputs, strict=True)}
+    inputs = tuple(copies.get(path, path) for path in inputs)
+    own_inputs = tuple((mapper, copies.get(path, path)) for mapper, path in own_inputs)
     env = variables.parsed(options.get("env", ()))
     options = {**options, "env": tuple(name for name in env if env[name] is None)}
+    options["own_inputs"] = own_inputs
     arguments = Arguments(
         folder=str(Path.cwd()),
         source=None if source is None else str(source),
@@ -86,7 +110,8 @@ def described(
         digests={str(path): transfers.digest(path) for path in _local_files(spec, source)},
         secrets=tuple(name for name in env if env[name] is not None),
     )
-    return msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments)), code
+    spec = msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments))
+    return NewJob(spec, code, found)
 
 
 def _local_files(spec: JobSpec, source: Path | None) -> Iterator[Path]:
@@ -97,6 +122,42 @@ def _local_files(spec: JobSpec, source: Path | None) -> Iterator[Path]:
             yield from (file for file in sorted(path.rglob("*.py")) if file.is_file())
         else:
             yield path
+
+
+def upload(config: ClusterConfig, master: Connection, job: NewJob, replace: bool) -> None:
+    """Upload the local inputs of a job, unless the master would refuse it."""
+    if copies := job.local.copies:
+        with open_store(config) as store:
+            check(store, master, job, replace)
+            uploaded = input_copies.upload(store, job.local)
+        click.echo(_upload_summary(uploaded, len(copies) - len(uploaded)), err=True)
+
+
+def check(store: Store, master: Connection, job: NewJob, replace: bool) -> None:
+    """What the master will check, as far as it is possible before the upload."""
+    spec = records.complete(job.spec, job.code)
+    same_name = (record for record in master.jobs() if record["name"] == spec.name)
+    old = next((msgspec.convert(record, records.JobRecord) for record in same_name), None)
+    if old:
+        replacement.check_replaceable(old, replace)
+    if not (old and old.replaces_output and old.output == spec.output):  # the master may restore it
+        records.check_output(store, spec, old)
+
+
+def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
+    """
+    >>> _upload_summary([input_copies.Copy(Path("a"), "/uploads/1/a", 812, (812, 0, 0))], 2)
+    'uploaded 1 file of the input, 812 B; 2 files were in the store already'
+    """
+    parts = []
+    if uploaded:
+        size_bytes = sum(copy.size_bytes for copy in uploaded)
+        number = show.number_of(len(uploaded), "file")
+        parts.append(f"uploaded {number} of the input, {show.size(size_bytes)}")
+    if there:
+        were = "was" if there == 1 else "were"
+        parts.append(f"{show.number_of(there, 'file')} {were} in the store already")
+    return "; ".join(parts)
 
 
 def send(
@@ -110,7 +171,7 @@ def send(
 ) -> None:
     """Create a job on the master, and start it with `start`. `reuse_options` are for that run of a
     job that replaces another."""
-    spec, code = job
+    spec, code, _ = job
     with open_store(config) as store, tempfile.TemporaryDirectory() as folder:
         sidefiles.check_files(spec)
         sent = sidefiles.uploaded(modules.zipped(spec, Path(folder)), store)
@@ -128,7 +189,7 @@ def send(
 
 def preview(config: ClusterConfig, master: Connection, job: NewJob) -> list[str]:
     """Lines on what a job would reuse. Its side files are in the store only meanwhile."""
-    spec, code = job
+    spec, code, _ = job
     with open_store(config) as store, tempfile.TemporaryDirectory() as folder:
         sidefiles.check_files(spec)
         sent = sidefiles.uploaded(modules.zipped(spec, Path(folder)), store)
@@ -169,6 +230,7 @@ def updated(
 ) -> Start:
     """Create a job again, from its files as they are now, and start it."""
     job = described_again(config, master, name)
+    upload(config, master, job, replace=True)
     return lambda _: send(
         config, master, job, replace=True, start=True, reuse_options=reuse_options
     )

@@ -5,8 +5,9 @@ running the file, or a complete job: a `Job` or a `Dataset` named `job`, or a fu
 returns one. In the second case the file is run, on the user's own machine.
 """
 
+import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -35,12 +36,13 @@ def describe(
     inputs: tuple[str, ...],
     output: str,
     store: Store | None = None,
+    local: Collection[str] = (),
     **options: Any,
 ) -> tuple[JobSpec, bytes]:
     """The specification of a job and the bytes of its code, which are empty without SOURCE.
 
     `options` are those of a `JobCommand`; the paths of side files and modules are still local.
-    `store` is that of the cluster, if the job is for one.
+    `store` is that of the cluster, if the job is for one, and `local` are the inputs to upload.
     """
     given = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
     if source is None:
@@ -55,7 +57,9 @@ def describe(
             job = _complete_job(code, code_spec, given, env)
             if loading.is_pipeline(job):
                 pipeline = _for_pipeline(given, output)
-                if small_sides := job.small_sides(store):  # files may grow before tasks compile it
+                # For a cluster, only relative paths are local.
+                measured = [os.path.relpath(one) if one in local else one for one in inputs]
+                if small_sides := job.small_sides(store, measured):  # once, as files may grow
                     pipeline["small_sides"] = small_sides
                 code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
                 job = loading.compiled(job, code_spec)

@@ -5,17 +5,15 @@ import itertools
 import pdb
 import signal
 import tempfile
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import click
-import msgspec
 
 from dynamo import ending, keyfiles
 from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs import job_creation
-from dynamo.cli.jobs.job_creation import NewJob, run_and_wait
+from dynamo.cli.jobs.job_creation import run_and_wait
 from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
 from dynamo.cli.options import config_option, local_files, open_master, open_store
@@ -23,13 +21,11 @@ from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
-from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection, Record
-from mapreduce.cluster.master import replacement
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
-from mapreduce.runners.cluster import input_copies
+from mapreduce.runners.cluster import input_copies, local_inputs
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
@@ -126,8 +122,9 @@ def run_job(
         _check_own(master.job_status(name), "--update runs and sends the local files that it names")
     reuse_options = [option for option, is_given in reuse.items() if is_given]
     if dry_run and update:
-        spec, code = job_creation.described_again(config, master, name)
-        job = records.with_reuse(spec, reuse_options), code
+        job = job_creation.described_again(config, master, name)
+        job = job._replace(spec=records.with_reuse(job.spec, reuse_options))
+        job_creation.upload(config, master, job, replace=True)
         _print_preview(job_creation.preview(config, master, job))
         return
     if dry_run:
@@ -260,6 +257,8 @@ def submit(
     INPUT is a local file, folder or glob, a path in the store, which begins with /, keys:PREFIX, or
     a URL. An absolute path that exists both on this machine and in the store is refused.
 
+    Relative paths that SOURCE itself names as inputs are local too.
+
     Each local file is uploaded to /uploads/DIGEST/NAME, where DIGEST is computed from its contents.
     So only new and changed files are uploaded, and a changed file gets a new path. The copies
     stay until `mapreduce rm --uploads`, which deletes those that no job uses. --dry-run
@@ -281,54 +280,23 @@ def submit(
     master = open_master(config)
     given = words if source is None else words[1:]
     with open_store(config) as store:
-        inputs = input_copies.find(store, given)
-        own = [(mapper, input_copies.find(store, [one])) for mapper, one in options["own_inputs"]]
-        options["own_inputs"] = tuple((mapper, path) for mapper, one in own for path in one.paths)
-        job = job_creation.described(config, name, source, inputs.paths + stored, output, options)
-        _check(store, master, job, replace)
-        every = [inputs, *(one for _, one in own)]
-        uploaded = input_copies.upload(store, *every)
-        if copies := {copy.path for one in every for copy in one.copies}:
-            click.echo(_upload_summary(uploaded, len(copies) - len(uploaded)), err=True)
+        local = local_inputs.among(store, [*given, *(path for _, path in options["own_inputs"])])
+        job = job_creation.described(config, name, source, given + stored, output, options, local)
+        if not job.local.copies:  # for a dry run, which the master does not check
+            job_creation.check(store, master, job, replace)
+        job_creation.upload(config, master, job, replace)
         if dry_run:
             _print_preview(job_creation.preview(config, master, job))
             return
 
         def start(name: str) -> None:
             job_creation.send(config, master, job, replace=replace, start=True)
-            if not input_copies.are_stored(store, *every):  # perhaps before the job was planned
+            if not input_copies.are_stored(store, job.local):  # perhaps before the job was planned
                 _refuse(master, name)
 
         run_and_wait(config, master, name, start)
     if fetch:
         _fetch(config, master, name, fetch)
-
-
-def _check(store: Store, master: Connection, job: NewJob, replace: bool) -> None:
-    """What the master will check, as far as it is possible before the upload."""
-    spec = records.complete(*job)
-    same_name = (record for record in master.jobs() if record["name"] == spec.name)
-    old = next((msgspec.convert(record, records.JobRecord) for record in same_name), None)
-    if old:
-        replacement.check_replaceable(old, replace)
-    if not (old and old.replaces_output and old.output == spec.output):  # the master may restore it
-        records.check_output(store, spec, old)
-
-
-def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
-    """
-    >>> _upload_summary([input_copies.Copy(Path("a"), "/uploads/1/a", 812, (812, 0, 0))], 2)
-    'uploaded 1 file of the input, 812 B; 2 files were in the store already'
-    """
-    parts = []
-    if uploaded:
-        size_bytes = sum(copy.size_bytes for copy in uploaded)
-        number = show.number_of(len(uploaded), "file")
-        parts.append(f"uploaded {number} of the input, {show.size(size_bytes)}")
-    if there:
-        were = "was" if there == 1 else "were"
-        parts.append(f"{show.number_of(there, 'file')} {were} in the store already")
-    return "; ".join(parts)
 
 
 def _refuse(master: Connection, name: str) -> None:

@@ -13,6 +13,10 @@ Source = Literal["store", "local", "url", "key", "range"]
 """The kind of a slice: a part of a file in the store, of a local file or of an fsspec URL, a plain
 key of the store, or a range of numbers."""
 
+Missing = tuple[int, int]
+"""The start and stop of the bytes that were left out when a local file was uploaded."""
+COMPLETE: Missing = (0, 0)
+
 NEARLY = 0.8
 """A node with this fraction of the best node's bytes is as good a place for a task."""
 
@@ -59,6 +63,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     `splittable` is False for these files, too, because they can't be read from just any place."""
     hive_columns: tuple[tuple[str, str], ...] = ()
     """The name and type of each partition column in the path (`mapreduce.data.formats.hive`)."""
+    missing: Missing = COMPLETE
+    """Positions are those of the whole file, also after these bytes."""
 
     @property
     def size_bytes(self) -> int:

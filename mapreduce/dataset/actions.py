@@ -2,16 +2,14 @@
 
 import dataclasses
 import inspect
-import itertools
 from collections.abc import Mapping
 from typing import Any
 
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.formats import by_ending
 from mapreduce.data.locations import KEYS
-from mapreduce.dataset import compiler, records, sizes, writers
-from mapreduce.dataset.nodes import Apply, Node, Source, in_order
-from mapreduce.dataset.operations import Limit
+from mapreduce.dataset import compiler, sizes, writers
+from mapreduce.dataset.nodes import Node, Source, in_order
 from mapreduce.errors import JobError
 from mapreduce.job import Job
 from mapreduce.runners.result import RunResult
@@ -21,8 +19,6 @@ Options = Mapping[str, Any]
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
 _OF_JOB = inspect.signature(Job).parameters.keys() - {"steps", "output_format", "one_step"}
-MORE_SPLITS = 8
-"""If `take` has found too few items, it reads so many times as many splits."""
 
 
 def job_of(
@@ -64,18 +60,21 @@ def run(
     options: Options,
     output: str | None = None,
     output_format: str | None = "pickle",
-    max_splits: int = 0,
 ) -> RunResult:
     """Run the job. Without an `output` the result has records for `records.unpacked`."""
-    job, how = prepared(last, options, output or "", output_format, max_splits)
+    job, how = prepared(last, options, output or "", output_format)
+    check_has_inputs(last)
+    if output and output.startswith(KEYS) and how.get("runner") != "cluster":
+        raise JobError(f'the output {output!r} names keys of the store: give runner="cluster"')
+    return job.run(output=output, **how)
+
+
+def check_has_inputs(last: Node) -> None:
     if any(JOB_INPUTS in node.origins for node in in_order(last) if isinstance(node, Source)):
         raise JobError(
             "Dataset.read() without a path is for job files, whose inputs are on the command "
             "line: give it a path here"
         )
-    if output and output.startswith(KEYS) and how.get("runner") != "cluster":
-        raise JobError(f'the output {output!r} names keys of the store: give runner="cluster"')
-    return job.run(output=output, **how)
 
 
 def prepared(
@@ -111,21 +110,6 @@ def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
         with Cluster(how.get("cluster", "cluster.ini")) as cluster:
             return sizes.by_files(last, cluster.store)
     return sizes.by_files(last, None)
-
-
-def taken(last: Node, count: int, options: Options) -> list[Any]:
-    """The first items. Each task stops when it has `count`; jobs read more and more splits, from
-    the first on, until these have enough."""
-    limited, splits = Apply((last,), (Limit(count),)), 1
-    while True:
-        job, how = prepared(limited, options, "", "pickle", splits)
-        result = job.run(**how)
-        items = list(itertools.islice(records.unpacked(iter(result)), count))
-        tasks = result.summary["steps"][-1]["map"]["tasks"]
-        has_read_all = not job.steps[-1].max_splits or tasks < splits
-        if len(items) == count or has_read_all:
-            return items
-        splits *= MORE_SPLITS
 
 
 def explained(job: Job) -> str:

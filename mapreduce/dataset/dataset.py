@@ -4,14 +4,32 @@ from __future__ import annotations
 
 import operator
 import os
-from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Iterable, Iterator
+from collections.abc import (
+    AsyncIterable,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Iterator,
+    Sequence,
+)
 from typing import Any, Generic, Literal, NoReturn, TypeVar, get_args, overload
 
 from dynamo.store import Store
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
 from mapreduce.data.formats.contract import check_pyarrow
-from mapreduce.dataset import actions, batches, frames, groups, operations, records, sizes, sources
+from mapreduce.dataset import (
+    actions,
+    batches,
+    frames,
+    groups,
+    operations,
+    records,
+    sizes,
+    sources,
+    taking,
+)
 from mapreduce.dataset.arguments import check_choice, check_count, check_reducers, checked_needs
 from mapreduce.dataset.awaited import Awaited
 from mapreduce.dataset.joins import How
@@ -341,9 +359,10 @@ class Dataset(Generic[T_co]):
         return list(records.unpacked(iter(actions.run(self._node, {"runner": runner, **options}))))
 
     def take(self, count: int, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
-        """The first `count` items. Without a shuffle, only the beginning of the input is read."""
+        """The first `count` items. Without a shuffle, only the beginning of the input is read,
+        and uploaded to a cluster."""
         check_count("count", count, 0)
-        return actions.taken(self._node, count, {"runner": runner, **options})
+        return taking.taken(self._node, count, {"runner": runner, **options})
 
     def count(self, *, runner: Runner | None = None, **options: Any) -> int:
         """The number of items."""
@@ -405,10 +424,13 @@ class Dataset(Generic[T_co]):
             small_sides = sizes.small_sides(self._node, sources.known_bytes)
         return actions.job_of(self._node, output, format, small_sides, {**options, "name": name})
 
-    def small_sides(self, store: Store | None = None) -> sizes.SmallSides:
+    def small_sides(
+        self, store: Store | None = None, inputs: Sequence[str] = ()
+    ) -> sizes.SmallSides:
         """Choose the sides of joins to send to the tasks, by the present sizes of the files. These
-        are local, or with a cluster's `store` where that cluster would find them."""
-        return sizes.by_files(self._node, store)
+        are local, or with a cluster's `store` where that cluster would find them. `inputs` are
+        those that the job will be run on."""
+        return sizes.by_files(self._node, store, inputs)
 
     def __iter__(self) -> NoReturn:
         raise TypeError("a Dataset has no items before a job has run: call collect() or take(n)")

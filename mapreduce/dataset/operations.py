@@ -208,14 +208,6 @@ class Top(Operation):
         yield from (item for _, item in largest)
 
 
-@dataclass(frozen=True)
-class Limit(Operation):
-    count: int
-
-    def apply(self, items: Items, context: Context) -> Items:
-        return itertools.islice(items, self.count)
-
-
 class CountItems(Operation):
     """One item: the number of items."""
 

@@ -26,9 +26,10 @@ def small_sides(last: Node, measure: Measure) -> SmallSides:
     return [_small_side(join, measure) for join in joins_of(last)]
 
 
-def by_files(last: Node, store: Store | None) -> SmallSides:
+def by_files(last: Node, store: Store | None, job_inputs: Sequence[str] = ()) -> SmallSides:
     """The small sides by the present sizes of the files, here or for the cluster with `store`."""
-    return small_sides(last, functools.cache(lambda source: stored_bytes(source, store)))
+    measure = functools.partial(stored_bytes, store=store, job_inputs=job_inputs)
+    return small_sides(last, functools.cache(measure))
 
 
 def _small_side(join: Join, measure: Measure) -> int | None:

@@ -2,6 +2,7 @@
 
 import glob
 import math
+from collections.abc import Sequence
 
 from dynamo.errors import DynamoError
 from dynamo.store import MemoryStore, Store
@@ -10,7 +11,7 @@ from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.inputs.numbers import parsed
-from mapreduce.data.locations import RANGE, is_uploaded
+from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
 from mapreduce.dataset.nodes import Source
 from mapreduce.dataset.operations import Operation
 from mapreduce.dataset.records import Pairs, Unpack, Values
@@ -76,18 +77,19 @@ def _known_bytes(origin: Origin) -> float:
     return parsed(str(origin))[0] * ITEM_BYTES if _is_range(origin) else math.inf
 
 
-def stored_bytes(source: Source, store: Store | None) -> float:
-    """The size of a source, here or for the cluster with that `store`. Infinity for the inputs of
-    a command, and if it can't be found: the job will say why."""
-    if (known := known_bytes(source)) < math.inf or JOB_INPUTS in source.origins:
+def stored_bytes(source: Source, store: Store | None, job_inputs: Sequence[str]) -> float:
+    """The size of a source, here or for the cluster with that `store`. Infinity if it can't be
+    found, as for a pipe or a missing file."""
+    origins = job_inputs if JOB_INPUTS in source.origins else source.origins
+    return sum(_stored_bytes(one, store) for one in origins) if origins else math.inf
+
+
+def _stored_bytes(origin: Origin, store: Store | None) -> float:
+    if (known := _known_bytes(origin)) < math.inf:
         return known
-    paths = (
-        glob.escape(one.output) if isinstance(one, Result) else str(one) for one in source.origins
-    )
-    return sum(_bytes_at(path, store) for path in paths)
-
-
-def _bytes_at(path: str, store: Store | None) -> float:
+    path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
+    if is_open_file(path):
+        return math.inf
     files: Files = "local" if store is None or is_uploaded(path) else "store"
     store = MemoryStore() if store is None else store
     try:

@@ -43,6 +43,10 @@ class Plan(msgspec.Struct, frozen=True):
         """For each of `inputs(step)` the step that writes it; None for the user's files."""
         return tuple(read.step for read in self._reads(step))
 
+    def files(self, step: int) -> list[InputSpec]:
+        """The user's files that `step` reads."""
+        return [self.spec.inputs[read.input] for read in self._reads(step) if read.step is None]
+
     def output_format(self, step: int) -> str:
         """The format of the files that `step` writes."""
         return self.spec.output_format if step == len(self.spec.steps) - 1 else INTERMEDIATE_FORMAT

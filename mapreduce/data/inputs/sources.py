@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple, Protocol
 
-from mapreduce.data.slices import Slice
+from mapreduce.data.slices import COMPLETE, Missing, Slice
 from mapreduce.errors import JobError
 
 BLOCK_BYTES = 1 << 20
@@ -36,6 +36,7 @@ class InputFile(NamedTuple):
     in_ranges: bool = True
     real_path: str = ""
     """The path with linked folders resolved, if the source has links."""
+    missing: Missing = COMPLETE
 
     @property
     def size_bytes(self) -> int:

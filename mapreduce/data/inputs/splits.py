@@ -171,6 +171,7 @@ def _slice(found: _Found, start: int, stop: int) -> Slice:
         input=found.input,
         splittable=found.splittable,
         file_bytes=file.size_bytes if found.has_index else 0,
+        missing=file.missing,
     )
 
 

@@ -12,8 +12,8 @@ from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
 from mapreduce.data.locations import is_open_file
 from mapreduce.data.parallel import in_parallel
-from mapreduce.data.slices import Slice
-from mapreduce.errors import JobError
+from mapreduce.data.slices import COMPLETE, Slice
+from mapreduce.errors import JobError, NotUploaded
 
 
 class StoreSource:
@@ -34,7 +34,7 @@ class StoreSource:
         if path != "/":
             files.check_path(path.rstrip("/"))
         if uploads.is_list(path):
-            return (self._input_file(*file) for file in uploads.listed(self._store, path))
+            return (self._listed_file(*file) for file in uploads.listed(self._store, path))
         folder, exact, names = _found(self._store, path)
         manifests = {name: files.manifests_in(name, reading)[0] for name, reading in exact.items()}
         if names:
@@ -42,6 +42,7 @@ class StoreSource:
         return (self._input_file(one[len(folder) + 1 :], one, manifests[one]) for one in manifests)
 
     def prepare(self, slices: Sequence[Slice]) -> None:
+        slices = [part for part in slices if uploads.is_stored(part.missing)]
         try:
             self._manifests |= files.stat_many(self._store, {part.path for part in slices})
         except FileMissing as error:
@@ -51,8 +52,9 @@ class StoreSource:
             check_version(part, _version(self._manifests[part.path]))
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        read = self._read if part.missing == COMPLETE else self._read_excerpt
         try:
-            yield from filter(None, self._read(part, start, stop))
+            yield from filter(None, read(part, start, stop))
         except DynamoError:
             self.prepare([part])  # chunks never change, but those of a replaced file are deleted
             raise
@@ -75,6 +77,33 @@ class StoreSource:
             yield wanted
         if reads_on:
             self._ahead = part.path, stop, ahead
+
+    def _read_excerpt(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        """Raises `NotUploaded` when the reader comes to a missing byte."""
+        gap_start, gap_stop = part.missing
+        if uploads.is_stored(part.missing):
+            manifest, gap_bytes = self._manifests[part.path], gap_stop - gap_start
+            if start >= gap_stop:
+                start, stop = start - gap_bytes, stop - gap_bytes
+                yield from files.read_range(self._store, manifest, start, stop)
+                return
+            if start < gap_start:
+                yield from files.read_range(self._store, manifest, start, min(stop, gap_start))
+        if stop > gap_start:
+            raise NotUploaded(
+                f"the bytes of {part.path!r} from {gap_start:,} on were not uploaded: submit the "
+                "job without first_bytes"
+            )
+
+    def _listed_file(
+        self, name: str, entry: uploads.Entry, manifest: files.Manifest | None
+    ) -> InputFile:
+        path, (gap_start, gap_stop) = entry.path, entry.missing
+        file = self._input_file(name, path, manifest) if manifest else InputFile(path, name, "", ())
+        if entry.missing == COMPLETE:
+            return file
+        rest = Extent(file.size_bytes, file.size_bytes + gap_stop - gap_start)
+        return file._replace(extents=(*file.extents, rest), missing=entry.missing)
 
     def _input_file(self, name: str, path: str, manifest: files.Manifest) -> InputFile:
         extents = (

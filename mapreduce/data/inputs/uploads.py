@@ -6,37 +6,64 @@
 
 As an input, a list stands for its files. So a file keeps its path and its version when others in
 its folder change, and nothing that a job reads is ever replaced.
+
+In the list of an excerpt (`mapreduce.runners.cluster.excerpts`) a file may lack a range of bytes.
+Its splits are planned as if it were complete, so tasks get the records that they would get then.
 """
+
+from collections.abc import Mapping
 
 import msgspec
 
 from dynamo import files
 from dynamo.errors import UNDECODABLE, FileMissing
 from dynamo.store import Store
+from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.errors import InputMissing
 
 FOLDER = "/uploads"
 LISTS = f"{FOLDER}/lists"
 
 
+class Entry(msgspec.Struct, frozen=True, array_like=True):
+    """A file in a list. The JSON of a complete one is just its path."""
+
+    path: str
+    missing: Missing = COMPLETE
+
+
+def is_stored(missing: Missing) -> bool:
+    """False for a file that lacks its beginning: nothing of it is uploaded."""
+    return missing == COMPLETE or missing[0] > 0
+
+
 def is_list(path: str) -> bool:
     return path.startswith(f"{LISTS}/")
 
 
-def listed(store: Store, path: str) -> list[tuple[str, str, files.Manifest]]:
-    """The name, path and manifest of each file of a list, in order. Raises `InputMissing` unless
-    all are there."""
+def listed(store: Store, path: str) -> list[tuple[str, Entry, files.Manifest | None]]:
+    """The name, entry and manifest of each file of a list, in order. Raises `InputMissing` unless
+    all are there that were uploaded."""
     try:
-        paths = read_list(store, path)
-        manifests = files.stat_many(store, paths.values())
+        entries = read_list(store, path)
+        stored = (one.path for one in entries.values() if is_stored(one.missing))
+        manifests = files.stat_many(store, stored)
     except FileMissing as error:
         raise InputMissing(error.path, "`mapreduce submit` uploads it again") from error
-    return [(name, file, manifests[file]) for name, file in paths.items()]
+    return [(name, entry, manifests.get(entry.path)) for name, entry in entries.items()]
 
 
-def read_list(store: Store, path: str) -> dict[str, str]:
-    """The path of each file, by its name. Raises `FileMissing` and `InputMissing`."""
+def as_list(entries: Mapping[str, Entry]) -> bytes:
+    """The contents of a list. `entries` are by name."""
+    return msgspec.json.encode(
+        {name: one.path if one.missing == COMPLETE else one for name, one in entries.items()}
+    )
+
+
+def read_list(store: Store, path: str) -> dict[str, Entry]:
+    """The entry of each file, by its name. Raises `FileMissing` and `InputMissing`."""
     try:
-        return msgspec.json.decode(b"".join(files.read(store, path)), type=dict[str, str])
+        found = msgspec.json.decode(b"".join(files.read(store, path)), type=dict[str, str | Entry])
     except UNDECODABLE as error:
         raise InputMissing(path, f"it is not a list of uploaded files: {error}") from error
+    return {name: Entry(one) if isinstance(one, str) else one for name, one in found.items()}

@@ -80,11 +80,14 @@ class Cluster:
         output: str | Path | None = None,
         name: str | None = None,
         progress: bool = False,
+        first_bytes: int = 0,
     ) -> JobHandle:
         """Start a job and return without waiting for it.
 
         Inputs that begin with / are paths in the store. Relative paths are local files, folders or
-        globs: new and changed files are uploaded first, with a bar if `progress` is true.
+        globs: new and changed files are uploaded first, with a bar if `progress` is true. With
+        `first_bytes`, only about so much is uploaded of each one that just the last step reads,
+        and its mapper gets `NotUploaded` if it reads on. `Dataset.take` uses this.
 
         The default for `name` is a new name that begins with `job.name`. Without an `output`, the
         pairs are stored as objects in the folder /tmp/mapreduce/NAME. Raises `JobError` if the job
@@ -96,23 +99,20 @@ class Cluster:
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
         spec = msgspec.structs.replace(spec, name=name, series=series)
         if any(is_uploaded(one.path) for one in spec.inputs):
-            self._create_with_copies(spec, code, progress)
+            self._create_with_copies(spec, code, progress, first_bytes)
         else:
             self._create(spec, code)
         return self._handle(name)
 
-    def _create_with_copies(self, spec: JobSpec, code: bytes, progress: bool) -> None:
+    def _create_with_copies(
+        self, spec: JobSpec, code: bytes, progress: bool, first_bytes: int
+    ) -> None:
         """Upload the local inputs, and create the job over their copies."""
         from mapreduce.cluster import records  # these two are slow to import
         from mapreduce.runners.cluster import input_copies
 
-        local = list(dict.fromkeys(one.path for one in spec.inputs if is_uploaded(one.path)))
-        found = input_copies.find(self.store, local, progress)
-        paths = dict(zip(local, found.paths, strict=True))
-        inputs = tuple(
-            msgspec.structs.replace(one, path=paths.get(one.path, one.path)) for one in spec.inputs
-        )
-        spec = msgspec.structs.replace(spec, inputs=inputs)
+        local = {one.path for one in spec.inputs if is_uploaded(one.path)}
+        spec, found = input_copies.of_job(self.store, spec, local, progress, first_bytes)
         records.check_output(self.store, records.complete(spec, code), None)
         input_copies.upload(self.store, found, shown=progress)
         self._create(spec, code)
@@ -141,11 +141,14 @@ class Cluster:
         *inputs: Any,
         output: str | Path | None = None,
         progress: Progress | bool | None = None,
+        first_bytes: int = 0,
     ) -> RunResult:
         """Run a job over `inputs` as for `submit`, and wait for its end. Without an `output`, the
         pairs are deleted when the result is garbage-collected. If the wait is interrupted, the job
         is killed. Raises `JobFailed`."""
-        running = self.submit(job, *inputs, output=output, progress=progress is True)
+        running = self.submit(
+            job, *inputs, output=output, progress=progress is True, first_bytes=first_bytes
+        )
         try:
             running.wait(progress=progress, printed=True)
             result = running.results()

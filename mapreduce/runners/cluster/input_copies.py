@@ -10,32 +10,28 @@ would read the file once reads the copy once.
 """
 
 import contextlib
-import functools
-import glob
 import hashlib
 import io
 import os
 import posixpath
-import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
-import msgspec
+from msgspec.structs import replace
 
 from dynamo import files
 from dynamo.errors import FileMissing, RequestError
 from dynamo.store import Store
 from mapreduce.cluster.records import may_read
 from mapreduce.data.inputs import uploads
-from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.local_walk import real_path
-from mapreduce.data.inputs.naming import split_glob
-from mapreduce.data.inputs.store import paths_of
-from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_url
+from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.errors import InputMissing
-from mapreduce.runners.cluster import transfers
+from mapreduce.jobs.plan import Plan
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.runners.cluster import excerpts, local_inputs, transfers
 
 DIGEST_DIGITS = 16
 
@@ -47,6 +43,10 @@ class Copy(transfers.Upload, frozen=True):
     """A local file and its path in the store. `version` changes when the local file does."""
 
     version: Version
+    missing: Missing = COMPLETE
+
+    def open(self) -> BinaryIO:
+        return excerpts.opened(self.source, self.missing)
 
 
 class Inputs(NamedTuple):
@@ -58,50 +58,71 @@ class Inputs(NamedTuple):
     """The contents, by path."""
 
 
-class _Group(NamedTuple):
-    """The local files of one input."""
+def of_job(
+    store: Store, spec: JobSpec, local: Collection[str], shown: bool = True, first_bytes: int = 0
+) -> tuple[JobSpec, Inputs]:
+    """The job over copies of its inputs whose paths are `local`, and those copies. With
+    `first_bytes`, inputs that only its last step reads are excerpts. Uploads nothing."""
+    given = list(dict.fromkeys(one.path for one in spec.inputs if one.path in local))
+    earlier = {one.path for step in range(len(spec.steps) - 1) for one in Plan(spec).files(step)}
+    found = find(store, given, shown, {path: first_bytes for path in given if path not in earlier})
+    paths = dict(zip(given, found.paths, strict=True))
+    inputs = tuple(replace(one, path=paths.get(one.path, one.path)) for one in spec.inputs)
+    return replace(spec, inputs=inputs), found
 
-    folder: str | None
-    """The name of the local folder; None for a single file."""
-    files: dict[str, Path]
-    """The files by their names in the folder, in the order in which a job reads them."""
 
-
-def find(store: Store, given: Iterable[str], shown: bool = True) -> Inputs:
+def find(
+    store: Store, given: Sequence[str], shown: bool = True, first_bytes: Mapping[str, int] = {}
+) -> Inputs:
     """Find the inputs, and read the local ones to name their copies, with a progress bar if
-    `shown`. There is one path for each input. Uploads nothing."""
-    found = _found(store, given)
-    local = [file for one in found if isinstance(one, _Group) for file in one.files.values()]
-    versions = {file: _version(file) for file in local}
-    digests = _digests(versions, shown)
-    paths: list[str] = []
+    `shown`. There is one path for each input. Those with `first_bytes` above 0 are excerpts."""
+    groups = {text: local_inputs.group(text) for text in local_inputs.among(store, given)}
+    unnamed = _unnamed_copies(groups, first_bytes)
+    digests = _digests([one for one in unnamed.values() if uploads.is_stored(one.missing)], shown)
+    paths: dict[str, str] = {}
     copies: dict[str, Copy] = {}
     lists: dict[str, bytes] = {}
     equals: Counter[str] = Counter()
-    for one in found:
-        if isinstance(one, str):
-            paths.append(one)
-            continue
-        named = {}
-        for name, file in one.files.items():
+    for text, (folder, members) in groups.items():
+        entries = {}
+        for name, file in members.items():
             if (real := real_path(file)) not in copies:
-                path = _path_of_copy(one.folder or "", name, digests[file], equals)
-                copies[real] = Copy(file, path, versions[file][0], versions[file])
-            named[name] = copies[real].path
-        if one.folder is None:
-            paths += named.values()
+                digest = digests.get(unnamed[real].source, "")
+                path = _path_of_copy(folder or "", name, digest, equals)
+                copies[real] = replace(unnamed[real], path=path)
+            entry = uploads.Entry(copies[real].path, copies[real].missing)
+            entries["" if folder is None else name] = entry
+        if folder is None and entry.missing == COMPLETE:
+            paths[text] = entry.path
         else:
-            listing = msgspec.json.encode(named)
-            paths.append(f"{uploads.LISTS}/{_digest(listing)}/{one.folder}".rstrip("/"))
-            lists[paths[-1]] = listing
-    return Inputs(tuple(paths), tuple(copies.values()), lists)
+            listing = uploads.as_list(entries)
+            paths[text] = f"{uploads.LISTS}/{_digest(listing)}/{folder or ''}".rstrip("/")
+            lists[paths[text]] = listing
+    stored = tuple(one for one in copies.values() if uploads.is_stored(one.missing))
+    return Inputs(tuple(paths.get(text, text) for text in given), stored, lists)
 
 
-def upload(store: Store, *inputs: Inputs, shown: bool = True) -> list[Copy]:
+def _unnamed_copies(
+    groups: Mapping[str, local_inputs.Group], first_bytes: Mapping[str, int]
+) -> dict[str, Copy]:
+    """The copy of each file, by its real path. If several inputs have the file, it is the largest
+    that one of them needs."""
+    copies: dict[str, Copy] = {}
+    for text, group in groups.items():
+        versions = {file: _version(file) for file in group.files.values()}
+        sizes = [size for size, *_ in versions.values()]
+        ranges = excerpts.missing_ranges(sizes, first_bytes.get(text, 0))
+        for (file, version), (start, stop) in zip(versions.items(), ranges, strict=True):
+            copy = Copy(file, "", version[0] - (stop - start), version, (start, stop))
+            real = real_path(file)
+            copies[real] = max(copies.get(real, copy), copy, key=lambda one: one.size_bytes)
+    return copies
+
+
+def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
     """Upload the files that are not in the store yet, and return them. Their paths name their
     contents, so a file that is there is the same."""
-    copies = {copy.path: copy for one in inputs for copy in one.copies}
-    lists = {path: listing for one in inputs for path, listing in one.lists.items()}
+    copies, lists = {copy.path: copy for copy in inputs.copies}, inputs.lists
     uploaded = [copies[path] for path in _absent(store, {p: copies[p].size_bytes for p in copies})]
     if uploaded:
         transfers.upload(store, uploaded, shown)
@@ -115,9 +136,9 @@ def upload(store: Store, *inputs: Inputs, shown: bool = True) -> list[Copy]:
     return uploaded
 
 
-def are_stored(store: Store, *inputs: Inputs) -> bool:
+def are_stored(store: Store, inputs: Inputs) -> bool:
     """True if the store has all copies of local files."""
-    return not _absent(store, {c.path: c.size_bytes for one in inputs for c in one.copies})
+    return not _absent(store, {c.path: c.size_bytes for c in inputs.copies})
 
 
 def _absent(store: Store, wanted: Mapping[str, int]) -> list[str]:
@@ -137,7 +158,7 @@ def delete_unused(store: Store, inputs: Iterable[str]) -> int:
     used = set(lists)
     for path in lists:
         with contextlib.suppress(FileMissing, InputMissing):
-            used.update(uploads.read_list(store, path).values())
+            used.update(one.path for one in uploads.read_list(store, path).values())
     others = set(inputs) - lists
     unused = [
         path
@@ -154,66 +175,6 @@ def _digest_folder(path: str) -> str:
     '/uploads/5f2d'
     """
     return "/".join(path.split("/")[:3])
-
-
-# Local files -------------------------------------------------------------------------------------
-
-
-def _found(store: Store, given: Iterable[str]) -> list[str | _Group]:
-    """The inputs in their order: paths for the cluster, and groups of local files."""
-    has_files = functools.cache(lambda prefix: any(store.list(prefix)))
-
-    def is_in_store(text: str) -> bool:
-        return has_files(_literal_folder(text)) and _is_in(store, text)
-
-    return [_group(text) if _is_local(text, is_in_store) else text for text in given]
-
-
-def _is_local(given: str, is_in_store: Callable[[str], bool]) -> bool:
-    """True for local files; False for a path or keys in the store, and for a URL."""
-    if is_url(given) or given.startswith((KEYS, RANGE)):
-        return False
-    if is_open_file(given):
-        raise RequestError(
-            f"{given!r} can be read only once: store it first, as in `dynamo put - /input.txt`"
-        )
-    is_here = os.path.lexists(given) or any(glob.iglob(given, recursive=True))  # noqa: PTH207
-    is_there = given.startswith("/") and is_in_store(given)
-    if is_here and is_there:
-        raise RequestError(
-            f"{given!r} is on this machine and in the store: name the local one "
-            f"{os.path.relpath(given)!r}, or the one in the store --input {given}"
-        )
-    if not is_here and not is_there:
-        places = "there is no such local file or folder"
-        rest = "none in the store" if given.startswith("/") else "paths in the store begin with /"
-        raise InputMissing(given, f"{places}, and {rest}")
-    return is_here
-
-
-def _literal_folder(path: str) -> str:
-    """
-    >>> _literal_folder("/books/emma.txt"), _literal_folder("/logs/*/may.txt")
-    ('/books/', '/logs/')
-    """
-    return re.split(r"[*?\[]", path, maxsplit=1)[0].rpartition("/")[0] + "/"
-
-
-def _is_in(store: Store, path: str) -> bool:
-    try:
-        return bool(paths_of(store, path))
-    except InputMissing:
-        return False
-
-
-def _group(given: str) -> _Group:
-    """The files that a job reads if its input is this file, folder or glob."""
-    found = LocalSource().find(given, 1)
-    files = {file.name or Path(given).name: Path(file.path) for file in found}
-    if Path(given).is_file():
-        return _Group(None, files)
-    folder, _ = split_glob(given, os.path.lexists)
-    return _Group(Path(os.path.abspath(folder)).name, files)  # noqa: PTH100  # a link keeps its name
 
 
 def _version(file: Path) -> Version:
@@ -237,12 +198,12 @@ def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:DIGEST_DIGITS]
 
 
-def _digests(sizes: Mapping[Path, Version], shown: bool) -> dict[Path, str]:
+def _digests(copies: Sequence[Copy], shown: bool) -> dict[Path, str]:
     digests: dict[Path, str] = {}
 
-    def read(path: Path, report: files.Progress) -> None:
-        digests[path] = transfers.digest(path, report)
+    def read(copy: Copy, report: files.Progress) -> None:
+        digests[copy.source] = transfers.digest(copy.source, report, copy.missing)
 
-    total_bytes = sum(size for size, *_ in sizes.values())
-    transfers.transfer("comparing input", total_bytes, read, sizes, shown)
+    total_bytes = sum(copy.size_bytes for copy in copies)
+    transfers.transfer("comparing input", total_bytes, read, copies, shown)
     return digests

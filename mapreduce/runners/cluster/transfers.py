@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from pathlib import Path
 from threading import Event
-from typing import TypeVar
+from typing import BinaryIO, TypeVar
 
 import msgspec
 
@@ -15,7 +15,9 @@ from dynamo.files import Progress
 from dynamo.paths import check_writable
 from dynamo.smallfiles import in_batches, write_many
 from dynamo.store import Store
+from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.runners.bars import copy_bar
+from mapreduce.runners.cluster import excerpts
 
 AT_ONCE = 32
 """Default parallelism of `for_each`, for actions that mostly wait for round trips."""
@@ -31,6 +33,13 @@ class Upload(msgspec.Struct, frozen=True):
     source: Path
     path: str
     size_bytes: int
+
+    def open(self) -> BinaryIO:
+        return self.source.open("rb")
+
+    def read(self) -> bytes:
+        with self.open() as file:
+            return file.read()
 
 
 def for_each(
@@ -77,9 +86,11 @@ def transfer(
         for_each(lambda item: action(item, report), items, interrupted.set, BATCHES_AT_ONCE)
 
 
-def digest(path: Path, progress: Progress = lambda read_bytes: None) -> str:
+def digest(
+    path: Path, progress: Progress = lambda read_bytes: None, missing: Missing = COMPLETE
+) -> str:
     computed = hashlib.sha256()
-    with path.open("rb") as file:
+    with excerpts.opened(path, missing) as file:
         while block := file.read(files.CHUNK_BYTES):
             computed.update(block)
             progress(len(block))
@@ -123,11 +134,11 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
 def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
     """Returns the stored paths; raises `BatchFailed` with those that failed."""
     if len(batch) > 1:
-        done = write_many(store, {one.path: one.source.read_bytes() for one in batch})
+        done = write_many(store, {one.path: one.read() for one in batch})
         report(sum(one.size_bytes for one in batch))
         return done
     (one,) = batch
-    with one.source.open("rb") as source:
+    with one.open() as source:
         try:
             files.write(store, one.path, source, progress=report)
         except DynamoError as error:

@@ -24,6 +24,14 @@ from mapreduce import Dataset
 
 job = Dataset.read().flat_map(str.split).count_by(str.lower)
 """
+LOOKED_UP = """
+from mapreduce import Dataset
+
+words = Dataset.read("hamlet").flat_map(str.split).map(lambda word: (word, 1))
+job = words.join(Dataset.read().map(lambda word: (word, "marked")), "left").filter(
+    lambda pair: pair[1][1]
+)
+"""
 ROWS = """
 from mapreduce import Dataset
 
@@ -48,6 +56,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         "words.py": WORDS,
         "rows.py": ROWS,
         "joined.py": JOINED,
+        "looked_up.py": LOOKED_UP,
         "hamlet": TEXT,
     }.items():
         Path(name).write_text(text)
@@ -105,6 +114,47 @@ def test_tasks_join_as_was_chosen_when_the_job_was_described(
     assert lines_in("out") == MARKED
 
 
+def reduce_tasks(folder: str) -> list[int]:
+    steps = json.loads(Path(folder, "_SUCCESS").read_text())["steps"]
+    return [(step.get("reduce") or {}).get("tasks", 0) for step in steps]
+
+
+@pytest.mark.parametrize(("inputs", "expected"), [("names", [0, 0]), ("names others", [1])])
+def test_inputs_of_the_command_are_a_small_side_by_their_size(
+    inputs: str, expected: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sizes, "SMALL_BYTES", 100)
+    Path("names").write_text("be\n")
+    Path("others").write_text("other\n" * 100)
+    run(f"looked_up.py {inputs} -o out --runner inline")
+    assert (lines_in("out"), reduce_tasks("out")) == (MARKED, expected)
+
+
+@pytest.mark.slow
+def test_submit_uploads_what_the_job_file_names_and_measures_its_inputs(mapreduce: Call) -> None:
+    Path("names").write_text("be\n")
+    names = str(Path("names").absolute())
+    result = mapreduce("submit", "looked_up.py", names, "-o", "/out/looked", "--fetch", "got")
+    assert result.exit_code == 0, result.output
+    assert (lines_in("got"), reduce_tasks("got")) == (MARKED, [0, 0])
+
+    Path("hamlet").write_text("let it be\n")
+    Path("names").write_text("it\n")
+    result = mapreduce("run_job", "looked_up", "--update", "--wait")
+    assert result.exit_code == 0, result.output
+    assert mapreduce("output", "looked_up").stdout.splitlines() == MARKED[:1]
+
+
+@pytest.mark.slow
+def test_new_job_uploads_what_the_job_file_names(mapreduce: Call) -> None:
+    line = "new_job named joined.py --input /texts/hamlet --output /out/named"
+    assert "no input 'names'" in mapreduce(*line.split()).output
+    Path("names").write_text("be\n")
+    assert mapreduce(*line.split()).exit_code == 0
+    assert mapreduce("run_job", "named", "--wait").exit_code == 0
+    assert mapreduce("output", "named").stdout.splitlines() == MARKED
+
+
 @pytest.mark.slow
 def test_a_small_side_in_the_store_is_broadcast(mapreduce: Call, config: ClusterConfig) -> None:
     with open_store(config) as store:
@@ -113,8 +163,7 @@ def test_a_small_side_in_the_store_is_broadcast(mapreduce: Call, config: Cluster
     result = mapreduce(*line.split())
     assert result.exit_code == 0, result.output
     assert lines_in("got") == MARKED
-    steps = json.loads(Path("got/_SUCCESS").read_text())["steps"]
-    assert [(step.get("reduce") or {}).get("tasks", 0) for step in steps] == [0, 0]
+    assert reduce_tasks("got") == [0, 0]
 
 
 def test_wrong_uses_of_a_pipeline_are_explained() -> None:

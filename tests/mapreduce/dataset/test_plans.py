@@ -95,6 +95,19 @@ def test_take_reads_only_the_beginning(wanted: Any, most_calls: int, tmp_path: P
     assert parse.call_count <= most_calls
 
 
+def test_take_stops_operations_with_needs_of_their_own_too() -> None:
+    async def fetch(number: int) -> int:
+        assert number < 200
+        return -number
+
+    def texts(count: int) -> Dataset[str]:
+        return Dataset.range(count).map(fetch, concurrency=2).map(str, memory=1 << 20)
+
+    assert texts(5000).map(len).take(3, **INLINE) == [1, 2, 2]
+    sample = texts(200).sample(0.2)
+    assert sample.take(5, **INLINE) == sample.collect(**INLINE)[:5]
+
+
 def test_take_from_more_numbers_than_could_be_read() -> None:
     assert Dataset.range(10**15).take(2, **INLINE) == [0, 1]
 

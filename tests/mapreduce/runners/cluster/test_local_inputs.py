@@ -11,7 +11,9 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import DynamoError
 from mapreduce import Cluster, Dataset
 from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.dataset import taking
 from mapreduce.errors import InputMissing
+from mapreduce.runners.cluster import transfers
 from tests.mapreduce.runners.cluster.test_cluster import INI
 from tests.running import running
 
@@ -72,6 +74,36 @@ def test_a_small_local_side_is_broadcast_and_results_persist(there, capsys):
     joined.explain(**there)
     assert "join(broadcast)" in capsys.readouterr().out
     assert joined.persist(**there).take(1) == [("that", (2, "marked"))]
+
+
+def test_take_hashes_and_uploads_only_what_it_needs(cluster, there, monkeypatch):
+    hashed, digest = [], transfers.digest
+
+    def noted(path, progress, missing):
+        return digest(path, hashed.append, missing)
+
+    monkeypatch.setattr(transfers, "digest", noted)
+    monkeypatch.setattr(taking, "FIRST_BYTES", 100_000)
+    Path("logs").mkdir()
+    for name in "abc":
+        Path("logs", f"{name}.txt").write_text("".join(f"{name}{n:98}\n" for n in range(12_000)))
+    lines, before = Dataset.read("logs").sample(0.5).map(str.split), copies(cluster)
+    every = lines.collect(runner="inline", split_bytes=50_000)
+
+    assert lines.take(3, **there, split_bytes=50_000) == every[:3]
+    (copy,) = copies(cluster) - before
+    assert files.stat(cluster.store, copy).size_bytes == sum(hashed) == 112_500
+    assert lines.take(1000, **there, split_bytes=50_000) == every[:1000]
+    assert {Path(path).name for path in copies(cluster) - before} == {"a.txt"}
+
+
+def test_take_uploads_more_until_the_input_ends(there, monkeypatch):
+    monkeypatch.setattr(taking, "FIRST_BYTES", 8000)
+    assert Dataset.read("books").take(9, **there) == "".join(BOOKS.values()).splitlines()
+    pairs = Dataset.read("books").map(lambda line: (line, 1))
+    assert pairs.join(pairs.reduce_by_key("sum"), broadcast=True).filter(
+        lambda pair: pair[1][1] > 1
+    ).take(1, **there) == [("that is", (1, 2))]
 
 
 def test_nothing_is_uploaded_for_a_job_that_is_refused(cluster, there):

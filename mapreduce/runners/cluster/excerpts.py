@@ -1,0 +1,56 @@
+"""Excerpts of local inputs, for jobs that read only a beginning.
+
+The excerpt of an input has its first files, the beginning and the end of the next one, and nothing
+of the others. It needs the end because formats such as Parquet have their index there.
+"""
+
+import io
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any, BinaryIO
+
+from mapreduce.data.slices import COMPLETE, Missing
+
+FILE_BYTES = 16 << 10
+"""A smaller file counts as so large, as each one costs a request."""
+END_SHARE = 8
+"""The end of a file has one byte for so many of `first_bytes`."""
+
+
+def missing_ranges(sizes: Iterable[int], first_bytes: int) -> Iterator[Missing]:
+    """What an excerpt of about `first_bytes` lacks of each file, by their sizes. With 0 it lacks
+    nothing.
+
+    >>> list(missing_ranges([30_000, 500_000, 10], first_bytes=80_000))
+    [(0, 0), (50000, 490000), (0, 10)]
+    """
+    left = first_bytes
+    for size in sizes:
+        start, stop = (left, size - first_bytes // END_SHARE) if left > 0 else (0, size)
+        yield (start, stop) if first_bytes and start < stop else COMPLETE
+        left -= max(size, FILE_BYTES)
+
+
+def opened(path: Path, missing: Missing) -> BinaryIO:
+    """A file without a range of its bytes."""
+    file = path.open("rb")
+    return file if missing == COMPLETE else io.BufferedReader(_Excerpt(file, missing))
+
+
+class _Excerpt(io.RawIOBase):
+    def __init__(self, file: io.BufferedReader, missing: Missing) -> None:
+        self._file = file
+        self._start, self._stop = missing
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        before = self._start - self._file.tell()
+        if before == 0:
+            self._file.seek(self._stop)
+        return self._file.readinto(memoryview(buffer)[:before] if before > 0 else buffer)
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()

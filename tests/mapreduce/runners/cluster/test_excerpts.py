@@ -1,0 +1,127 @@
+"""An excerpt of a local input has its splits and its first records, in every format."""
+
+import bz2
+import gzip
+import io
+import json
+import lzma
+import random
+import tarfile
+import zipfile
+from pathlib import Path
+
+import pyarrow.parquet
+import pytest
+
+from dynamo.store import MemoryStore
+from mapreduce import Dataset
+from mapreduce.data import inputs
+from mapreduce.errors import NotUploaded
+from mapreduce.runners.cluster import input_copies
+
+_DRAW = random.Random(1).getrandbits
+WORDS = [f"{_DRAW(128):032x}" for _ in range(50_000)]
+TEXT = "".join(f"{word}\n" for word in WORDS).encode()
+FIRST_BYTES = 530_000
+"""The end of a file then has the 64 KiB that pyarrow reads first."""
+
+
+def parquet(path: Path) -> None:
+    pyarrow.parquet.write_table(pyarrow.table({"word": WORDS}), path, row_group_size=1000)
+
+
+def tar(path: Path) -> None:
+    with tarfile.open(path, "w") as archive:
+        member = tarfile.TarInfo("words")
+        member.size = len(TEXT)
+        archive.addfile(member, io.BytesIO(TEXT))
+
+
+def zipped(path: Path) -> None:
+    with zipfile.ZipFile(path, "w") as archive:
+        archive.writestr("words", TEXT)
+
+
+def folder(path: Path) -> None:
+    path.mkdir()
+    for number in range(10):
+        (path / str(number)).write_bytes(TEXT[number * 33_000 :][: 200_000 * (number % 3)])
+
+
+def pickled(path: Path) -> None:
+    Dataset.from_items(WORDS, per_task=len(WORDS)).write(path, format="pickle", runner="inline")
+
+
+CASES = {
+    "a.txt": ("auto", TEXT),
+    "wide.txt": ("auto", TEXT.decode().encode("utf-16")),
+    "long.txt": ("auto", b"short\n" * 1000 + b"x" * 700_000 + b"\nlast\n"),
+    "a.csv": ("auto", b"word\n" + b"".join(b'"%s\n"\n' % line for line in TEXT.split())),
+    "a.jsonl": ("auto", "\n".join(map(json.dumps, WORDS)).encode()),
+    "a.gz": ("auto", lambda path: path.write_bytes(gzip.compress(TEXT, 1))),
+    "a.bz2": ("auto", lambda path: path.write_bytes(bz2.compress(TEXT, 1))),
+    "a.xz": ("auto", lambda path: path.write_bytes(lzma.compress(TEXT, preset=0))),
+    "a.parquet": ("auto", parquet),
+    "a.tar": ("auto", tar),
+    "a.zip": ("auto", zipped),
+    "folder": ("auto", folder),
+    "fixed": ("fixed:size=33", TEXT),
+    "pickled": ("pickle", pickled),
+    "whole": ("whole", TEXT),
+}
+READ_AT_ONCE = "a.zip", "whole"
+
+
+@pytest.fixture(autouse=True)
+def here(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for size in "inputs.reader.BLOCK_BYTES", "inputs.archives.BLOCK_BYTES", "codecs.OUTPUT_BYTES":
+        monkeypatch.setattr(f"mapreduce.data.{size}", 4096)
+
+
+def read(kind, paths, format, store):
+    """The name and size of each split, and the values of its records up to a missing byte."""
+    specs = [inputs.InputSpec(path, format) for path in paths]
+    splits, values = inputs.plan(kind, specs, store, split_bytes=60_000), []
+    reader = inputs.open_reader(store)
+    try:
+        for split in splits:
+            reader.prepare(split.slices)
+            for part in split.slices:
+                read_format = inputs.reading(part, format)
+                for file, its_reader in inputs.files_of(part, reader, read_format):
+                    for batch in read_format.read(file, its_reader):
+                        values += (value for _, value in batch.pairs)
+    except NotUploaded:
+        values.append(NotUploaded)
+    return [(split.name, split.size_bytes) for split in splits], values
+
+
+def uploaded(store, first_bytes):
+    found = input_copies.find(store, list(first_bytes), first_bytes=first_bytes)
+    input_copies.upload(store, found)
+    return found
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_an_excerpt_has_the_first_records_and_then_says_that_it_ends(name):
+    format, content = CASES[name]
+    content(Path(name)) if callable(content) else Path(name).write_bytes(content)
+    store = MemoryStore()
+    found = uploaded(store, {name: FIRST_BYTES})
+    assert sum(copy.size_bytes for copy in found.copies) <= FIRST_BYTES * 9 // 8
+    splits, (*first, end) = read("store", found.paths, format, store)
+    all_splits, every = read("local", [name], format, store)
+    assert (splits, first, end) == (all_splits, every[: len(first)], NotUploaded)
+    assert first or name in READ_AT_ONCE
+
+
+def test_a_file_that_another_input_needs_is_complete():
+    folder(Path("folder"))
+    store = MemoryStore()
+    found = uploaded(store, {"folder": 1000, "folder/8": 0})
+    assert read("store", found.paths[1:], "text", store) == read(
+        "local", ["folder/8"], "text", store
+    )
+    assert input_copies.delete_unused(store, found.paths[:1]) == 0
+    assert input_copies.delete_unused(store, []) == len(found.copies) == 5
