@@ -33,7 +33,7 @@ from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
 from mapreduce.runners import bars
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.usercode import async_mappers, calling, functions
+from mapreduce.usercode import async_mappers, calling, functions, method_checks
 from mapreduce.usercode.executables import streaming
 from mapreduce.usercode.shipping import items, loading, pickling, sidefiles
 
@@ -373,9 +373,11 @@ def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_reco
     ]
     for given, base in made:
         if isinstance(given, type):
-            calling.check_class(given, base)
+            method_checks.check_class(given, base)
         elif given is not None:
             functions.factory(given, base)
+            if not functions.required_parameters(given):
+                method_checks.check_not_async(given)  # a factory
     for step in steps:
         if is_partition_reducer(step.reducer):
             check_partition_reducer(step, skip_bad_records)

@@ -7,6 +7,11 @@ from mapreduce.errors import JobError
 
 def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
     """The needs that are not 0."""
+    if "concurrency" in needs.keys() - also:
+        raise JobError(
+            "concurrency works only with an async function: define this one with async def, or "
+            "in the place of a lambda bind arguments with functools.partial"
+        )
     if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
         raise JobError(
             "an operation takes cpus, memory, gpus, and with an async function concurrency, but "

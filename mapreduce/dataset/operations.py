@@ -10,6 +10,7 @@ import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from types import CoroutineType
 from typing import Any, ClassVar, NoReturn
 
 from mapreduce.api import Context, Pair
@@ -92,6 +93,14 @@ def fail(
     raise raised_by(function, error, f", at the {noun} {shown(item)}{source}")
 
 
+def not_awaited(call: Call, coroutine: Any) -> JobError:
+    coroutine.close()  # or Python warns that it was never awaited
+    return JobError(
+        f"{call.label} has returned a coroutine, which nothing awaits: give {call.method} the "
+        "async function itself, and bind its other arguments with functools.partial"
+    )
+
+
 def not_a_pair(method: str, item: Any) -> JobError:
     return JobError(
         f"{method} needs pairs (key, value), and got the item {shown(item)}: make pairs first, as "
@@ -109,6 +118,8 @@ class Map(Call):
                 result = function(item)
             except Exception as error:
                 fail(function, error, item, context)
+            if type(result) is CoroutineType:
+                raise not_awaited(self, result)
             yield result
 
 
@@ -124,6 +135,8 @@ class MapValues(Call):
                         result = function(value)
                     except Exception as error:
                         fail(function, error, item, context)
+                    if type(result) is CoroutineType:
+                        raise not_awaited(self, result)
                     yield key, result
                 case _:
                     raise not_a_pair("map_values", item)
@@ -136,10 +149,12 @@ class Filter(Call):
         function = self.function
         for item in items:
             try:
-                if not function(item):
+                if not (result := function(item)):
                     continue
             except Exception as error:
                 fail(function, error, item, context)
+            if type(result) is CoroutineType:
+                raise not_awaited(self, result)
             yield item
 
 

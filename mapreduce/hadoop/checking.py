@@ -15,7 +15,7 @@ from mapreduce.hadoop.writables import (
     WritableComparable,
     check_holds,
 )
-from mapreduce.usercode import calling
+from mapreduce.usercode import method_checks
 
 CLASSES: Mapping[str, tuple[str, type, type | None]] = {
     # Field of `Settings` -> the setter, the required base class, and the default.
@@ -74,14 +74,14 @@ def checked_class(setter: str, value: Any, base: type, wrong: list[str]) -> Any:
 
 
 def _faults(kind: type, base: type) -> Iterable[str]:
-    check = check_holds if issubclass(kind, Writable) else calling.check_takes
+    check = check_holds if issubclass(kind, Writable) else method_checks.check_takes
     if fault := _fault_of(check, kind):
         yield fault
     for name, arguments in _CALLS[base].items():
-        method = calling.as_of_object(kind, name)
+        method = method_checks.as_of_object(kind, name)
         if getattr(kind, name) in _ABSTRACT and not issubclass(kind, TotalOrderPartitioner):
             yield f"{kind.__qualname__} lacks {name}"
-        elif fault := _fault_of(calling.check_takes, method, *arguments):
+        elif fault := _fault_of(method_checks.check_takes, method, *arguments):
             yield fault
         elif inspect.isgeneratorfunction(method):
             yield (

@@ -16,7 +16,7 @@ from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.tasks import piece_fetcher
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.tasks.piece_store import PieceSink, piece_fetch
-from mapreduce.usercode import calling
+from mapreduce.usercode import calling, error_context
 from mapreduce.usercode.executables.streaming import Executable, ExecutableTask
 
 
@@ -152,5 +152,5 @@ def _combine(combiner: Any, context: Context) -> shuffle.Combiner | None:
 
 
 def _combine_all(combiner: Any, groups: Iterable[shuffle.Group]) -> Iterator[Pair]:
-    with calling.with_error_context(combiner.context):
+    with error_context.with_error_context(combiner.context):
         yield from calling.reduce_pairs(combiner, groups, Counter())

@@ -18,7 +18,7 @@ from mapreduce.data.shuffle import Results
 from mapreduce.errors import is_placed, place_of
 from mapreduce.jobs.options import CONCURRENCY
 from mapreduce.snapshots import snapshot
-from mapreduce.usercode import awaiting, calling, functions
+from mapreduce.usercode import awaiting, calling, error_context, functions, method_checks
 from mapreduce.usercode.shipping.source_check import not_async
 
 
@@ -53,7 +53,7 @@ def map_pairs(mapper: Any, batches: Iterable[Batch], concurrency: int) -> Iterat
     `map_batch` and `map_table` for each batch. `setup` and `cleanup` may be async too.
     `concurrency` is 0 if the step gives none, and the mapper could not be seen to be async."""
     name = check_methods(mapper, Mapper)
-    calling.check_async_mapper(name, getattr(mapper, name))
+    method_checks.check_async_mapper(name, getattr(mapper, name))
     mapper.context.is_async = True
     results = _Task(mapper, name, concurrency or CONCURRENCY).results(batches)
     return Results(results) if name == "map_table" else (pair for one in results for pair in one)
@@ -84,7 +84,9 @@ class _Call:
             return f"in {place}" + (f", over {self.input!r}" if self.input else "")
         if self.batch is not None:
             return f"in {place}, at a batch of {self.batch.size:,} records{of}"
-        return f"in {place}, at the record ({', '.join(map(calling.shown, self.arguments))}){of}"
+        return (
+            f"in {place}, at the record ({', '.join(map(error_context.shown, self.arguments))}){of}"
+        )
 
 
 _current_call: ContextVar[_Call] = ContextVar("call")
@@ -131,7 +133,7 @@ class _Task:
 
     def results(self, batches: Iterable[Batch]) -> Iterator[Iterable[Pair]]:
         """The pairs of each call. `setup` and `cleanup` run alone."""
-        calling.check_setup(self._mapper.setup)
+        method_checks.check_setup(self._mapper.setup)
         yield from self._results([_Call(self._mapper.setup, input=self._context.input)])
         yield from self._results(self._calls(batches))
         yield from self._results([_Call(self._mapper.cleanup, input=self._context.input)])

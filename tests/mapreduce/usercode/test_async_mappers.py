@@ -375,3 +375,21 @@ def test_170_items_of_a_dataset_make_170_calls():
     assert (service.calls, service.most_at_once) == (Counter(WORDS), 50)
     spec, _ = answers.to_job().pickled(output="out", as_objects=True, same_machine=True)
     assert not spec.has_backups(spec.steps[0])
+
+
+async def is_even(number, *others):
+    return number % 2 == 0
+
+
+@pytest.mark.parametrize("method", ["map", "filter", "map_values"])
+def test_a_coroutine_from_a_lambda_is_not_taken_for_a_result(method):
+    operation = getattr(Dataset.from_items([(1, 1)]), method)
+    with pytest.raises(JobError, match=rf"{method}\(lambda\) has returned a coroutine"):
+        operation(lambda number: is_even(number)).count(runner="inline")
+    with pytest.raises(JobError, match="concurrency works only with an async function"):
+        operation(lambda number: is_even(number), concurrency=2)
+
+
+def test_an_async_factory_is_refused_before_the_job_runs():
+    with pytest.raises(JobError, match="is async, but only a mapper's map"):
+        Job("async", mapper=functools.partial(is_even, 1))

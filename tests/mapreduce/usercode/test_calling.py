@@ -12,7 +12,7 @@ from mapreduce.data.formats import Batch
 from mapreduce.data.shuffle import Fold, HashPartitioner, Partitioning, PieceWriter
 from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadPair, JobError
-from mapreduce.usercode import calling
+from mapreduce.usercode import calling, error_context
 
 NOWHERE = PieceWriter(0, 1, lambda *_: None)
 LINES = ["to be", "or not", "to be"]
@@ -29,7 +29,7 @@ def run(make: Callable[[], Any], **options: Any) -> list[Pair]:
     """What a mapper gives, collected as in a task."""
     context = Context("job", "map-00000.1", input="/in/a.txt")
     collector = Collector(NOWHERE, Partitioning(1), **options)
-    with calling.with_error_context(context):
+    with error_context.with_error_context(context):
         pairs = list(calling.map_pairs(calling.instantiate(make, context), batches()))
         collector.collect(pairs)
         collector.finish()
@@ -40,7 +40,7 @@ def collected(make: Callable[[], Any], partition: Any = None, **options: Any) ->
     """The same, with user code running while its pairs are gathered."""
     context = Context("job", "map-00000.1", input="/in/a.txt")
     collector = Collector(NOWHERE, Partitioning(4, partition), **options)
-    with calling.with_error_context(context):
+    with error_context.with_error_context(context):
         collector.collect(calling.map_pairs(calling.instantiate(make, context), batches()))
         collector.finish()
 
