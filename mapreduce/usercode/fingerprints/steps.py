@@ -98,7 +98,8 @@ class _Job:
         return {
             **{name: getattr(step, name) for name in NAMED},
             "mapper": self._program.mappers[mapper] if mapper else step.mapper,
-            "reducer": shuffle.aggregate_of(step.reducer) if step.reducer else only_copies,
+            "reducer": shuffle.aggregate_of(step.reducer) if step.reducer else None,
+            "keeping of the input's column types": only_copies and not step.reducer,
         }
 
     def _print(self, step: int, roles: Roles, reads_pickles: bool) -> CodePrint:

@@ -260,7 +260,7 @@ def test_a_step_in_another_place_has_another_number_and_other_random_numbers(
     runs: Runs, mapper: type[Mapper]
 ) -> None:
     own = Step(inputs=JOB_INPUTS, mapper=mapper, reducers=0)
-    other = Step(inputs="range:1", reducers=0)
+    other = Step(inputs="range:1", mapper=mapper, reducers=0)  # either way step 1 has a mapper
     last = Step(inputs=[own, other], reducers=0)
     assert runs.run(steps=[own, other, last]).files != runs.run(steps=[other, own, last]).files
 
