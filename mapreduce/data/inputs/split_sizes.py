@@ -24,7 +24,7 @@ FREE_BYTES = 3 << 20
 ALONE = 3, 8
 """By default two neighbours stay apart if each fills 1/3 to 1/8 of a split, depending on the rank
 of their border: together they would rarely be on one node."""
-FEW_SLICES = 400
+FEW_SLICES = 200
 """By default an input of fewer than about so many slices keeps each border that outranks both of
 its neighbours: see `_fixed_borders`."""
 
