@@ -57,7 +57,7 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
     step: str = ""
     """As in `PastTask`, if it runs in one of the job's `parallel` steps."""
     usage: Usage | None = None
-    """None while it runs."""
+    """While it runs, what it has used so far."""
 
 
 class StepRecord(msgspec.Struct, frozen=True):

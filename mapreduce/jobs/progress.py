@@ -16,6 +16,7 @@ from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Slice
 from mapreduce.data.inputs.reader import AnyReader
 from mapreduce.scheduling.events import AttemptId
+from mapreduce.scheduling.usage import Usage
 
 POLL_S = 0.5
 STATUS_CHARACTERS = 200
@@ -30,6 +31,8 @@ class AttemptProgress(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     progress: float | None = None
     is_installing: bool = False
     """True while it waits for the job's requirements, which its time limit does not cover."""
+    usage: Usage | None = None
+    """So far. The task's process reports the records, and its parent adds the rest."""
 
 
 class ProgressReporter:
@@ -38,14 +41,16 @@ class ProgressReporter:
     def __init__(self, report: Callable[[AttemptProgress], None]) -> None:
         self._report = report
         self._lock = threading.Lock()
-        self._current: tuple[AttemptId, Context] | None = None
+        self._current: tuple[AttemptId, Context, Callable[[], int]] | None = None
         self._last_report: AttemptProgress | None = None
         threading.Thread(target=self._poll, daemon=True).start()
 
     @contextlib.contextmanager
-    def over(self, attempt: AttemptId, context: Context) -> Iterator[None]:
+    def over(
+        self, attempt: AttemptId, context: Context, records: Callable[[], int]
+    ) -> Iterator[None]:
         """Report the progress of one attempt inside the `with` block, and never after it."""
-        self._current = attempt, context
+        self._current = attempt, context, records
         try:
             yield
         finally:
@@ -59,12 +64,15 @@ class ProgressReporter:
                 if self._current is not None:
                     self._report_changes(*self._current)
 
-    def _report_changes(self, attempt: AttemptId, context: Context) -> None:
+    def _report_changes(
+        self, attempt: AttemptId, context: Context, records: Callable[[], int]
+    ) -> None:
         status = str(context.status)[:STATUS_CHARACTERS]
         progress = context.progress
         if progress is None and context.measured:
             progress = context.measured()
-        report = AttemptProgress(attempt=attempt, status=status, progress=progress)
+        usage = Usage(records=records())
+        report = AttemptProgress(attempt=attempt, status=status, progress=progress, usage=usage)
         if report != self._last_report:
             self._last_report = report
             self._report(report)

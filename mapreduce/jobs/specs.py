@@ -315,7 +315,9 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     lost: tuple[TaskId, ...] = ()
     """Map tasks whose output this reduce attempt could not read."""
     usage: Usage | None = None
-    """None if its process has died, or the attempt has not begun."""
+    """None if it has ended before anything was measured."""
+    process_cpu_seconds: float = 0.0
+    """The processor time of its process so far, from which that of the next attempt counts."""
     output: str = ""
     """The last 64 KiB that user code printed."""
     spent: bool = False

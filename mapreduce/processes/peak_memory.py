@@ -11,8 +11,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-_STATUS = Path("/proc/self/status")
-_CLEAR_REFS = Path("/proc/self/clear_refs")
 _MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
 """The unit of `ru_maxrss`."""
 
@@ -30,14 +28,14 @@ class PeakMemory:
     def __init__(self, *, resets: bool) -> None:
         global _children_bytes
         _children_bytes = 0
-        self._earlier_bytes = 0 if resets and _reset() else _own_peak_bytes()
-        self._earlier_children_bytes = _maxrss_bytes(resource.RUSAGE_CHILDREN)
+        self._earlier_bytes = 0 if resets and reset("self") else _own_peak_bytes()
+        self._earlier_children_bytes = _children_peak_bytes()
 
     def read_bytes(self) -> int:
         """The peak of the largest process so far."""
-        own, children = _own_peak_bytes(), _maxrss_bytes(resource.RUSAGE_CHILDREN)
+        own, children = _own_peak_bytes(), _children_peak_bytes()
         return max(
-            own if own > self._earlier_bytes else _present_bytes(),
+            own if own > self._earlier_bytes else _present_bytes(os.getpid()),
             children if children > self._earlier_children_bytes else 0,
             _children_bytes,
         )
@@ -53,33 +51,47 @@ def reap(process: "subprocess.Popen[bytes]", *, wait: bool) -> bool:
         return (process.wait() if wait else process.poll()) is not None
     if pid:
         process.returncode = os.waitstatus_to_exitcode(status)
-        _children_bytes = max(_children_bytes, usage.ru_maxrss * _MAXRSS_BYTES)
+        _children_bytes = max(_children_bytes, maxrss_bytes(usage))
     return bool(pid)
 
 
-def _reset() -> bool:
-    with contextlib.suppress(OSError), _CLEAR_REFS.open("wb", buffering=0) as file:
+def of_process(pid: int) -> int:
+    """The peak of another process since its last reset, or outside Linux its present size; 0 if it
+    has ended."""
+    return _high_water_bytes(pid) or _present_bytes(pid)
+
+
+def maxrss_bytes(usage: resource.struct_rusage) -> int:
+    return usage.ru_maxrss * _MAXRSS_BYTES
+
+
+def reset(pid: int | str) -> bool:
+    """Set the peak of a process back to its present size. Returns False if that is not possible."""
+    with contextlib.suppress(OSError), Path(f"/proc/{pid}/clear_refs").open("wb", 0) as file:
         return bool(file.write(b"5"))
     return False
 
 
 def _own_peak_bytes() -> int:
     # On Linux `ru_maxrss` is at least the size of the parent that has started this process.
-    return _high_water_bytes() or _maxrss_bytes(resource.RUSAGE_SELF)
+    return _high_water_bytes("self") or maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF))
 
 
-def _present_bytes() -> int:
+def _children_peak_bytes() -> int:
+    return maxrss_bytes(resource.getrusage(resource.RUSAGE_CHILDREN))
+
+
+def _present_bytes(pid: int) -> int:
     import psutil  # late, so that tasks on Linux start sooner
 
-    return int(psutil.Process().memory_info().rss)
-
-
-def _high_water_bytes() -> int:
-    """The mark in /proc/self/status, which psutil lacks; 0 if there is none."""
-    with contextlib.suppress(OSError, ValueError), _STATUS.open("rb", buffering=0) as file:
-        return int(file.read(4096).partition(b"VmHWM:")[2].partition(b"kB")[0]) << 10
+    with contextlib.suppress(psutil.Error):
+        return int(psutil.Process(pid).memory_info().rss)
     return 0
 
 
-def _maxrss_bytes(who: int) -> int:
-    return resource.getrusage(who).ru_maxrss * _MAXRSS_BYTES
+def _high_water_bytes(pid: int | str) -> int:
+    """The mark in /proc/PID/status, which psutil lacks; 0 if there is none."""
+    status = Path(f"/proc/{pid}/status")
+    with contextlib.suppress(OSError, ValueError), status.open("rb", buffering=0) as file:
+        return int(file.read(4096).partition(b"VmHWM:")[2].partition(b"kB")[0]) << 10
+    return 0

@@ -31,10 +31,10 @@ from mapreduce.jobs.specs import (
 from mapreduce.jobs.worker_limits import BindMount
 from mapreduce.processes import killing, launching, sandbox, scratch, task_limits
 from mapreduce.processes.child_channel import ChildChannel
+from mapreduce.processes.output_tail import OutputTail
+from mapreduce.processes.usage_watch import UsageWatch
 from mapreduce.scheduling.events import AttemptId
 
-OUTPUT_BYTES = 64 << 10
-"""How much of an attempt's printed output is kept: the end."""
 _ERROR_LENGTH = 64 << 10
 """Longer errors are cut in the middle, as they are sent to the master and printed."""
 _SHOWN_BYTES = 4 << 10
@@ -43,9 +43,8 @@ _MESSAGE_BYTES = 256 << 20
 """The maximum size of a message from the child."""
 _FLUSH_POLL_S = 0.05
 """The interval at which queued messages are offered to a child that does not read."""
-_ALIVE_POLL_S = 0.5
-"""The interval at which the child is checked. If it dies while its own children hold the socket
-open, nothing else shows it."""
+_EXIT_WAIT_S = 0.5
+"""bubblewrap exits a moment after the sandboxed process, with its exit code."""
 
 _SIGNALLED = 128
 """bubblewrap exits with this number plus the signal that killed the sandboxed process."""
@@ -102,11 +101,12 @@ class TaskProcess:
         child_end.close()
         os.close(closes_with_parent)
         assert self._process.stdout is not None
-        self._tail = _Tail(self._process.stdout.fileno())
+        self._tail = OutputTail(self._process.stdout.fileno())
         self._selector = selectors.DefaultSelector()
         self._selector.register(self._connection, selectors.EVENT_READ)
         self._selector.register(self._tail.fd, selectors.EVENT_READ)
         self._channel = ChildChannel(self._connection)
+        self._watch = UsageWatch(self._process)
         self._deadline: float | None = None
         self._subjob: SubjobSpec | None = None
         """The last subjob that was sent to the child."""
@@ -145,6 +145,7 @@ class TaskProcess:
     def fail(self, reason: str) -> None:
         """Kill the process, and let its attempt fail with this reason."""
         self._fail_reason = self._fail_reason or reason
+        self._watch.measure()
         self.kill()
 
     def end(self) -> None:
@@ -180,14 +181,14 @@ class TaskProcess:
         if self._subjob is not None:
             self._tail.read()  # a thread of an earlier task may have printed something since
             self._tail.clear()
+            if self.allowance.is_sandboxed:
+                self._watch.reset_peaks()
         if self._endpoint is not None:
             self._endpoint.allow(store_keys.written_by_tasks(subjob.run))
         try:
             self._channel.send([task_spec] if self._subjob == subjob else [subjob, task_spec])
             self._subjob = subjob
-            while isinstance(message := self._receive(), AttemptProgress):
-                if message.attempt == task_spec.attempt:
-                    on_progress(message)
+            message = self._outcome(task_spec.attempt, on_progress)
             self._check(subjob, task_spec, message)
         except TimeoutError:
             return self._stopped(task_spec, task_limits.too_slow(subjob.spec.time_limit_s))
@@ -197,11 +198,30 @@ class TaskProcess:
             return self._died(subjob.spec, task_spec)
         finally:
             self._channel.clear()
+        self._watch.end(message)
         self.spent |= message.spent
         self.kept_for = subjob.run if message.keeps_results else ""
         return msgspec.structs.replace(
-            message, output=self._tail.text(), error=shortened(message.error)
+            message,
+            output=self._tail.text(),
+            error=shortened(message.error),
+            usage=message.usage or self._watch.usage,
         )
+
+    def _outcome(
+        self, attempt: AttemptId, on_progress: Callable[[AttemptProgress], None]
+    ) -> Outcome:
+        """Wait for the end of an attempt, and pass on its progress with what it has used."""
+        self._watch.begin()
+        progress = AttemptProgress(attempt=attempt)
+        while not isinstance(message := self._receive(), Outcome):
+            if message is None:
+                self._watch.measure()
+            elif message.attempt == attempt:
+                progress = message
+                self._watch.records = message.usage.records if message.usage else 0
+            on_progress(msgspec.structs.replace(progress, usage=self._watch.usage))
+        return message
 
     def update_reduce(self, subjob: SubjobSpec, update: MapOutputUpdate) -> None:
         """Send further pieces to the running attempt. Never blocks."""
@@ -213,12 +233,13 @@ class TaskProcess:
         counts = limit_s and not maps_left
         self._deadline = time.monotonic() + limit_s if counts else None
 
-    def _receive(self) -> Outcome | AttemptProgress:
-        """The next message of the child. Raises EOFError if it has died, and TimeoutError at the
-        deadline."""
-        while True:
+    def _receive(self) -> Outcome | AttemptProgress | None:
+        """The next message of the child, or None when it is time to measure it. Raises EOFError if
+        it has died, and TimeoutError at the deadline."""
+        while (wait_s := self._watch.due_at - time.monotonic()) > 0:
             self._channel.flush()
-            wait_s = _FLUSH_POLL_S if self._channel.has_queued else _ALIVE_POLL_S
+            if self._channel.has_queued:
+                wait_s = min(wait_s, _FLUSH_POLL_S)
             if self._deadline is not None:
                 wait_s = min(wait_s, self._deadline - time.monotonic())
                 if wait_s <= 0:
@@ -230,8 +251,9 @@ class TaskProcess:
                 message = _messages.decode(self._connection.recv_bytes(_MESSAGE_BYTES))
                 self._tail.read()
                 return message
-            if not ready and not self.alive:
+            if not ready and not self.alive:  # its own children may hold the socket open
                 raise EOFError
+        return None
 
     def _check(self, subjob: SubjobSpec, task_spec: TaskSpec, outcome: Outcome) -> None:
         """Raise `msgspec.ValidationError` for an outcome that affects other attempts or runs.
@@ -250,17 +272,17 @@ class TaskProcess:
             raise msgspec.ValidationError("pieces of another run")
 
     def _stopped(self, task_spec: TaskSpec, reason: str) -> Outcome:
+        self._watch.measure()
         self.kill()
-        self._process.wait()  # until then `alive` is True
+        self._watch.wait()  # until then `alive` is True
         return self._failed(task_spec.attempt, reason)
 
     def _died(self, spec: JobSpec, task_spec: TaskSpec) -> Outcome:
         if self.allowance.is_sandboxed:
-            # bubblewrap exits a moment after the sandboxed process, with its exit code.
             with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(_ALIVE_POLL_S)
+                self._process.wait(_EXIT_WAIT_S)
         self.kill()
-        code = self._process.wait()
+        code = self._watch.wait()
         if self._fail_reason:
             return self._failed(task_spec.attempt, self._fail_reason)
         if self.allowance.is_sandboxed and code > _SIGNALLED:
@@ -280,7 +302,9 @@ class TaskProcess:
         self._tail.read()
         if printed := self._tail.text()[-_SHOWN_BYTES:]:
             error += f"; its last output:\n{printed}"
-        return Outcome(attempt=attempt, error=error, output=self._tail.text())
+        return Outcome(
+            attempt=attempt, error=error, output=self._tail.text(), usage=self._watch.usage
+        )
 
 
 def _with_store_sockets(config: ChildConfig, folder: str) -> ChildConfig:
@@ -293,33 +317,6 @@ def _with_store_sockets(config: ChildConfig, folder: str) -> ChildConfig:
 _messages: msgspec.msgpack.Decoder[Outcome | AttemptProgress] = msgspec.msgpack.Decoder(
     Outcome | AttemptProgress
 )
-
-
-class _Tail:
-    """The end of the data that was read from a pipe."""
-
-    def __init__(self, fd: int) -> None:
-        os.set_blocking(fd, False)
-        self.fd = fd
-        self._data = bytearray()
-
-    def read(self) -> bool:
-        """Read all available data. Returns False at the end of the pipe."""
-        while True:
-            try:
-                data = os.read(self.fd, OUTPUT_BYTES)
-            except BlockingIOError:
-                return True
-            if not data:
-                return False
-            self._data += data
-            del self._data[:-OUTPUT_BYTES]
-
-    def clear(self) -> None:
-        self._data.clear()
-
-    def text(self) -> str:
-        return self._data.decode("utf-8", "replace")
 
 
 def shortened(error: str, most: int = _ERROR_LENGTH) -> str:

@@ -154,6 +154,8 @@ class WorkerReported(Event, frozen=True):
     complete: bool = True
     """False if the worker may still have results that it has reported only to an earlier leader."""
     capacity: Capacity = Capacity()
+    usages: tuple[tuple[AttemptId, Usage], ...] = ()
+    """What running attempts have used so far. Of one that is killed or lost, no more is known."""
 
 
 class WorkerLost(Event, frozen=True):

@@ -222,6 +222,9 @@ class Scheduler(SchedulerTables):
         for attempt_id, progress in event.progress:
             if known := worker.attempts.get(attempt_id):
                 known.progress, known.progress_at = progress, self._now
+        for attempt_id, usage in event.usages:
+            if known := worker.attempts.get(attempt_id):
+                known.usage = usage
         worker.orphans = running - worker.attempts.keys()
         for orphan in sorted(worker.orphans):
             self._actions.append(events.KillAttempt(worker.name, orphan))
@@ -293,7 +296,7 @@ class Scheduler(SchedulerTables):
         attempt = attempt or self._adopt(event.attempt, event.worker)
         if not job or not task or not attempt or attempt.state is not AttemptState.RUNNING:
             return
-        attempt.usage = event.usage
+        attempt.usage = event.usage or attempt.usage
         lost = [m for m in map(job.task, event.lost) if m and m.id.kind == "map"]
         if not lost:
             self._fail(job, task, attempt, event.error)

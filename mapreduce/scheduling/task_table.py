@@ -52,7 +52,7 @@ class Attempt:
     claim: Claim = ONE_SLOT
     """What it takes of its worker."""
     usage: Usage | None = None
-    """Known once its worker has reported its end."""
+    """As its worker has last reported."""
 
 
 @dataclass(slots=True)

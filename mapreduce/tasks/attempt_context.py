@@ -72,6 +72,10 @@ class AttemptContext(NamedTuple):
         split = self.task_spec.split
         return split.slices[0].input if split and split.slices else 0
 
+    def input_records(self) -> int:
+        """The records that a map task has read so far, or the pairs that a reduce task has got."""
+        return self.counters["map_input_records"] + self.counters["reduce_input_records"]
+
     @property
     def ordering(self) -> Ordering:
         step = self.step

@@ -68,7 +68,9 @@ def run(
     with _output(subjob, task_spec, environment) as output:
         task = opened(subjob, task_spec, program, environment, output)
         reporting = (
-            reporter.over(task_spec.attempt, task.context) if reporter else contextlib.nullcontext()
+            reporter.over(task_spec.attempt, task.context, task.input_records)
+            if reporter
+            else contextlib.nullcontext()
         )
         with (
             reporting,

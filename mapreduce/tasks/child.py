@@ -42,7 +42,7 @@ from mapreduce.scheduling.events import TaskId
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.loaded_code import CodeLoader, Loaded
-from mapreduce.tasks.metering import Meter
+from mapreduce.tasks.metering import Meter, process_cpu_s
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import LoadedOnce
 from mapreduce.usercode.isolation.working_folder import current_folder
@@ -140,13 +140,13 @@ class Child:
                         assert self._subjob is not None
                         meter = Meter(owns_process=True)
                         outcome = self._attempt(self._subjob, message, meter)
-                        outcome = msgspec.structs.replace(outcome, usage=meter.usage)
                         if not self._clean_up():
                             outcome = msgspec.structs.replace(outcome, spent=True)
                         elif self._code.has_results:
                             outcome = msgspec.structs.replace(outcome, keeps_results=True)
                         _flush()
-                        self._send(outcome)
+                        used = {"usage": meter.usage, "process_cpu_seconds": process_cpu_s()}
+                        self._send(msgspec.structs.replace(outcome, **used))
                         self._updates.clear()
                     case MapOutputUpdate():
                         self._updates.append(message)  # it may arrive before its attempt

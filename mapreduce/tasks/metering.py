@@ -40,16 +40,15 @@ class Meter:
     @contextlib.contextmanager
     def measuring(self, task: AttemptContext) -> Iterator[None]:
         """Measure the attempt in the `with` block."""
-        counters = task.counters
-        memory, cpu_before_s = PeakMemory(resets=self._owns_process), _cpu_s()
+        memory, cpu_before_s = PeakMemory(resets=self._owns_process), process_cpu_s()
         try:
             with self._profiling() if task.subjob.spec.profile else contextlib.nullcontext():
                 yield
         finally:
             self.usage = Usage(
-                cpu_seconds=round(_cpu_s() - cpu_before_s, 4),
+                cpu_seconds=round(process_cpu_s() - cpu_before_s, 4),
                 peak_memory_bytes=memory.read_bytes(),
-                records=counters["map_input_records"] + counters["reduce_input_records"],
+                records=task.input_records(),
             )
 
     def waiting(self, wait: Callable[[], T]) -> T:
@@ -83,7 +82,7 @@ def largest_key(progress: ReduceProgress) -> LargestKey | None:
     return LargestKey(safe_name(_short.repr(progress.largest_key)), progress.largest_size)
 
 
-def _cpu_s() -> float:
+def process_cpu_s() -> float:
     """The processor time of all threads of this process, and of its children that have ended."""
     children = resource.getrusage(resource.RUSAGE_CHILDREN)
     return time.process_time() + children.ru_utime + children.ru_stime

@@ -87,6 +87,7 @@ def running_tasks(
                     status=note.status,
                     progress=note.progress,
                     step=step,
+                    usage=note.usage,
                 )
             )
     return sorted(tasks, key=lambda task: -task.seconds)[:TASKS_LIMIT]

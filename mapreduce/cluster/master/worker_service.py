@@ -141,6 +141,7 @@ def _as_heartbeat(report: Report, draining: bool) -> events.WorkerReported:
         progress=tuple((n.attempt, n.progress) for n in report.progress if n.progress is not None),
         prefetch=report.prefetch,
         capacity=report.capacity,
+        usages=tuple((one.attempt, one.usage) for one in report.progress if one.usage),
     )
 
 

@@ -63,3 +63,40 @@ def test_a_cluster_keeps_them_also_for_a_failed_attempt(mapreduce: Call, source:
     assert failed > 150 << 20 > won
     assert "MiB" in mapreduce("history", "used").output
     assert not mapreduce("rm", "used", "--output").exit_code
+
+
+STUCK = """
+import time
+from mapreduce import Mapper
+
+class MyMapper(Mapper):
+    def map(self, key, value):
+        held = b"x" * (100 << 20)
+        time.sleep(600)
+"""
+
+
+@pytest.mark.slow
+def test_the_history_of_a_killed_job_has_what_its_attempt_had_used(
+    mapreduce: Call, source: Path
+) -> None:
+    def is_measured() -> bool:
+        tasks = json.loads(mapreduce("status", "stuck", "--json").stdout)["tasks"]
+        usages = [task["usage"] for task in tasks if task["usage"]]
+        return any(one["records"] and one["peak_memory_bytes"] > 100 << 20 for one in usages)
+
+    def past() -> list[dict]:
+        shown = mapreduce("history", "stuck", "--json")
+        return [] if shown.exit_code else json.loads(shown.stdout)["tasks"]
+
+    source.write_text(STUCK)
+    paths = "--input", "/texts/hamlet", "--output", "/out/stuck", "--reducers", "0"
+    assert not mapreduce("new_job", "stuck", source, *paths).exit_code
+    assert not mapreduce("run_job", "stuck").exit_code
+    wait_until(is_measured, "the usage of the running attempt")
+    assert not mapreduce("kill_job", "stuck").exit_code
+    killed = wait_until(past, "the history of the run")[0]["attempts"][0]
+    assert (killed["state"], killed["usage"]["records"]) == ("killed", TEXT.count("\n"))
+    assert killed["usage"]["peak_memory_bytes"] > 100 << 20
+    assert "MiB" in mapreduce("history", "stuck").output
+    wait_until(lambda: not mapreduce("rm", "stuck").exit_code, "the removal")

@@ -260,7 +260,7 @@ def test_a_running_attempt_tells_how_far_it_is(bench: Bench) -> None:
             f"while not os.path.exists({str(bench.folder / 'go on')!r}): time.sleep(0.01)"
         )
     )
-    wait_until(lambda: bench.executor.progress, "a note")
+    wait_until(lambda: any(one.progress for one in bench.executor.progress), "a note")
     [note] = bench.executor.progress
     assert (note.status, note.progress) == ("page 7", 0.25)
     (bench.folder / "go on").touch()

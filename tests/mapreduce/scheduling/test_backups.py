@@ -24,6 +24,7 @@ from mapreduce.scheduling.events import (
     WorkerReported,
 )
 from mapreduce.scheduling.scheduler import Policy
+from mapreduce.scheduling.usage import Usage
 from tests.mapreduce.scheduling.helpers import (
     Quiet,
     map_attempt,
@@ -44,6 +45,15 @@ def one_left(tasks: int = 4, seconds: float = 2.0, policy: Policy = PATIENT) -> 
     for index in range(1, tasks):
         s.handle(AttemptSucceeded(map_attempt(index), f"w{index + 1}"), seconds)
     return s
+
+
+def test_an_attempt_that_loses_keeps_what_it_had_used():
+    s, used = one_left(), Usage(cpu_seconds=3.0, peak_memory_bytes=80, records=7)
+    s.handle(Tick(), 3.1)
+    s.handle(WorkerReported("w1", "n1", 1, (map_attempt(0),), usages=((map_attempt(0), used),)), 4)
+    s.handle(AttemptSucceeded(map_attempt(0, 2), "w2"), 5.0)
+    loser = s.tasks("job")[0].attempts[0]
+    assert (loser.state, loser.usage) == ("killed", used)
 
 
 class TestWhen:
