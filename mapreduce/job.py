@@ -249,7 +249,7 @@ class Job:
         required = requirements_file.read(self.requirements)
         sent = [
             *self.files,
-            *requirements_file.wheels(required),
+            *requirements_file.sent_files(required),
             *streaming.files_of(self.steps, graph.mappers_of(self.steps, inputs)[1:]),
         ]
         listed = items.side_files(items.paths_of(self.steps, inputs))

@@ -157,9 +157,9 @@ def _with_requirements(given: Mapping[str, Any], load: Callable[[], Any]) -> Any
     from mapreduce.usercode.shipping import installing  # few jobs need it
 
     text, env = requirements.read(given["requirements"]), variables.resolved(given.get("env", ()))
-    wheels = {Path(path).name: path for path in requirements.wheels(text)}
+    sent = {Path(path).name: path for path in requirements.sent_files(text)}
     needs = JobSpec(name="job", inputs=(), output="", env=env, requirements=text)
-    with installing.activated(needs, wheels.__getitem__):
+    with installing.activated(needs, sent.__getitem__):
         return load()
 
 
@@ -194,7 +194,7 @@ def _changed(spec: JobSpec, name: str, given: dict[str, Any]) -> JobSpec:
     files = given.get("files", ())
     if "requirements" in given:
         changes["requirements"] = requirements.read(given["requirements"])
-        files = (*files, *requirements.wheels(changes["requirements"]))
+        files = (*files, *requirements.sent_files(changes["requirements"]))
     changes["files"] = sidefiles.joined(spec.files, sidefiles.given(files))
     changes["modules"] = sidefiles.joined(spec.modules, sidefiles.given(given.get("modules", ())))
     return msgspec.structs.replace(spec, **changes)

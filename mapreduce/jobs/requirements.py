@@ -1,8 +1,8 @@
 """Reads the libraries that a job requires, in the format of pip's requirements files.
 
-A job has the text, not the path, as workers have other files than the user. Local wheels are sent
-as side files. A line that names something local gets a comment with its digest, so the text
-changes whenever the content does.
+A job has the text, not the path, as workers have other files than the user. Local wheels, and what
+`--find-links` and `-c` name by a relative path, are sent as side files. A line that names something
+local gets a comment with its digest, so the text changes whenever the content does.
 """
 
 import hashlib
@@ -17,17 +17,13 @@ from mapreduce.errors import JobError
 Declared = str | os.PathLike[str] | Sequence[str]
 """The path of a requirements file, or its lines."""
 
-NOT_IN_SANDBOX = (
-    "requirements can't be installed for tasks in a sandbox (sandbox = bwrap in cluster.ini), "
-    "which have no network and keep no files: send the libraries with --module, or ask the owner "
-    "of the workers to install them"
-)
-
 _COMMENT = re.compile(r"(^|\s)#.*")
 _INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
 _LOCAL_OPTION = re.compile(r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*(?://|\$\{))(\S+)")
 _WHEEL = re.compile(r"(?!.*://)([^-\s].*\.whl)")
-_SENT_WHEEL = re.compile(r"^(/.*\.whl)(?=  # sha256 )", re.MULTILINE)
+_FIND_LINKS, _CONSTRAINT = "--find-links ", "--constraint "
+_SENT = re.compile(rf"^({_FIND_LINKS}|{_CONSTRAINT}|)(/.*)(?=  # sent, sha256 )", re.MULTILINE)
+_PACKAGES = (".whl", ".tar.gz", ".zip")
 _PROJECT = re.compile(r"-e\b.*|--editable\b.*|[./].*")
 
 
@@ -47,18 +43,29 @@ def read(declared: Declared) -> str:
         ) from None
 
 
-def wheels(text: str) -> list[str]:
-    """The local wheels in a result of `read`."""
-    return _SENT_WHEEL.findall(text)
+def sent_files(text: str) -> list[str]:
+    """The files that a job sends for a result of `read`."""
+    return [path for _, path in _SENT.findall(text)]
 
 
 def has_local_files(text: str) -> bool:
-    return "  # sha256 " in text
+    return " sha256 " in text
 
 
-def with_wheels_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -> str:
-    """A result of `read` with the paths that its wheels, given by file name, have elsewhere."""
-    return _SENT_WHEEL.sub(lambda found: str(path_of(Path(found[0]).name)), text)
+def with_files_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -> str:
+    """A result of `read` with the paths that its sent files, given by name, have elsewhere.
+
+    >>> print(with_files_at("--find-links /here/a.whl  # sent, sha256 1f", "/there/{}".format))
+    --find-links /there  # sent, sha256 1f
+    """
+
+    def moved(line: re.Match[str]) -> str:
+        option, path = line[1], Path(path_of(Path(line[2]).name))
+        if not option:
+            return str(path)
+        return option + shlex.quote(str(path.parent if option == _FIND_LINKS else path))
+
+    return _SENT.sub(moved, text)
 
 
 def _of_file(path: Path, including: tuple[Path, ...]) -> Iterator[str]:
@@ -77,11 +84,9 @@ def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) ->
         if included := _INCLUDE.fullmatch(line):
             yield from _of_file(folder / included[1], including)
         elif option := _LOCAL_OPTION.fullmatch(line):
-            path = (folder / option[2]).absolute()
-            yield f"{option[1]} {shlex.quote(str(path))}  # sha256 {_digest(path)}"
+            yield from _local(_FIND_LINKS if "-f" in option[1] else _CONSTRAINT, folder, option[2])
         elif _WHEEL.fullmatch(line):
-            path = (folder / line).absolute()
-            yield f"{path}  # sha256 {_digest(path)}"
+            yield _sent("", (folder / line).absolute())
         elif _PROJECT.fullmatch(line):
             raise JobError(
                 f"the requirement {line!r} is a project in a folder, or editable: build a wheel "
@@ -89,6 +94,21 @@ def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) ->
             )
         else:
             yield line
+
+
+def _local(option: str, folder: Path, name: str) -> list[str]:
+    """The lines for an option with a path. Workers must have an absolute one themselves."""
+    path = (folder / name).absolute()
+    files = [path]
+    if option == _FIND_LINKS:
+        files = [file for file in sorted(path.glob("*")) if file.name.endswith(_PACKAGES)]
+    if files and not Path(name).is_absolute():
+        return [_sent(option, file) for file in files]
+    return [f"{option}{shlex.quote(str(path))}  # sha256 {_digest(path)}"]
+
+
+def _sent(option: str, path: Path) -> str:
+    return f"{option}{path}  # sent, sha256 {_digest(path)}"
 
 
 def _digest(path: Path) -> str:

@@ -210,6 +210,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_default
     """Those of the split's files, by path, if they are data between steps at a URL."""
     fingerprinting: bool = False
     """True: read no input, and only return the fingerprints of the job's code."""
+    installing: bool = False
+    """True: only install the job's requirements. A worker asks this of a sandbox."""
 
     @property
     def share_name(self) -> str:

@@ -24,7 +24,7 @@ from mapreduce.jobs import masking, skipping
 from mapreduce.jobs.progress import STATUS_CHARACTERS, AttemptProgress
 from mapreduce.jobs.specs import ChildConfig, MapOutputUpdate, Outcome, SubjobSpec, TaskSpec
 from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
-from mapreduce.processes import scratch, task_limits
+from mapreduce.processes import installations, sandboxed_installing, scratch, task_limits
 from mapreduce.processes.prefetch import STUCK_S, PrefetchWindow
 from mapreduce.processes.process import OpenEndpoint
 from mapreduce.processes.resource_monitor import ResourceMonitor
@@ -47,10 +47,27 @@ class _Attempt:
     slot: Slot | None = None
     """None while it waits for one."""
     began: float = 0.0
+    is_installing: bool = False
+    """True while its process says that it waits for the job's requirements."""
+    has_installer: bool = False
+    """True while its slot runs the sandbox that installs them."""
+    installer_output: str = ""
+
+    def limit_time(self) -> None:
+        """Start its time limit, which does not cover installing."""
+        if self.slot and self.slot.process:
+            is_free = self.is_installing or self.has_installer
+            limit_s = 0.0 if is_free else self.subjob.spec.time_limit_s
+            self.slot.process.limit_time(limit_s, self.task_spec.maps_left)
 
 
 class _Killed(Exception):
     """The attempt was killed before its next run in a process could start."""
+
+
+def _clean(limits: WorkerLimits, cache: Path) -> None:
+    scratch.remove_abandoned(limits.scratch_root)
+    installations.trim(cache)
 
 
 class Executor:
@@ -94,8 +111,7 @@ class Executor:
             Thread(target=self._serve, name=f"slot-{number}", daemon=True)
             for number in range(slots)
         ]
-        cleaner = Thread(target=scratch.remove_abandoned, args=(allowance.scratch_root,))
-        cleaner.daemon = True
+        cleaner = Thread(target=_clean, args=(allowance, installations.cache_folder()), daemon=True)
         try:
             cleaner.start()
             for thread in self._threads:
@@ -122,7 +138,9 @@ class Executor:
         """The end of the output that each running attempt has printed so far."""
         with self._lock:
             return {
-                id: masking.masked(process.printed, attempt.subjob.spec.env)
+                id: masking.masked(
+                    attempt.installer_output + process.printed, attempt.subjob.spec.env
+                )
                 for id, attempt in self._running.items()
                 if attempt.slot and (process := attempt.slot.process) and not process.spent
             }
@@ -165,9 +183,10 @@ class Executor:
             if update.after_maps not in (0, attempt.task_spec.known_maps):
                 return False
             attempt.task_spec = attempt.task_spec.with_update(update)
+            attempt.limit_time()
             process = attempt.slot.process if attempt.slot else None
         if process is not None:
-            process.update_reduce(attempt.subjob, update)
+            process.update_reduce(update)
         return True
 
     def return_prefetched(self) -> tuple[AttemptId, ...]:
@@ -241,7 +260,10 @@ class Executor:
                 with contextlib.suppress(OSError):  # the next attempt will report it
                     slot.ready_process()
                 if task := self._next(slot):
-                    outcome = self._outcome(slot, task.subjob, task.task_spec)
+                    outcome = self._outcome(slot, task)
+                    if task.installer_output:
+                        output = task.installer_output + outcome.output
+                        outcome = msgspec.structs.replace(outcome, output=output)
                     self._report(masking.outcome(outcome, task.subjob.spec.env))
         finally:
             slot.end()
@@ -270,9 +292,12 @@ class Executor:
             attempt.slot, attempt.began = slot, time.monotonic()
             self._inboxes[slot].put(attempt)
 
-    def _outcome(self, slot: Slot, subjob: SubjobSpec, task_spec: TaskSpec) -> Outcome:
+    def _outcome(self, slot: Slot, task: _Attempt) -> Outcome:
+        subjob, task_spec = task.subjob, task.task_spec
         attempt = functools.partial(self._attempt, slot, subjob)
         try:
+            if error := self._provide_requirements(slot, task):
+                return Outcome(attempt=task_spec.attempt, error=error)
             if task_spec.skipping:
                 return skipping.run(task_spec, subjob.spec.skip_bad_records, attempt)
             return attempt(task_spec)
@@ -282,6 +307,30 @@ class Executor:
             room = task_limits.room(self._config.place, Path(os.environ.get("TMPDIR") or "/tmp"))
             message = f"no process could be started for it: {error}\n{room}"
             return Outcome(attempt=task_spec.attempt, error=message)
+
+    def _provide_requirements(self, slot: Slot, task: _Attempt) -> str:
+        """Processes without a sandbox install them themselves. Returns an error, or ""."""
+        spec, id = task.subjob.spec, task.task_spec.attempt
+        if not (self._config.allowance.is_sandboxed and spec.requirements) or slot.libraries:
+            return ""
+
+        def install() -> str:
+            task.has_installer = True
+            outcome = self._attempt(slot, task.subjob, TaskSpec(attempt=id, installing=True))
+            task.has_installer = False
+            installer_output.append(outcome.output)
+            return outcome.error
+
+        def waiting() -> None:
+            if id not in self._running:
+                raise _Killed
+            status = f"requirements: {installations.WAITING}"
+            self._save_progress(AttemptProgress(attempt=id, status=status))
+
+        installer_output: list[str] = []
+        error = sandboxed_installing.provide(slot, spec, install, waiting)
+        task.installer_output = "".join(installer_output)  # no process has it any more
+        return error
 
     def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: TaskSpec) -> Outcome:
         """Run a task in the slot's process, or in a new one if that has exited."""
@@ -293,7 +342,8 @@ class Executor:
             if task_spec.maps_left:
                 task_spec = running.task_spec
             # Under the lock, because the update with the last maps starts the limit again.
-            process.limit_time(subjob.spec.time_limit_s, task_spec.maps_left)
+            running.is_installing = False
+            running.limit_time()
         outcome = process.run(subjob, task_spec, self._save_progress)
         has_begun = bool(outcome.result or outcome.error)
         return outcome if has_begun or not outcome.spent else self._attempt(slot, subjob, task_spec)
@@ -301,18 +351,12 @@ class Executor:
     def _save_progress(self, progress: AttemptProgress) -> None:
         with self._lock:
             if running := self._running.get(progress.attempt):
-                self._stop_clock_to_install(running, progress)
-                status = masking.masked(progress.status, running.subjob.spec.env)[
-                    :STATUS_CHARACTERS
-                ]
+                status = masking.masked(progress.status, running.subjob.spec.env)
+                status = status[:STATUS_CHARACTERS]
                 self._progress[progress.attempt] = msgspec.structs.replace(progress, status=status)
-
-    def _stop_clock_to_install(self, running: _Attempt, progress: AttemptProgress) -> None:
-        last, spec = self._progress.get(progress.attempt), running.subjob.spec
-        has_changed = progress.is_installing != bool(last and last.is_installing)
-        if has_changed and running.slot and running.slot.process:
-            limit_s = 0.0 if progress.is_installing else spec.time_limit_s
-            running.slot.process.limit_time(limit_s, running.task_spec.maps_left)
+                if progress.is_installing != running.is_installing:
+                    running.is_installing = progress.is_installing
+                    running.limit_time()
 
     def _report(self, outcome: Outcome) -> None:
         with self._lock:

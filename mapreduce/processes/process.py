@@ -46,6 +46,7 @@ _FLUSH_POLL_S = 0.05
 _EXIT_WAIT_S = 0.5
 """bubblewrap exits a moment after the sandboxed process, with its exit code."""
 
+_KILL_WAIT_S = 60.0
 _SIGNALLED = 128
 """bubblewrap exits with this number plus the signal that killed the sandboxed process."""
 
@@ -148,6 +149,12 @@ class TaskProcess:
         self._watch.measure()
         self.kill()
 
+    def kill_and_wait(self) -> None:
+        """Kill a sandbox, and wait until it has closed its socket. It outlives bubblewrap by a
+        moment, in which `end` would make it delete its scratch folder."""
+        self.kill()
+        self._connection.poll(_KILL_WAIT_S)
+
     def end(self) -> None:
         """Kill the process and release its resources."""
         self.kill()
@@ -223,9 +230,8 @@ class TaskProcess:
             on_progress(msgspec.structs.replace(progress, usage=self._watch.usage))
         return message
 
-    def update_reduce(self, subjob: SubjobSpec, update: MapOutputUpdate) -> None:
+    def update_reduce(self, update: MapOutputUpdate) -> None:
         """Send further pieces to the running attempt. Never blocks."""
-        self.limit_time(subjob.spec.time_limit_s, update.maps_left)
         self._channel.enqueue(update)
 
     def limit_time(self, limit_s: float, maps_left: int) -> None:
@@ -292,7 +298,7 @@ class TaskProcess:
             error += f"; {task_limits.too_large(spec.memory_limit_bytes)}"
         if self.allowance.memory_mb:
             error += f"; {self.allowance.explained(MemoryError())}"
-        if task_spec.probe is None and not spec.skip_bad_records:
+        if task_spec.probe is None and not (spec.skip_bad_records or task_spec.installing):
             error += (
                 f"; {_input_of(task_spec)}skip_bad_records would find a record that causes this"
             )

@@ -33,6 +33,8 @@ INSIDE = "/tmp"
 """The path of the scratch folder inside the sandbox."""
 STORE = "/run/store"
 """The path of the store's sockets inside the sandbox."""
+REQUIREMENTS = "/run/requirements"
+"""The path of the job's installed libraries inside the sandbox."""
 SHM_BYTES = 64 << 20
 """The size of /dev/shm, for semaphores and shared memory."""
 

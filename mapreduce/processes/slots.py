@@ -15,7 +15,9 @@ from dataclasses import dataclass, field
 import msgspec
 
 from mapreduce.jobs.specs import ChildConfig, SubjobSpec
-from mapreduce.jobs.worker_limits import WorkerLimits
+from mapreduce.jobs.worker_limits import BindMount, WorkerLimits
+from mapreduce.processes import sandbox
+from mapreduce.processes.installations import Installation
 from mapreduce.processes.machine import VISIBLE_DEVICES
 from mapreduce.processes.process import OpenEndpoint, TaskProcess
 from mapreduce.processes.resource_monitor import ResourceMonitor
@@ -43,10 +45,14 @@ class Setup:
     request: Resources = field(default_factory=Resources)
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     requirements: str = ""
+    owner: str = ""
+    """Of the requirements: sandboxes don't share those of different people."""
 
     @classmethod
     def of(cls, subjob: SubjobSpec) -> "Setup":
-        return cls(subjob.step_spec.request, subjob.spec.env, subjob.spec.requirements)
+        spec = subjob.spec
+        owner = spec.owner if spec.requirements else ""
+        return cls(subjob.step_spec.request, spec.env, spec.requirements, owner)
 
 
 PLAIN = Setup()
@@ -80,13 +86,28 @@ class Slot:
         self.setup = PLAIN
         self.claim = ONE_SLOT
         self.devices: tuple[str, ...] = ()
+        self.libraries: Installation | None = None
+        """What its sandboxes have of the setup's requirements."""
+        self._scratch_root = ""
 
     def change(self, setup: Setup, claim: Claim = ONE_SLOT, devices: tuple[str, ...] = ()) -> None:
         """Kill the process. The next one is started for `setup`."""
         for process in self._processes():
             process.spent = True
             process.kill()
+        self._release_libraries()
         self.setup, self.claim, self.devices = setup, claim, devices
+
+    def renew(self, *, scratch_root: str = "", libraries: Installation | None = None) -> None:
+        """End the processes. The next ones have their scratch folders in `scratch_root`, if it is
+        given, and can read `libraries`."""
+        self.end()
+        self._scratch_root, self.libraries = scratch_root, libraries
+
+    def _release_libraries(self) -> None:
+        if self.libraries is not None:
+            self.libraries.close()
+            self.libraries = None
 
     @property
     def kept_for(self) -> set[str]:
@@ -114,8 +135,7 @@ class Slot:
         elif self.process is None and self._parked:
             self.process = self._parked.pop(0)
         if self.process is None:
-            limits = msgspec.structs.replace(self._config.allowance, task_slots=self.claim.slots)
-            config = msgspec.structs.replace(self._config, allowance=limits)
+            config = msgspec.structs.replace(self._config, allowance=self._limits())
             self.process = TaskProcess(config, self._open_gate, self._variables())
             if self._monitor is not None:
                 self._monitor.add(self.process)
@@ -132,6 +152,16 @@ class Slot:
         for process in self._parked[PARKED if self.kept_for and not is_counted else 0 :]:
             self._end(process)
 
+    def _limits(self) -> WorkerLimits:
+        limits = self._config.allowance
+        binds = limits.binds
+        if self.libraries is not None:
+            binds += (BindMount(str(self.libraries.folder), sandbox.REQUIREMENTS),)
+        root = self._scratch_root or limits.scratch_root
+        return msgspec.structs.replace(
+            limits, task_slots=self.claim.slots, binds=binds, scratch_root=root
+        )
+
     def _variables(self) -> dict[str, str]:
         limits, env = self._config.allowance, self.setup.env
         threads = self.setup.request.cpus or max(1, limits.cpus // limits.slots)
@@ -147,6 +177,7 @@ class Slot:
     def end(self) -> None:
         for process in self._processes():
             self._end(process)
+        self._release_libraries()
 
     def _end(self, process: TaskProcess) -> None:
         if self._monitor is not None:

@@ -16,6 +16,7 @@ import sys
 import threading
 import traceback
 from collections import deque
+from collections.abc import Callable
 from multiprocessing.connection import Connection
 from pathlib import Path
 
@@ -36,17 +37,18 @@ from mapreduce.jobs.specs import (
     TaskResult,
     TaskSpec,
 )
-from mapreduce.processes import killing, task_limits
+from mapreduce.processes import killing, sandbox, task_limits
 from mapreduce.processes.scratch import remove
-from mapreduce.scheduling.events import TaskId
+from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
-from mapreduce.tasks.loaded_code import CodeLoader, Loaded
+from mapreduce.tasks.loaded_code import CodeLoader
 from mapreduce.tasks.metering import Meter, process_cpu_s
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import LoadedOnce
 from mapreduce.usercode.isolation.working_folder import current_folder
 from mapreduce.usercode.shipping.ownership import has_own_thread
+from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 _PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/data/shuffle/"
 """Tracebacks are shown from the first frame outside of this folder. Frames of the compiled core
@@ -124,7 +126,8 @@ class Child:
         self._scratch = Path(scratch)
         self._store: Store | None = None
         self._subjob: SubjobSpec | None = None
-        self._code = CodeLoader(config.files, self._scratch, can_restart=True)
+        installed = Path(sandbox.REQUIREMENTS) if config.allowance.is_sandboxed else None
+        self._code = CodeLoader(config.files, self._scratch, can_restart=True, installed=installed)
         self._threads = 0
         """The number of threads before user code has started any."""
         self._updates: deque[MapOutputUpdate] = deque()
@@ -198,8 +201,12 @@ class Child:
             # Before any user code runs, and after the threads of this package have started.
             worker_limits.apply_rlimits(self._config.allowance)
             self._threads = threading.active_count()
+        tell = functools.partial(self._tell_of_installing, task_spec.attempt)
+        if task_spec.installing:
+            self._install(subjob, self._store, tell)
+            return TaskResult()
         self._refuse_outside(subjob, task_spec)
-        loaded = self._loaded(subjob, task_spec, self._store)
+        loaded = self._code.load(subjob, self._store, tell)
         environment = AttemptEnvironment(
             self._store,
             self._store,
@@ -216,19 +223,21 @@ class Child:
             result = msgspec.structs.replace(result, libraries=loaded.libraries(), worker=worker)
         return loaded.code.with_cost(result)
 
-    def _loaded(self, subjob: SubjobSpec, task_spec: TaskSpec, store: Store) -> Loaded:
-        """The job's code. While its requirements are installed, that is the attempt's status."""
+    def _install(self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None]) -> None:
+        """Install the job's requirements into the scratch folder, which the worker then keeps."""
+        from mapreduce.usercode.shipping import installing  # few jobs need it
 
-        def tell(line: str) -> None:
-            text = f"requirements: {line}" if line else ""
-            if text:
-                print(text, file=sys.stderr)
-            status = text[:STATUS_CHARACTERS]
-            self._send(
-                AttemptProgress(attempt=task_spec.attempt, status=status, is_installing=bool(line))
-            )
+        sent = SideFiles(subjob.spec, subjob.run, self._config.files, store, self._scratch)
+        installing.in_sandbox(subjob.spec, sent.find, self._scratch, tell, self._config.allowance)
+        sent.forget()
 
-        return self._code.load(subjob, store, tell)
+    def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
+        """While the job's requirements are installed, that is the attempt's status."""
+        text = f"requirements: {line}" if line else ""
+        if text:
+            print(text, file=sys.stderr)
+        status = text[:STATUS_CHARACTERS]
+        self._send(AttemptProgress(attempt=attempt, status=status, is_installing=bool(line)))
 
     def _described(self, error: BaseException) -> str:
         text = describe(error)
@@ -242,10 +251,6 @@ class Child:
         """Raise `JobError` if a sandboxed task needs the network."""
         if not self._config.allowance.is_sandboxed:
             return
-        if subjob.spec.requirements:
-            from mapreduce.jobs.requirements import NOT_IN_SANDBOX  # few jobs need it
-
-            raise JobError(f"{self._config.place}: {NOT_IN_SANDBOX}")
         slices = task_spec.split.slices if task_spec.split else ()
         urls = [part.path for part in slices if part.source == "url"]
         urls += [subjob.output] if is_url(subjob.output) else []

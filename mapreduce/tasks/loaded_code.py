@@ -32,13 +32,19 @@ class Loaded(NamedTuple):
 
 
 def with_requirements(
-    spec: JobSpec, side_files: SideFiles, tell: Callable[[str], None] | None = None
+    spec: JobSpec,
+    side_files: SideFiles,
+    tell: Callable[[str], None] | None = None,
+    installed: Path | None = None,
 ) -> contextlib.AbstractContextManager[None]:
-    """Install the job's requirements if needed, and make them importable during the block."""
+    """Install the job's requirements if needed, and make them importable during the block.
+    `installed` is their folder if a worker has provided them."""
     if not spec.requirements:
         return contextlib.nullcontext()
     from mapreduce.usercode.shipping import installing  # few jobs need it
 
+    if installed:
+        return installing.importable(installed)
     return installing.activated(spec, side_files.find, tell)
 
 
@@ -52,10 +58,19 @@ class CodeLoader:
     """Loads the code of a run at its first task, and unloads it when a task of another run comes.
 
     `files` says whether side files are local or in the store. `scratch` is a folder for them.
-    `can_restart` is True if the caller gets a new process after `LoadedOnce`.
+    `can_restart` is True if the caller gets a new process after `LoadedOnce`. `installed` is
+    where a sandbox has the requirements of its job.
     """
 
-    def __init__(self, files: Files, scratch: Path, *, can_restart: bool = False) -> None:
+    def __init__(
+        self,
+        files: Files,
+        scratch: Path,
+        *,
+        can_restart: bool = False,
+        installed: Path | None = None,
+    ) -> None:
+        self._installed = installed
         self._can_restart = can_restart
         self._has_shadowed = False
         self._files = files
@@ -83,7 +98,7 @@ class CodeLoader:
         side_files = SideFiles(spec, run, self._files, store, self._scratch)
         with contextlib.ExitStack() as imports:
             imports.callback(side_files.forget)
-            imports.enter_context(with_requirements(spec, side_files, tell))
+            imports.enter_context(with_requirements(spec, side_files, tell, self._installed))
             modules = side_files.modules()
             self._check_versions(run, modules)
             imports.enter_context(sidefiles.importable(modules))

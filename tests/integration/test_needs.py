@@ -236,7 +236,12 @@ def test_workers_with_other_versions_of_a_library_are_named(tmp_path, monkeypatc
 
 
 @needs_bwrap
-def test_a_sandbox_gets_variables_only_inside_and_refuses_requirements(tmp_path):
+def test_a_sandbox_gets_variables_only_inside_and_the_requirements_that_are_sent(
+    tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
     def look(key, value):
         return [(os.environ["TOKEN"], b"TOKEN" in Path("/proc/1/cmdline").read_bytes())]
 
@@ -249,5 +254,10 @@ def test_a_sandbox_gets_variables_only_inside_and_refuses_requirements(tmp_path)
         [outside] = (p for server, p in cluster.processes.running().items() if "w1" in str(server))
         [bubblewrap] = psutil.Process(outside.pid).children()
         assert "TOKEN" not in bubblewrap.environ()
-        with pytest.raises(JobError, match="can't be installed for tasks in a sandbox"):
-            admin.submit(Job("needs", requirements=["--no-index", "greet"]), "/in")
+        wheel(tmp_path / "wheels", "front", "1.0", requires="greet")
+        for version in ("1.0", "2.0"):
+            wheel(tmp_path / "wheels", "greet", version)
+        Path("pins.txt").write_text("greet<2")
+        lines = ["--find-links wheels", "-c pins.txt", "front"]
+        job = Job("needs", mapper=version_of_greet(), requirements=lines)
+        assert list(admin.run(job, "/in")) == [(0, "1.0")]

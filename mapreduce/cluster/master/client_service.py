@@ -23,7 +23,7 @@ from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks, lifecycle, requirements, store_keys
+from mapreduce.jobs import checks, lifecycle, store_keys
 from mapreduce.jobs.procedures import carry_out
 from mapreduce.jobs.reuse import preview
 from mapreduce.jobs.run import Run
@@ -469,8 +469,6 @@ class ClientService:
 
     def _check_needs(self, spec: JobSpec) -> None:
         """Raise `JobError` if no worker that is up can run the tasks of a step."""
-        if spec.requirements and self._sandboxed:
-            raise JobError(requirements.NOT_IN_SANDBOX)
         if any(step.request for step in spec.steps):
             # At the start of a term, not all workers have reported.
             gevent.sleep(max(0.0, self._began_at + WORKERS_WAIT_S - time.monotonic()))

@@ -1,16 +1,12 @@
-"""Installs the requirements of a job with uv or pip, once on each machine.
+"""Installs the requirements of a job with uv or pip, and makes them importable.
 
-    CACHE/KEY/site-packages     the libraries; the folder KEY appears when they are complete
-    CACHE/KEY.building          an installation that runs, or was killed
-    CACHE/KEY.lock              locked by the process that installs, and by its installer
-
-KEY is a digest of the requirements, the Python and the job's settings for the installer.
-Installers run the code of packages, so this belongs in a task's process.
+Installers run the code of packages, so this belongs in a task's process. The results are kept by
+`mapreduce.processes.installations`.
 """
 
+import compileall
 import contextlib
-import fcntl
-import hashlib
+import functools
 import importlib.util
 import os
 import shutil
@@ -18,13 +14,15 @@ import site
 import subprocess
 import sys
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
 from mapreduce.jobs import requirements, variables
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.jobs.worker_limits import WorkerLimits
+from mapreduce.processes import installations
+from mapreduce.processes.installations import LIBRARIES, Installation
 from mapreduce.usercode.shipping.ownership import location_of, unload
 
 Tell = Callable[[str], None]
@@ -32,30 +30,37 @@ Tell = Callable[[str], None]
 LocalFile = Callable[[str], str | os.PathLike[str]]
 """The path of a side file of the job, by its name."""
 ERROR_LINES = 30
-
-
-def cache_folder() -> Path:
-    return cache_home() / "requirements"
-
-
-def key_of(spec: JobSpec) -> str:
-    """The name of the job's libraries in the cache."""
-    settings = {
-        name: value
-        for name, value in spec.env.items()
-        if name.startswith(("PIP_", "UV_")) or f"${{{name}}}" in spec.requirements
-    }
-    content = requirements.with_wheels_at(spec.requirements, lambda name: name)
-    # Installed scripts name the interpreter in their first line.
-    parts = content, sys.version, sys.executable, variables.fingerprint(settings)
-    return hashlib.sha256(repr(parts).encode()).hexdigest()[:32]
+_OFFLINE = {
+    "uv": ["--no-index", "--offline", "--no-cache"],
+    "pip": ["--no-index", "--no-cache-dir"],
+}
+_IN_SANDBOX = (
+    "The installer runs in that sandbox too, so it can't reach an index. Send the packages with "
+    "the job: `pip download -r requirements.txt -d wheels`, and add the line `--find-links wheels` "
+    "to requirements.txt"
+)
 
 
 @contextlib.contextmanager
 def activated(spec: JobSpec, local_file: LocalFile, tell: Tell | None = None) -> Iterator[None]:
     """Let this process and its children find the job's libraries first, during the block. Installs
     them if needed. Raises `JobError`."""
-    folder = installed(spec, local_file, tell or _print)
+    with contextlib.ExitStack() as stack:
+        try:
+            installation = Installation(installations.key_of(spec))
+            stack.callback(installation.close)
+            if not installation.folder.exists():
+                _complete(installation, spec, local_file, tell or _print)
+        except OSError as error:
+            raise JobError(installations.no_room(error)) from error
+        with importable(installation.folder):
+            yield
+
+
+@contextlib.contextmanager
+def importable(installed: Path) -> Iterator[None]:
+    """The same for a complete installation."""
+    folder = installed / LIBRARIES
     _warn_of_loaded(folder)
     before = [*sys.path]
     site.addsitedir(str(folder))  # it also follows .pth files
@@ -76,51 +81,45 @@ def _is_from(folder: Path, module: str) -> bool:
     return (location_of(sys.modules[module]) or "").startswith(f"{folder}{os.sep}")
 
 
-def installed(spec: JobSpec, local_file: LocalFile, tell: Tell) -> Path:
-    """The folder with the job's libraries. If another process is installing them, this waits."""
-    complete = cache_folder() / key_of(spec)
+def _complete(installation: Installation, spec: JobSpec, local_file: LocalFile, tell: Tell) -> None:
+    """Build the installation, or wait for the process that does."""
+    building, tell_once = installation.folder.with_suffix(".building"), functools.cache(tell)
+    with installation.turn_to_build(lambda: tell_once(installations.WAITING)) as lock:
+        if lock is not None:
+            shutil.rmtree(building, ignore_errors=True)
+            try:
+                name, command = _prepared(spec, local_file, building)
+                if name == "uv" and requirements.has_local_files(spec.requirements):
+                    command.append("--refresh")  # it takes a wheel of a known name from its cache
+                tell(f"installing them with {name} into {installation.folder}")
+                _run(name, command, tell, [lock])
+                building.rename(installation.folder)
+            finally:
+                shutil.rmtree(building, ignore_errors=True)
+    tell("")
+
+
+def in_sandbox(
+    spec: JobSpec, local_file: LocalFile, folder: Path, tell: Tell, limits: WorkerLimits
+) -> None:
+    """Install into `folder`, in the sandbox of a worker with these `limits`. Raises `JobError`."""
+    name, command = _prepared(spec, local_file, folder)
+    tell(f"installing them with {name} in a sandbox")
     try:
-        if not complete.exists():
-            with _locked(complete.with_suffix(".lock"), tell) as lock:
-                if not complete.exists():
-                    text = requirements.with_wheels_at(spec.requirements, local_file)
-                    _build(text, complete, lock, tell)
-            tell("")
-    except OSError as error:
-        raise JobError(
-            f"the job's requirements can't be installed in {complete.parent}: {error}; make room "
-            "there, or name another folder in XDG_CACHE_HOME"
-        ) from error
-    return complete / "site-packages"
+        _run(name, [*command, *_OFFLINE[name]], tell)
+    except JobError as error:
+        raise JobError(f"{error}\n{limits.closed}. {_IN_SANDBOX}") from None
+    compileall.compile_dir(folder / LIBRARIES, quiet=2)  # tasks can't save their bytecode
 
 
-@contextlib.contextmanager
-def _locked(path: Path, tell: Tell) -> Iterator[int]:
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with path.open("ab") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            tell("waiting for another process that installs them")
-            fcntl.flock(file, fcntl.LOCK_EX)
-        yield file.fileno()
-
-
-def _build(text: str, complete: Path, lock: int, tell: Tell) -> None:
-    building = complete.with_suffix(".building")
-    shutil.rmtree(building, ignore_errors=True)
-    target, listed = building / "site-packages", building / "requirements.txt"
+def _prepared(spec: JobSpec, local_file: LocalFile, folder: Path) -> tuple[str, list[str]]:
+    """The name of the installer, and its command to install into `folder`."""
+    target, listed = folder / LIBRARIES, folder / "requirements.txt"
     target.mkdir(parents=True)
-    try:
-        listed.write_text(text + "\n", encoding="utf-8")
-        name, command = _installer()
-        if name == "uv" and requirements.has_local_files(text):
-            command.append("--refresh")  # it takes a wheel of a known name from its own cache
-        tell(f"installing them with {name} into {complete}")
-        _run(name, [*command, "--target", str(target), "-r", str(listed)], lock, tell)
-        building.rename(complete)
-    finally:
-        shutil.rmtree(building, ignore_errors=True)
+    text = requirements.with_files_at(spec.requirements, local_file)
+    listed.write_text(text + "\n", encoding="utf-8")
+    name, command = _installer()
+    return name, [*command, "--target", str(target), "-r", str(listed)]
 
 
 def _installer() -> tuple[str, list[str]]:
@@ -136,8 +135,8 @@ def _installer() -> tuple[str, list[str]]:
     )
 
 
-def _run(name: str, command: list[str], lock: int, tell: Tell) -> None:
-    """The installer inherits the `lock`: if it outlives this process, nobody writes beside it."""
+def _run(name: str, command: list[str], tell: Tell, locks: Sequence[int] = ()) -> None:
+    """The installer inherits `locks`: if it outlives this process, nobody writes beside it."""
     last: deque[str] = deque(maxlen=ERROR_LINES)
     with subprocess.Popen(
         command,
@@ -145,7 +144,7 @@ def _run(name: str, command: list[str], lock: int, tell: Tell) -> None:
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
-        pass_fds=[lock],
+        pass_fds=locks,
         errors="replace",
     ) as installer:
         for line in filter(None, map(str.strip, installer.stdout or ())):

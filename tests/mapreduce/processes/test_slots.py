@@ -1,5 +1,6 @@
 """What the process of a task gets of its worker: devices, threads and variables."""
 
+import contextlib
 import json
 import os
 from collections.abc import Iterator
@@ -8,10 +9,9 @@ import msgspec
 import pytest
 
 from mapreduce.jobs.worker_limits import WorkerLimits
-from mapreduce.processes import executor, machine
+from mapreduce.processes import executor, installations, machine
 from mapreduce.processes.process import TaskProcess
 from mapreduce.processes.slots import THREAD_COUNTS
-from mapreduce.usercode.shipping import installing
 from tests.mapreduce.bench import Bench, alive
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -144,12 +144,12 @@ def test_the_time_limit_does_not_cover_the_wait_for_requirements(bench, tmp_path
     needs = {"requirements": "greet", "env": {"XDG_CACHE_HOME": str(tmp_path)}}
     subjob, task = bench.order("pass", time_limit_s=7.0, **needs)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    complete = installing.cache_folder() / installing.key_of(subjob.spec)
-    with installing._locked(complete.with_suffix(".lock"), print):  # as another process would
+    other = installations.Installation(installations.key_of(subjob.spec))
+    with contextlib.closing(other), other.turn_to_build(print):  # as another process would
         bench.executor.start(subjob, task)
-        [progress] = wait_until(lambda: bench.executor.progress, "its status")
-        assert progress.status.startswith("requirements: waiting for another process")
-        (complete / "site-packages").mkdir(parents=True)
+        status = wait_until(lambda: "".join(p.status for p in bench.executor.progress), "it")
+        assert status.startswith("requirements: waiting for another process")
+        (other.folder / "site-packages").mkdir(parents=True)
     assert bench.done.get(timeout=DEADLINE_S).error == ""
     assert limits == [7.0, 0.0, 7.0]
 

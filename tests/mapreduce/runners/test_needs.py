@@ -15,6 +15,7 @@ from dynamo.cli.mapreduce import main
 from mapreduce import Job, Step
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import requirements
+from mapreduce.processes.installations import cache_folder
 from mapreduce.usercode.shipping import installing
 from tests.mapreduce.wheels import wheel
 from tests.waiting import DEADLINE_S, wait_until
@@ -49,7 +50,7 @@ def output() -> str:
 
 
 def installations() -> list[str]:
-    return [path.name for path in installing.cache_folder().iterdir() if path.is_dir()]
+    return [path.name for path in cache_folder().iterdir() if path.is_dir()]
 
 
 # Resources ---------------------------------------------------------------------------------------
@@ -132,7 +133,20 @@ def test_the_text_of_requirements_changes_with_every_local_file(tmp_path):
         path = wheel(tmp_path / "needs", "greet", "1", named)
         texts.add(text := requirements.read("needs/all.txt"))
     assert len(texts) == 4
-    assert requirements.wheels(text) == [str(path)]
+    linked = tmp_path / "needs/links/other-1-py3-none-any.whl"
+    assert requirements.sent_files(text) == [str(linked), str(path)]
+
+
+def test_only_what_has_a_relative_path_is_sent(tmp_path):
+    wheel(tmp_path / "shared", "other", "1")
+    Path("pins.txt").write_text("other==1")
+    text = requirements.read([f"-f {tmp_path}/shared", "-c pins.txt"])
+    assert requirements.sent_files(text) == [str(tmp_path / "pins.txt")]
+    moved = requirements.with_files_at(text, "/on worker/{}".format).splitlines()
+    assert [line.partition("  #")[0] for line in moved] == [
+        f"--find-links {tmp_path}/shared",
+        "--constraint '/on worker/pins.txt'",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -218,6 +232,6 @@ def test_after_a_killed_installation_the_next_one_starts_afresh(tmp_path):
         child.send_signal(signal.SIGKILL)
         killed.wait(DEADLINE_S)
     [left] = installations()
-    (installing.cache_folder() / left / "site-packages/greet.py").write_text("half a modu")
+    (cache_folder() / left / "site-packages/greet.py").write_text("half a modu")
     run(*words)
     assert (output().strip(), installations()) == ("3.0", [left.removesuffix(".building")])
