@@ -309,7 +309,11 @@ class TaskProcess:
         if printed := self._tail.text()[-_SHOWN_BYTES:]:
             error += f"; its last output:\n{printed}"
         return Outcome(
-            attempt=attempt, error=error, output=self._tail.text(), usage=self._watch.usage
+            attempt=attempt,
+            error=error,
+            output=self._tail.text(),
+            usage=self._watch.usage,
+            spent=True,
         )
 
 

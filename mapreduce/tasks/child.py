@@ -218,10 +218,7 @@ class Child:
         )
         with loaded.code.task(subjob, task_spec) as program:
             result = attempts.run(subjob, task_spec, program, environment, meter, self._reporter)
-        if subjob.compares_libraries:
-            worker = self._config.allowance.worker
-            result = msgspec.structs.replace(result, libraries=loaded.libraries(), worker=worker)
-        return loaded.code.with_cost(result)
+        return loaded.completed(result, subjob, self._config.allowance.worker)
 
     def _install(self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None]) -> None:
         """Install the job's requirements into the scratch folder, which the worker then keeps."""

@@ -7,11 +7,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec, SubjobSpec
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
 from mapreduce.usercode.shipping import loading, sidefiles
@@ -29,6 +31,12 @@ class Loaded(NamedTuple):
     imports: contextlib.ExitStack
     libraries: Callable[[], dict[str, str]]
     """Returns the versions of the libraries that the code uses."""
+
+    def completed(self, result: TaskResult, subjob: SubjobSpec, worker: str) -> TaskResult:
+        """A result with what is known of the code: its cost, and if wanted its libraries."""
+        if subjob.compares_libraries:
+            result = replace(result, libraries=self.libraries(), worker=worker)
+        return self.code.with_cost(result)
 
 
 def with_requirements(

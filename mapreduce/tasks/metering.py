@@ -25,8 +25,9 @@ _short.maxstring = _short.maxother = 60
 
 
 class Meter:
-    """The measurements of one attempt. `owns_process` is False if the process is the user's, whose
-    own peak of memory must stay as it is."""
+    """The measurements of one attempt, from their creation on: loading and checking the job's code
+    count. `owns_process` is False if the process is the user's, whose own peak of memory must stay
+    as it is."""
 
     def __init__(self, *, owns_process: bool) -> None:
         self.usage: Usage | None = None
@@ -35,19 +36,19 @@ class Meter:
         """How long an early reduce has waited for maps."""
         self.profile: tuple[HotLine, ...] = ()
         self.notes: list[Note] = []
-        self._owns_process = owns_process
+        self._memory = PeakMemory(resets=owns_process)
+        self._cpu_before_s = process_cpu_s()
 
     @contextlib.contextmanager
     def measuring(self, task: AttemptContext) -> Iterator[None]:
-        """Measure the attempt in the `with` block."""
-        memory, cpu_before_s = PeakMemory(resets=self._owns_process), process_cpu_s()
+        """Profile the `with` block if the job asks for it, and set `usage` at its end."""
         try:
             with self._profiling() if task.subjob.spec.profile else contextlib.nullcontext():
                 yield
         finally:
             self.usage = Usage(
-                cpu_seconds=round(process_cpu_s() - cpu_before_s, 4),
-                peak_memory_bytes=memory.read_bytes(),
+                cpu_seconds=round(process_cpu_s() - self._cpu_before_s, 4),
+                peak_memory_bytes=self._memory.read_bytes(),
                 records=task.input_records(),
             )
 

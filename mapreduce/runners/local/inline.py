@@ -101,8 +101,8 @@ def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) 
     pending: deque[events.Event] = deque()
 
     def attempt(subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
+        meter = Meter(owns_process=False)
         with code.task(subjob, task_spec) as program:
-            meter = Meter(owns_process=False)
             return code.with_cost(attempts.run(subjob, task_spec, program, environment, meter))
 
     def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:

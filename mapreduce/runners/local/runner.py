@@ -109,6 +109,11 @@ def _event(outcome: Outcome) -> events.Event:
     if outcome.result is not None:
         return events.AttemptSucceeded(outcome.attempt, WORKER, outcome.result)
     error = outcome.error
+    if outcome.spent and (used := outcome.usage):  # here no history shows it
+        error = (
+            f"{error.rstrip()}\nIt had used {used.cpu_seconds:.2f} s of processor time, and "
+            f"{used.peak_memory_bytes >> 20:,} MiB of memory at its peak."
+        )
     if outcome.output and outcome.output[-200:] not in error:
         error += f"\nIt printed:\n{outcome.output[-2000:]}"
     return events.AttemptFailed(outcome.attempt, WORKER, error, outcome.lost)

@@ -199,6 +199,10 @@ def _cpus(spec: JobSpec) -> int:
     return max(1, *(step.cpus for step in spec.steps))
 
 
+def is_on_one_machine(spark: "SparkContext") -> bool:
+    return bool(_LOCAL.fullmatch(spark.master))
+
+
 def _check_cores(conf: "SparkConf") -> None:
     """Raise `JobError` if a task needs more CPUs than an executor has."""
     local = _LOCAL.fullmatch(conf.get("spark.master") or "")

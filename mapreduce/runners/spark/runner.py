@@ -126,7 +126,11 @@ class SparkDriver(Driver):
         points = self._store.get(points_key).values
         for_tasks = {store_keys.split_points(self._id, subjob.step): one for one in points}
         subjob_spec = msgspec.structs.replace(
-            self.run.subjob_spec(subjob), run=self._id, spec=spec, code=self._code
+            self.run.subjob_spec(subjob),
+            run=self._id,
+            spec=spec,
+            code=self._code,
+            compares_libraries=not spark_context.is_on_one_machine(spark),
         )
         common = Common(subjob_spec, for_tasks, str(Path.cwd()), output)
         tasks = [

@@ -172,6 +172,7 @@ class _Attempt:
     def _run(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
         for key, data in self._common.split_points.items():
             self._pieces.put(key, data)
+        meter = Meter(owns_process=True)
         loaded = _code_loader().load(subjob, self._pieces)
         environment = AttemptEnvironment(
             self._pieces,
@@ -182,8 +183,8 @@ class _Attempt:
             folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
-            result = attempts.run(subjob, task_spec, program, environment, Meter(owns_process=True))
-        return loaded.code.with_cost(result)
+            result = attempts.run(subjob, task_spec, program, environment, meter)
+        return loaded.completed(result, subjob, socket.gethostname())
 
     def _new_split_points(self) -> dict[str, bytes]:
         """The split points that this task has computed, if it is the one that does."""

@@ -1,5 +1,6 @@
 """Spark writes the bytes of a plain sequential evaluation, like the other runners."""
 
+import socket
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 
 from examples import hadoop_wordcount
 from mapreduce import Executable, Job, Mapper
+from mapreduce.jobs import library_versions
 from tests.mapreduce.battery import pipelines
 from tests.mapreduce.battery.jobs import BATTERY
 from tests.mapreduce.battery.jobs.common import Case
@@ -77,6 +79,19 @@ def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:
     result = job.run(tmp_path / "given", runner="spark")
     assert "time.sleep(0.2)" in [line.source for line in result.profile]
     assert result.summary["steps"][0]["map"]["usage"]["records"] == TEXT.count(b"\n")
+
+
+def test_on_several_machines_tasks_name_their_libraries(monkeypatch: pytest.MonkeyPatch) -> None:
+    def uses_click(key, value):
+        import click
+
+        return [(key, click.__name__)]
+
+    results = []
+    monkeypatch.setattr("mapreduce.runners.spark.context.is_on_one_machine", lambda spark: False)
+    monkeypatch.setattr(library_versions, "notes", lambda ran: results.extend(ran) or ())
+    Job("versions", mapper=uses_click).run("range:1", runner="spark")
+    assert ("click" in results[0].libraries, results[0].worker) == (True, socket.gethostname())
 
 
 def test_each_run_makes_its_own_results_once_in_a_process() -> None:

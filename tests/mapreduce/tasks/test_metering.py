@@ -4,14 +4,18 @@ import asyncio
 import gzip
 import importlib.util
 import inspect
+import json
+import os
 import signal
 import sys
 import time
 
 import pytest
+from click.testing import CliRunner
 
+from dynamo.cli.mapreduce import main
 from mapreduce import Dataset, Executable, Job, Mapper, Reducer, Step
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import stragglers
 from mapreduce.jobs.specs import TaskResult
 
@@ -57,6 +61,25 @@ def test_a_warm_process_reports_the_time_and_the_peak_of_each_attempt(line):
     assert large["peak_memory_bytes"] > 200 * MIB > small["peak_memory_bytes"] > MIB
     assert large["cpu_seconds"] >= 0.2 > small["cpu_seconds"]
     assert large["records"] == small["records"] == 1
+
+
+def test_loading_the_code_counts(line):
+    source = line.with_name("job.py")
+    source.write_text("from mapreduce import Mapper as MyMapper\nlen(b'x' * (200 << 20))")
+    words = "run", source, line, "-o", line.with_name("out"), "--reducers", 0
+    assert not CliRunner().invoke(main, list(map(str, words))).exit_code
+    summary = json.loads(line.with_name("out").joinpath("_SUCCESS").read_text())
+    assert summary["steps"][0]["map"]["usage"]["peak_memory_bytes"] > 200 * MIB
+
+
+def test_the_local_runner_says_what_a_killed_attempt_had_used(line):
+    def crashes(key, value):
+        burn(0.3)
+        time.sleep(1)
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    with pytest.raises(JobFailed, match=r"It had used [\d.]+ s of processor time, and \d+ MiB"):
+        Job("crashes", mapper=crashes, max_attempts=1).run(line)
 
 
 def test_programs_count_also_after_a_larger_one(line):
