@@ -110,15 +110,16 @@ def repeated(message: _AnyMessage) -> _AnyMessage:
 
 
 class Overtaker(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A write on one replica that has overtaken an item of a put."""
+    """The writes on one replica that have overtaken an item of a put."""
 
     key: str
     written_at: float
-    """By its writer's clock."""
-    held_s: float
-    """How long the replica had had it when the put arrived; infinite if it does not remember."""
-    is_replaced: bool = False
-    """True if a still newer write has replaced it there."""
+    """The time of the newest, by its writer's clock."""
+    age_s: float
+    """How long before the put arrived the replica first acknowledged a newer write, even one that
+    was replaced since. 0.0 if it has not done so yet; infinite if it does not remember."""
+    node: str = ""
+    """The replica."""
 
 
 class PutReply(Reply, frozen=True):

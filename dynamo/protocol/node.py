@@ -50,7 +50,7 @@ from dynamo.protocol.repair.hinted_handoff import HintedHandoff
 from dynamo.protocol.repair.ownership_handoff import OwnershipHandoff
 from dynamo.protocol.repair.reaper import Reaper
 from dynamo.protocol.repair.scrub import Scrub
-from dynamo.protocol.replica.arrivals import Arrivals
+from dynamo.protocol.replica.acknowledgements import Acknowledgements
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.expiry import Expiry
 from dynamo.protocol.replica.replica import Replica
@@ -195,8 +195,8 @@ class Node:
         self.trees = trees = Trees(staging)
         self.expiry = Expiry(staging, settings, node.wall)
         tombstones = Tombstones(staging)
-        arrivals = Arrivals(lambda: self.now)
-        self.replica = replica = Replica(node, trees, bootstrap, tombstones, self.expiry, arrivals)
+        acks = Acknowledgements(lambda: self.now)
+        self.replica = replica = Replica(node, trees, bootstrap, tombstones, self.expiry, acks)
         self.scrub = scrub = Scrub(node, trees)
 
         # What it does with others. Each component has a range of request ids.

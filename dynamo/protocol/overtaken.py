@@ -6,15 +6,14 @@ time takes effect again, even if it was read and deleted meanwhile. So the write
 key, by the first row that holds:
 
     no node has written the item                          write it with a later time
-    a newer write arrived before the put began,
+    a newer write was acknowledged before the put began,
         or a replica has forgotten when                   the outcome is unknown
-    all newer writes arrived after the put began          done
+    no newer write was acknowledged before the put began  done
     the reply took too long to tell                       send the same put again
 
-Replicas report how long they have had a newer write, so no two clocks need to agree. If that write
-was acknowledged before the put began, W replicas had it then, and with 2 W > N one of them is in
-the put's quorum. That replica reports it even if a third write has replaced it since: the third one
-may be on no other replica yet.
+Replicas report how long ago they acknowledged a newer write, so no two clocks need to agree. If
+that write was complete before the put began, W replicas had acknowledged it then, and with 2 W > N
+one of them is in the put's quorum.
 """
 
 from collections import defaultdict
@@ -32,10 +31,6 @@ REWRITES = 3
 would never finish while others write the key continuously."""
 ROUNDS = 20
 """After this many replies the outcome of the undecided keys is unknown."""
-CONCURRENT_S = 0.05
-"""A write that arrived at most this long before a put began counts as concurrent with it, unless
-its time shows a faster clock. Messages take time, so a writer can't place an arrival exactly, and
-without a margin writers that race with correct clocks would get errors."""
 
 
 class Verdict(Enum):
@@ -59,7 +54,10 @@ class OvertakenPut:
         """The current round was not sent before this time. A writer whose requests wait in a queue
         sets a later one, which saves rounds."""
         self._chance = chance
-        self._rounds = 0
+        self.rounds = 0
+        """Replies so far."""
+        self._cleared: dict[str, set[str]] = defaultdict(set)
+        """Key -> the nodes that had certainly acknowledged no newer write when the put began."""
         self.waiting: list[Put] = []
         """The requests of later rounds."""
         self.unknown: dict[str, float] = {}
@@ -68,7 +66,7 @@ class OvertakenPut:
     def next_round(self, put: Put, reply: PutReply, now: float, wall: float) -> Put | None:
         """The request to send after `reply`; None when all keys are decided. `put` is the request
         of this round, as it was last sent."""
-        self._rounds += 1
+        self.rounds += 1
         overtakers: dict[str, list[Overtaker]] = defaultdict(list)
         for overtaker in reply.overtakers:
             overtakers[overtaker.key].append(overtaker)
@@ -76,8 +74,7 @@ class OvertakenPut:
         items: dict[Verdict, list[Item]] = defaultdict(list)
         for item in put.items:
             if item.key in overtakers:
-                rejected = item.key in reply.rejected
-                items[self._verdict(put, item, rejected, overtakers[item.key], now)].append(item)
+                items[self._verdict(put, item, reply, overtakers[item.key], now)].append(item)
         for item in items[Verdict.UNKNOWN]:
             self.unknown[item.key] = newest[item.key] - put.written_at
         if again := items[Verdict.REPEAT]:
@@ -89,8 +86,9 @@ class OvertakenPut:
         return self.waiting.pop() if self.waiting else None
 
     def _verdict(
-        self, put: Put, item: Item, rejected: bool, overtakers: Sequence[Overtaker], now: float
+        self, put: Put, item: Item, reply: PutReply, overtakers: Sequence[Overtaker], now: float
     ) -> Verdict:
+        rejected = item.key in reply.rejected
         # No node writes an item that its own context overtakes, however often it was sent.
         if (rejected and put.first_try) or overtaken_by(
             EMPTY, item.context, item.value, put.written_at
@@ -100,19 +98,15 @@ class OvertakenPut:
             return Verdict.REPEAT
         if has_later_mark(item.context or {}, put.written_at):
             return Verdict.UNKNOWN  # the writer has read a newer write, which may have survived
-        if any(overtaker.held_s > now - self._began_at for overtaker in overtakers):
+        # Each replica has measured its age at some time between `sent_at` and `now`.
+        if any(now - one.age_s < self._began_at for one in overtakers):
             return Verdict.UNKNOWN
-        # A replaced write counts only as such proof. On a busy key, doubts about it would not end.
-        if all(one.is_replaced or self._is_concurrent(one, now) for one in overtakers):
+        doubtful = {one.node for one in overtakers if self.sent_at - one.age_s < self._began_at}
+        cleared = self._cleared[item.key]
+        cleared.update(set(reply.nodes) - doubtful)
+        if doubtful <= cleared:
             return Verdict.DONE
-        return Verdict.UNKNOWN if self._rounds >= ROUNDS else Verdict.REPEAT
-
-    def _is_concurrent(self, overtaker: Overtaker, now: float) -> bool:
-        """True if a write reached its replica after the put began; see also `CONCURRENT_S`."""
-        earliest_arrival = self.sent_at - overtaker.held_s
-        own_clock = self._written_at + (now - self._began_at)
-        has_faster_clock = overtaker.written_at + overtaker.held_s > own_clock
-        return earliest_arrival > self._began_at - (0.0 if has_faster_clock else CONCURRENT_S)
+        return Verdict.UNKNOWN if self.rounds >= ROUNDS else Verdict.REPEAT
 
     def _rewritten(self, put: Put, items: Sequence[Item], after: float, wall: float) -> Put:
         """`items` with a time later than `after`."""
@@ -120,5 +114,5 @@ class OvertakenPut:
         # Chance gives different times to several puts that one write has overtaken.
         written_at = wall if wall > earliest else earliest + 1e-3 * self._chance()
         return msgspec.structs.replace(
-            put, items=tuple(items), written_at=written_at, first_try=self._rounds < REWRITES
+            put, items=tuple(items), written_at=written_at, first_try=self.rounds < REWRITES
         )

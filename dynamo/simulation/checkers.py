@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import permutations
 
 from dynamo.protocol.messages import Condition
-from dynamo.protocol.overtaken import CONCURRENT_S
 from dynamo.protocol.settings import quorum
 from dynamo.simulation.history import History, Operation
 from dynamo.simulation.writes import Violation, Writes
@@ -157,17 +156,7 @@ def _deleted(
     if put.written_at < delete.written_at:
         return True
     # If one node stored both, a client with a slow clock has learned of the put.
-    have_met = all(in_owners(op, owners, w=0) for op in (put, delete))
-    return have_met and not _may_yield(delete, put)
-
-
-def _may_yield(write: Operation, newer: Operation) -> bool:
-    """True if the client of `write` can't have told `newer` from a concurrent write: its arrival
-    was recent, and its time does not show a faster clock."""
-    since_s = write.began_at - (newer.ended_at or math.inf)
-    took_s = (write.ended_at or math.inf) - write.began_at
-    shows_faster_clock = newer.written_at + since_s > write.times[0] + took_s
-    return write.overtaken and since_s < max(CONCURRENT_S, took_s) and not shows_faster_clock
+    return all(in_owners(op, owners, w=0) for op in (put, delete))
 
 
 def read_again(

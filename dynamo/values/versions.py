@@ -166,16 +166,6 @@ def overtaken_by(
     return clock_time(max(overtakers(copy, context, value, written_at), default=0))
 
 
-def new_writes(before: Siblings, after: Siblings) -> list[int]:
-    """The writes that a copy has gained, named as by `overtakers`."""
-    newest = newest_blind(after.context)
-    gained = [newest] if newest > newest_blind(before.context) else []
-    for version in after.versions:
-        if not _is_blind(version) and not knows(before.context, version):
-            gained.append(clock_count(None, version.written_at))
-    return gained
-
-
 def newest_write(copy: Siblings) -> int:
     """The newest write that a copy has, named as by `overtakers`; 0 for none."""
     newest = newest_blind(copy.context)

@@ -8,6 +8,7 @@ import pytest
 
 from dynamo.protocol.overtaken import OvertakenPut, Verdict
 from dynamo.protocol.repair.reaper import Reaper
+from dynamo.protocol.replica.acknowledgements import Acknowledgements
 from dynamo.simulation.plan import REAPING_EVERY, Plan
 from dynamo.simulation.run import simulate
 from tests.simulation.worlds import report
@@ -56,6 +57,12 @@ def test_a_repeated_put_that_passes_for_a_first_try_is_detected(monkeypatch):
 def test_a_write_that_a_slow_clock_loses_silently_is_detected(verdict, monkeypatch):
     replace_verdict(monkeypatch, verdict, Verdict.DONE)
     expect("resurrected", (racing(seed, skew_s=60.0) for seed in range(1, 201)), monkeypatch)
+
+
+def test_a_margin_for_writes_that_came_just_before_a_put_is_detected(monkeypatch):
+    age_s = Acknowledgements.age_s
+    monkeypatch.setattr(Acknowledgements, "age_s", lambda *asked: max(0.0, age_s(*asked) - 0.05))
+    expect("resurrected", (racing(seed, skew_s=0.05) for seed in range(1, 201)), monkeypatch)
 
 
 def test_members_that_trust_the_clock_of_the_reaper_are_detected(monkeypatch):

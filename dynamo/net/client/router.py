@@ -226,6 +226,9 @@ class Router:
         if isinstance(operation.request, Put) and operation.request.condition:
             # All clients use the first owner that is up, so that it sees conflicting puts.
             candidates = [node for node in owners if node in candidates][:1]
+        if operation.overtaken and candidates:
+            # A coordinator reports its own ages soonest, so each owner gets its turn.
+            return candidates[operation.overtaken[0].rounds % len(candidates)]
         sent = {node: len(chosen.get(node, ())) for node in candidates or usable}
         if not operation.is_large:
             for node, count in sent.items():

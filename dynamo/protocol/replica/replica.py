@@ -39,13 +39,13 @@ from dynamo.protocol.messages import (
     StoreCopies,
     StoreCopiesReply,
 )
-from dynamo.protocol.replica.arrivals import Arrivals
+from dynamo.protocol.replica.acknowledgements import Acknowledgements
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.expiry import Expiry
 from dynamo.protocol.replica.tombstones import Tombstones
 from dynamo.protocol.replica.trees import Trees
 from dynamo.values import versions
-from dynamo.values.contexts import BLIND, clock_count, newest_blind
+from dynamo.values.contexts import BLIND, clock_count, clock_time, newest_blind
 from dynamo.values.versions import Siblings
 
 NO_COPY = Copy("", versions.EMPTY)
@@ -65,7 +65,7 @@ class StagedWrite(NamedTuple):
     siblings: Siblings
     record: bytes
     """For the other replicas."""
-    overtakers: list[Overtaker]
+    overtaker: Overtaker | None
 
 
 class Replica:
@@ -78,7 +78,7 @@ class Replica:
         bootstrap: Bootstrap,
         tombstones: Tombstones,
         expiry: Expiry,
-        arrivals: Arrivals,
+        acknowledgements: Acknowledgements,
     ) -> None:
         self._view = node.view
         self._staging = node.staging
@@ -87,7 +87,7 @@ class Replica:
         self._bootstrap = bootstrap
         self._tombstones = tombstones
         self._expiry = expiry
-        self._arrivals = arrivals
+        self._acknowledgements = acknowledgements
         self._incarnation = f"{node.view.me}-{node.incarnation:x}-"
         self._actor_numbers = count(1)
         self.corrupt_reads = 0
@@ -145,7 +145,7 @@ class Replica:
         """
         items = {item.key: item for item in put.items}.values()
         before = [self._load(item.key, _blind_count(item, put)) for item in items]
-        overtakers = [self._overtakers(copy, item, put) for copy, item in zip(before, items)]
+        overtakers = [self._overtaker(copy, item, put) for copy, item in zip(before, items)]
         after = [
             copy if newer and put.first_try else self._updated(copy, item, put)
             for copy, item, newer in zip(before, items, overtakers)
@@ -155,14 +155,26 @@ class Replica:
             sent = record.of_siblings(new.siblings)
             stored = record.encode(new) if new.actor else sent
             self._stage(item.key, new, put.durable, old.siblings, stored)
+            self._acknowledgements.add(item.key, 0, had=versions.newest_write(old.siblings))
             written.append(StagedWrite(item, new.siblings, sent, newer))
         return written
 
-    def _overtakers(self, copy: Copy, item: Item, put: Put) -> list[Overtaker]:
+    def acknowledge(self, put: Put) -> None:
+        """The coordinator is about to tell the client that `put` is stored."""
+        write = clock_count(None, put.written_at)
+        for item in put.items:
+            self._acknowledgements.add(item.key, write, had=write)
+
+    def _overtaker(self, copy: Copy, item: Item, put: Put) -> Overtaker | None:
         if copy is NO_COPY and not item.context:
-            return []
+            return None
         newer = versions.overtakers(copy.siblings, item.context, item.value, put.written_at)
-        return self._arrivals.report(item.key, newer, put.written_at) if newer else []
+        return self._report(item.key, newer, put.written_at) if newer else None
+
+    def _report(self, key: str, newer: list[int], put_at: float) -> Overtaker:
+        after = min(clock_count(None, put_at), min(newer) - 1)  # also within one microsecond
+        age_s = self._acknowledgements.age_s(key, after)
+        return Overtaker(key, clock_time(max(newer)), age_s, self._view.me)
 
     def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
         ephemeral = put.ephemeral or _deletes_only_ephemeral(copy.siblings, item)
@@ -206,6 +218,8 @@ class Replica:
         ):
             return None
         copy, received = self._load(key, newest_blind(siblings.context)), siblings
+        had = versions.newest_write(copy.siblings)
+        self._acknowledgements.add(key, versions.newest_write(received), had)
         if copy is NO_COPY:
             self._stage(key, Copy("", received), durable, stored=stored)
             return None
@@ -276,7 +290,7 @@ class Replica:
                     local, siblings, request.written_at, request.blind
                 )
                 if newer:
-                    overtakers += self._arrivals.report(key, newer, request.written_at)
+                    overtakers.append(self._report(key, newer, request.written_at))
         if full:
             return envelope.refuse(ErrorReason.READ_ONLY, self._staging.full)
         if corrupt:
@@ -365,8 +379,6 @@ class Replica:
         self._staging.put(copy_key(partition, key), stored, durable=durable)
         self._trees.add(partition, key, copy.siblings, durable=durable)
         self._tombstones.enter(partition, key, copy.siblings, before)
-        gained = versions.new_writes(before, copy.siblings)
-        self._arrivals.add(key, gained, after=versions.newest_write(before))
         droppable_at = versions.droppable_at(copy.siblings)
         if droppable_at != math.inf:
             self._expiry.note(droppable_at, partition, key)

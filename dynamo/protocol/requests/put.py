@@ -208,9 +208,9 @@ class PendingPut(PendingRequest):
                 return ErrorReply(0, *refusal)
         written = self._replica.write(put)
         self._copies = tuple([(write.item.key, write.record) for write in written])
-        self._overtakers = [newer for write in written for newer in write.overtakers]
+        self._overtakers = [write.overtaker for write in written if write.overtaker]
         if self._overtakers and put.first_try:
-            self._rejected = tuple([write.item.key for write in written if write.overtakers])
+            self._rejected = tuple([write.item.key for write in written if write.overtaker])
         return None
 
     def _copy_for(self, node: str, hint_for: str) -> Envelope:
@@ -225,6 +225,7 @@ class PendingPut(PendingRequest):
         sent = []
         if not self._answered and self._quorum.enough(self._writable):
             self._answered = True
+            self._replica.acknowledge(self._put)
             reply = PutReply(0, self._quorum.answered, tuple(self._overtakers), self._rejected)
             sent.append(self._ctx.answer(reply))
         if self._answered and not self._awaits_replicas():

@@ -14,7 +14,7 @@ from dynamo.protocol.messages import (
     repeated,
 )
 from dynamo.protocol.overtaken import REWRITES, ROUNDS, OvertakenPut
-from dynamo.protocol.replica import arrivals
+from dynamo.protocol.replica import acknowledgements
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, update
 from tests.dynamo.protocol.bench import Bench, key_owned_by, ring_of
 from tests.dynamo.protocol.records import store_copies
@@ -46,7 +46,7 @@ def test_an_overtaken_first_try_is_not_written(context):
     bench = holding(context)
     reply = reply_to(bench, PUT)
     assert reply.rejected == ("door",)
-    assert [one.held_s for one in reply.overtakers] == [3.0]
+    assert [one.age_s for one in reply.overtakers] == [3.0]
     assert bench.copy("door").values == (b"shut",)
     assert reply_to(bench, repeated(PUT)).rejected == ()
 
@@ -54,14 +54,14 @@ def test_an_overtaken_first_try_is_not_written(context):
 def test_a_replica_reports_a_newer_write_that_the_coordinator_has_too():
     [store, _] = holding().hears(repeated(PUT))
     [reply] = holding(name="n2").hears(store.message, sender="n1")
-    assert [one.held_s for one in reply.message.overtakers] == [3.0]
+    assert [one.age_s for one in reply.message.overtakers] == [3.0]
 
 
 def test_a_write_from_before_a_restart_never_counts_as_a_new_arrival():
     bench = holding()
     bench.restart(incarnation=2)
     bench.hears(store_copies(2, (("door", bench.copy("door")),)), sender="n3")
-    assert [one.held_s for one in reply_to(bench, PUT).overtakers] == [math.inf]
+    assert [one.age_s for one in reply_to(bench, PUT).overtakers] == [math.inf]
 
 
 @pytest.mark.parametrize(("began_at", "unknown"), [(2.9, True), (-0.1, False)])
@@ -77,12 +77,36 @@ def test_a_third_write_does_not_hide_the_one_that_came_before_a_put(began_at, un
     assert bool(writer.unknown) == unknown
 
 
-def test_old_arrivals_are_forgotten(monkeypatch):
-    monkeypatch.setattr(arrivals, "REMEMBERED", 2)
-    known = arrivals.Arrivals(lambda: 7.0)
-    for write in range(5):
-        known.add("door", [write])
-    assert [one.held_s for one in known.report("door", range(5))] == [math.inf] * 2 + [0.0] * 3
+def test_old_acknowledgements_are_forgotten(monkeypatch):
+    monkeypatch.setattr(acknowledgements, "REMEMBERED", 2)
+    known = acknowledgements.Acknowledgements(lambda: 7.0)
+    for key in "abcde":
+        known.add(key, 1, had=0)
+    assert [known.age_s(key, after=0) for key in "abcde"] == [math.inf] * 2 + [0.0] * 3
+
+
+def test_a_forgotten_write_does_not_pass_for_the_one_that_replaced_it(monkeypatch):
+    monkeypatch.setattr(acknowledgements, "REPLACED", 2)
+    known = acknowledgements.Acknowledgements(lambda: 7.0)
+    for write in range(1, 7):
+        known.add("door", write, had=write - 1)
+    assert [known.age_s("door", after) for after in range(5)] == [math.inf] * 2 + [0.0] * 3
+
+
+def test_a_coordinator_counts_the_age_of_its_write_from_its_answer():
+    [late, _] = Bench("n3").hears(PUT)
+    bench = Bench("n1")
+    [store, _] = bench.hears(Put(2, (Item("door", b"shut"),), 200.0, first_try=True))
+
+    def age_at(now):
+        bench.now = now
+        [reply] = [e for e in bench.hears(late.message, sender="n3") if e.receiver == "n3"][-1:]
+        [overtaker] = reply.message.overtakers
+        return overtaker.age_s
+
+    assert age_at(0.25) == 0.0
+    bench.hears(StoreCopiesReply(store.message.id), sender="n2")
+    assert age_at(0.375) == 0.125
 
 
 def test_a_node_that_has_forwarded_a_put_twice_passes_on_no_rejection():
@@ -100,14 +124,14 @@ def test_a_node_that_has_forwarded_a_put_twice_passes_on_no_rejection():
 def test_each_key_of_a_batch_is_decided_alone():
     keys = ("plain", "rejected", "raced", "older", "forgotten", "unclear")
     put = Put(1, tuple(Item(key, None) for key in keys), 100.0, first_try=True)
-    held_s = {"rejected": 9.0, "raced": 0.01, "older": 9.0, "forgotten": math.inf, "unclear": 0.5}
-    found = tuple(Overtaker(key, 100.25, held_s[key]) for key in held_s)
+    age_s = {"rejected": 9.0, "raced": 0.0, "older": 9.0, "forgotten": math.inf, "unclear": 0.5}
+    found = tuple(Overtaker(key, 100.25, age_s[key], "n1") for key in age_s)
     writer = rounds()
     later = writer.next_round(put, PutReply(1, (), found, ("rejected",)), 1.0, 101.0)
     assert (later.keys, later.written_at, later.first_try) == (("rejected",), 101.0, True)
     same = writer.next_round(later, PutReply(1, ()), 2.0, 102.0)
     assert (same.keys, same.written_at, same.first_try) == (("unclear",), 100.0, False)
-    last = PutReply(1, (), (Overtaker("unclear", 100.25, 1.6),))
+    last = PutReply(1, (), (Overtaker("unclear", 100.25, 1.6, "n1"),))
     assert writer.next_round(same, last, 2.1, 102.1) is None
     assert writer.unknown == {"older": 0.25, "forgotten": 0.25}
 
@@ -117,13 +141,24 @@ def test_a_late_rejection_of_a_put_that_was_sent_again_gives_it_no_later_time():
     assert rounds().next_round(repeated(PUT), reply, 1.0, 101.0) == repeated(PUT)
 
 
-def test_a_faster_clock_gets_no_margin_and_the_rounds_end():
+@pytest.mark.parametrize("later_s", [100.0, 2**-10])
+def test_a_write_that_may_have_come_just_before_a_put_makes_its_outcome_unknown(later_s):
     writer, put, sent = rounds(), PUT, 0
     while put:
-        reply = PutReply(1, (), (Overtaker("door", 200.0, sent + 0.001),))
+        overtaker = Overtaker("door", 100.0 + later_s, sent + 0.001, "n2")
         sent += 1
-        put = writer.next_round(put, reply, sent, 100.0 + sent)
-    assert (sent, writer.unknown) == (ROUNDS, {"door": 100.0})
+        put = writer.next_round(put, PutReply(1, ("n1", "n2"), (overtaker,)), sent, 100.0 + sent)
+    assert (sent, writer.unknown) == (ROUNDS, {"door": later_s})
+
+
+def test_nodes_may_be_cleared_in_different_rounds():
+    def reply(doubtful, age_s):
+        return PutReply(1, ("n1", "n2"), (Overtaker("door", 100.1, age_s, doubtful),))
+
+    writer = rounds()
+    again = writer.next_round(PUT, reply("n2", 0.5), 1.0, 101.0)
+    assert writer.next_round(again, reply("n1", 1.5), 2.0, 102.0) is None
+    assert not writer.unknown
 
 
 def test_a_put_is_not_rejected_without_end():
