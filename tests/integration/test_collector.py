@@ -68,9 +68,9 @@ from dynamo.net.client import Client
 socket.gethostname = lambda: "another machine"
 moved = []
 
-def pause_once(size_bytes):  # after the last chunk: a put that is under way would time out
+def pause_once(size_bytes):
     moved.append(size_bytes)
-    if min(moved) > 0 and sum(moved) == os.path.getsize(sys.argv[3]):
+    if len(moved) == 1:  # the next put is under way
         os.kill(os.getpid(), signal.SIGSTOP)
 
 with Client(sys.argv[1], key=sys.argv[2]) as store, open(sys.argv[3], "rb") as source:

@@ -39,7 +39,7 @@ Result = TypeVar("Result")
 
 
 class Operation:
-    """One request in progress. It ends at the latest `timeout_s` after its creation."""
+    """One request in progress. It ends at the latest when the process has run for `timeout_s`."""
 
     __slots__ = (
         "again_at",

@@ -36,6 +36,9 @@ RETRY_S = 0.5
 """Delay before an operation that no owner could carry out is tried on all of them again."""
 TICK_S = 0.05
 """Interval at which deadlines are checked and unrouted operations are tried again."""
+PAUSE_S = 1.0
+"""Of a longer time between two ticks only this much counts towards timeouts: the process was
+stopped, as by Ctrl-Z, and no node could have been heard."""
 SPILL_OVER_AT = 200
 """Requests queued for one node before another owner of the key is used instead."""
 IN_FLIGHT_LIMIT_BYTES = 512 << 20
@@ -101,7 +104,10 @@ class Router:
                 operation.call.settle(operation, error)
             return
         self._open_bytes += weight
-        self._open.update((operation.request.id, operation) for operation in call.operations)
+        now = time.monotonic()
+        for operation in call.operations:
+            operation.deadline = now + operation.timeout_s  # a pause may lie behind its creation
+            self._open[operation.request.id] = operation
         self._arrived += call.operations
         self._work.set()
 
@@ -146,9 +152,13 @@ class Router:
 
     def _tick(self) -> None:
         """Time out operations at their deadline; try unrouted ones again."""
+        now = time.monotonic()
         while True:
             gevent.sleep(TICK_S)
-            now = time.monotonic()
+            before, now = now, time.monotonic()
+            if (paused_s := now - before - PAUSE_S) > 0:
+                for op in self._open.values():
+                    op.deadline = min(op.deadline + paused_s, now + op.timeout_s)
             if refused := self._ring_refresh.refused:
                 kind = NotPermitted if isinstance(refused, KeyRefused) else Unreachable
                 for id in list(self._open):

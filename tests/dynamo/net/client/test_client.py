@@ -5,9 +5,11 @@ import os
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -236,6 +238,26 @@ def test_nobody_there_is_an_error_at_the_deadline() -> None:
         pytest.raises(Unreachable, match=f"no answer after 0.5 s from any node of .*{port}"),
     ):
         client.get("anything", timeout_s=0.5)
+
+
+@pytest.mark.slow
+def test_a_pause_of_the_client_does_not_count_towards_its_timeouts(own_cluster, monkeypatch):
+    paused_s = 0.0
+    clock = SimpleNamespace(monotonic=lambda: time.monotonic() + paused_s)
+    monkeypatch.setattr("dynamo.net.client.router.time", clock)
+    with Client(addresses(own_cluster), timeout_s=DEADLINE_S) as client:
+        client.put("door", b"shut")
+        kill(own_cluster, "n1", "n2", "n3", with_signal=signal.SIGSTOP)
+        try:
+            put = client.put_async("door", b"open")
+            wait_until(lambda: client._router._open, "the put to be under way")
+            [operation] = client._router._open.values()
+            paused_s = 3600.0
+            wait_until(lambda: put.done() or operation.deadline > clock.monotonic(), "a tick")
+        finally:
+            kill(own_cluster, "n1", "n2", "n3", with_signal=signal.SIGCONT)
+        put.result()
+        assert client.get("door").value == b"open"
 
 
 def test_closing_ends_the_calls_that_wait() -> None:
