@@ -21,7 +21,7 @@ from typing import Any, BinaryIO, cast
 from mapreduce.api import Step
 from mapreduce.usercode.isolation import per_process
 from mapreduce.usercode.isolation.namespaces import Names, Parts, names_in
-from mapreduce.usercode.isolation.randomness import is_generator
+from mapreduce.usercode.isolation.randomness import generators_in, is_generator
 from mapreduce.usercode.isolation.sharing import (
     CODE,
     PLAIN,
@@ -76,8 +76,8 @@ class CodeState:
         """The bytes of their pickles, by name."""
         self.uncopied: list[str] = []
         """The names of objects that can't be copied, and may have been changed."""
-        self.generators: list[Any] = []
-        """The random generators among the objects."""
+        self._generators: list[Any] = []
+        self._uncopied_generators: list[Any] = []
         self._save(self._program, {"program"})
         while self._todo:
             self._follow(self._todo.popleft())
@@ -88,6 +88,11 @@ class CodeState:
     def program(self) -> Program:
         """The program, whose steps may contain restored objects."""
         return self._program["program"]
+
+    @property
+    def generators(self) -> list[Any]:
+        """The random generators among the objects."""
+        return self._generators + self._uncopied_generators
 
     def restore(self) -> bool:
         """Undo the changes of tasks. Returns False if changes can't be undone or detected: then the
@@ -134,7 +139,7 @@ class CodeState:
                 names.put(place, value)
 
     def _put_copies(self) -> None:
-        *copies, self.generators = Unpickler(
+        *copies, self._generators = Unpickler(
             io.BytesIO(self._saved.data or b""), self._shared
         ).load()
         for (names, place), value in zip(self._changeable, copies, strict=True):
@@ -147,7 +152,7 @@ class CodeState:
         pickled = SavedPickle(self._kept_bytes)
         objects = [names.objects[place] for names, place in self._changeable]
         with contextlib.suppress(Exception):  # a task may have stored an object without a pickle
-            Pickler(cast(BinaryIO, pickled), self._is_shared).dump([*objects, self.generators])
+            Pickler(cast(BinaryIO, pickled), self._is_shared).dump([*objects, self._generators])
         return pickled
 
     # Finding all names ---------------------------------------------------------------------------
@@ -171,6 +176,7 @@ class CodeState:
             self._sizes[name] += self._explore(value)
         except Exception:  # an object's own methods may raise any error when it is pickled
             self.uncopied.append(name)
+            self._uncopied_generators += generators_in(value, self._is_foreign)
         else:
             self._changeable.append((names, place))
 
@@ -185,7 +191,7 @@ class CodeState:
 
         pickled = SavedPickle(self._kept_bytes)
         Pickler(cast(BinaryIO, pickled), is_shared_part).dump(value)
-        self.generators += generators
+        self._generators += generators
         return pickled.size_bytes
 
     def _is_constant(self, value: Any) -> bool:
@@ -211,11 +217,15 @@ class CodeState:
             for value in list(vars(module).values())
         )
 
+    def _is_foreign(self, value: Any) -> bool:
+        """True if the object is no part of the job's data, whoever refers to it."""
+        return is_shared(value) or id(value) in self._made or id(value) in self._installed
+
     def _is_shared(self, value: Any) -> bool:
         """True if all tasks share the object. Code among them is followed."""
         if id(value) in self._shared:
             return True
-        if not (is_shared(value) or id(value) in self._made or id(value) in self._installed):
+        if not self._is_foreign(value):
             return False
         if not self._is_complete:
             self._shared[id(value)] = value

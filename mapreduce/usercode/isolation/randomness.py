@@ -5,6 +5,7 @@ A map may run again after some reducers have read its first output. The new outp
 """
 
 import contextlib
+import gc
 import random
 import re
 import sys
@@ -160,6 +161,25 @@ def is_generator(value: Any) -> bool:
     numpy = sys.modules.get(_NUMPY)
     kinds = (random.Random, numpy.Generator, numpy.RandomState) if numpy else random.Random
     return issubclass(type(value), kinds) and not isinstance(value, random.SystemRandom)
+
+
+def generators_in(value: Any, is_left_out: Callable[[Any], bool]) -> list[Any]:
+    """The generators that `value` refers to, directly or through objects that are not left out.
+
+    >>> import threading
+    >>> dice = random.Random(1)
+    >>> generators_in({"lock": threading.Lock(), "tools": [dice]}, callable) == [dice]
+    True
+    """
+    found: list[Any] = []
+    seen = {id(value)}
+    level = [value]
+    while level:
+        found += filter(is_generator, level)
+        parts = {id(part): part for part in filter(gc.is_tracked, gc.get_referents(*level))}
+        level = [part for name, part in parts.items() if not (name in seen or is_left_out(part))]
+        seen.update(parts)
+    return found
 
 
 def _own_state(generator: Any) -> Any:

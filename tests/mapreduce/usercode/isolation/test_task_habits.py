@@ -309,6 +309,24 @@ TOOLS["used"] = False
 
 
 @pytest.mark.parametrize("made", GENERATORS)
+def test_so_does_a_generator_in_an_object_that_cannot_be_pickled(made):
+    source = f"""
+import random, threading, numpy
+class Sampler:
+    def __init__(self):
+        self.lock = threading.Lock()
+        self.tools = {{"dice": {made.format(3)}}}
+SAMPLER = Sampler()
+def task():
+    return SAMPLER.tools["dice"].random()
+"""
+    with tasks(source) as run:
+        drawn = [run(index) for index in (0, 1, 2, 0)]
+    assert len(set(drawn)) == 3
+    assert drawn[0] == drawn[3]
+
+
+@pytest.mark.parametrize("made", GENERATORS)
 def test_drawing_numbers_does_not_make_the_objects_of_the_code_be_copied(made):
     source = f"""
 import random, numpy
