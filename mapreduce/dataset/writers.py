@@ -81,7 +81,7 @@ def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[O
     """What makes records of items, and the format that writes these records.
 
     >>> [writer_for(name, "out", False)[1] for name in ("csv", "csv:header=no", "csv:keys=yes")]
-    ['csv:header=auto:keys=no', 'csv:keys=no', 'csv:keys=yes']
+    ['csv:dicts=yes:keys=no', 'csv:keys=no', 'csv:keys=yes']
     """
     name, *options = output_format.split(":")
     form: Any = formats.writing(output_format)
@@ -89,8 +89,8 @@ def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[O
         return Pack(), output_format
     if output.startswith(KEYS) or "keys=yes" in options or getattr(form, "key_fields", 1) > 1:
         return ExpectPairs("write()"), output_format
-    if getattr(form, "header", None) == "":
-        options.append("header=auto")
+    if not getattr(form, "has_header", True):
+        options.append("dicts=yes")
     options = [option for option in options if option != "header=no"]
     options += ["keys=no"] if getattr(form, "keys", False) else []
     return Rows(as_row) if is_partitioned else _writer(name, form), ":".join([name, *options])
@@ -100,7 +100,7 @@ def _writer(name: str, form: Any) -> Operation:
     match name:
         case "text":
             return Lines(separator(form.separator), form.none)
-        case "csv" | "tsv" if form.header in ("", "auto"):
+        case "csv" | "tsv" if not form.header:
             return Rows(_named_fields)
         case "csv" | "tsv":
             return Rows(functools.partial(_fields, form.header))

@@ -192,7 +192,7 @@ class WriteCsv(WriteRows):
     def reads_back(self) -> ReadFormat:
         return ReadCsv(
             pairs=self.keys,
-            header=bool(self.header),
+            header=self.has_header,
             key_fields=self.key_fields,
             delimiter=None if self.delimiter == "comma" else self.delimiter,
             escapes=self.escapes,

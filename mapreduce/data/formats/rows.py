@@ -312,28 +312,36 @@ class WriteRows(BlockFormat, ABC):
     """Base of output formats that write rows."""
 
     header: str = ""
-    """The names of the fields. "auto": values are dicts, and the first of each file names them."""
+    """The names of the fields."""
+    dicts: bool = False
+    """Values are dicts, and the first of each file names the fields."""
     keys: bool = True
     key_fields: int = 1
     errors: Errors = "strict"
 
     def __post_init__(self) -> None:
         check_key_fields(self.key_fields)
-        if self.header == "auto" and self.keys:
-            raise ValueError("header=auto writes values that are dicts: it needs keys=no")
+        if self.dicts and (self.keys or self.header):
+            raise ValueError(
+                "dicts=yes takes the header from the values: add keys=no, and leave header out"
+            )
+
+    @property
+    def has_header(self) -> bool:
+        return self.dicts or bool(self.header)
 
     @property
     def mergeable(self) -> bool:  # type: ignore[override]
-        return self.header != "auto"
+        return not self.dicts
 
     def encoder(self, first_part: bool = True) -> Encoder:
-        if self.header != "auto":
+        if not self.dicts:
             return super().encoder(first_part)
         compressor = None if self.compress == "no" else Compressor(self.compress)
         return BlockEncoder(functools.partial(self._write_dicts, {}), b"", compressor)
 
     def _write_dicts(self, names: dict[Any, None], pairs: list[Pair]) -> bytes:
-        """Like `write`, with header=auto. The first call fills `names`, and writes them too."""
+        """Like `write`, with dicts=yes. The first call fills `names`, and writes them too."""
         rows: list[Pair] = []
         for pair in pairs:
             if not isinstance(row := pair[1], dict) or (names and not row.keys() <= names.keys()):
@@ -345,7 +353,7 @@ class WriteRows(BlockFormat, ABC):
                 names.update(dict.fromkeys(row))
                 rows.append((None, list(names)))
             rows.append((None, list(map(row.get, names))))
-        return dataclasses.replace(self, header="").write(rows)
+        return self.write(rows)
 
     @abstractmethod
     def lines(self, rows: list[list[Any]]) -> list[str]:

@@ -77,7 +77,7 @@ class WriteTsv(WriteRows):
     def reads_back(self) -> ReadFormat:
         return ReadTsv(
             pairs=self.keys,
-            header=bool(self.header),
+            header=self.has_header,
             key_fields=self.key_fields,
             blank=not self.keys,
             errors=self.errors,

@@ -34,7 +34,7 @@ def check(partition_by: str, output_format: str) -> None:
             f"partition_by names different columns, such as year,town, not {partition_by!r}; a "
             "name begins with a letter or digit, and may also have _, - and spaces"
         )
-    has_names = getattr(written, "header", None) != ""
+    has_names = getattr(written, "has_header", True)
     if output_format.partition(":")[0] not in _FORMATS or vars(written)["keys"] or not has_names:
         raise JobError(
             "partition_by writes the values, which are dicts, as rows: choose the output format "
@@ -56,7 +56,7 @@ def divided(
     next folder. `scratch` is a folder for the temporary file."""
     columns = partition_by.split(",")
     names = getattr(written, "header", "")
-    header = [] if names in ("", "auto") else names.split(",")
+    header = names.split(",") if names else []
     with tempfile.TemporaryFile(dir=scratch) as file:
         waiting = _Waiting(file)
         for pair in pairs:

@@ -308,3 +308,8 @@ def test_what_is_no_row_is_refused_with_its_pair(name: str, pair: Any, says: str
 def test_a_delimiter_is_one_character() -> None:
     with pytest.raises(JobError, match="a delimiter is one character, or comma"):
         formats.reading("csv:delimiter=ab")
+
+
+def test_any_word_can_name_a_column_and_dicts_name_their_own():
+    assert encoded("csv:header=auto:keys=no", [(1, "Fiat")]) == b"auto\nFiat\n"
+    assert encoded("csv:dicts=yes:keys=no", [(1, {"auto": "Fiat"})]) == b"auto\nFiat\n"
