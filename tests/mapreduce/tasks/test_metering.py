@@ -5,7 +5,6 @@ import gzip
 import importlib.util
 import inspect
 import json
-import os
 import signal
 import sys
 import time
@@ -73,13 +72,11 @@ def test_loading_the_code_counts(line):
 
 
 def test_the_local_runner_says_what_a_killed_attempt_had_used(line):
-    def crashes(key, value):
-        burn(0.3)
-        time.sleep(1)
-        os.kill(os.getpid(), signal.SIGKILL)
+    def hangs(key, value):
+        signal.pause()
 
     with pytest.raises(JobFailed, match=r"It had used [\d.]+ s of processor time, and \d+ MiB"):
-        Job("crashes", mapper=crashes, max_attempts=1).run(line)
+        Job("hangs", mapper=hangs, max_attempts=1, time_limit_s=1).run(line)
 
 
 def test_programs_count_also_after_a_larger_one(line):
