@@ -5,6 +5,7 @@ So the scheduler gets a job of one task that no lifecycle knows. Nothing of it i
 leader asks again.
 """
 
+import functools
 import itertools
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -13,6 +14,7 @@ from typing import Protocol
 from gevent.event import Event
 from msgspec.structs import replace
 
+from mapreduce.cluster.master.vault import Vault
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.code_prints import StepPrints
@@ -31,6 +33,7 @@ class Leader(Protocol):
 
     term: int
     scheduler: Scheduler
+    vault: Vault
 
     def handle(self, event: events.Event) -> None: ...
 
@@ -67,7 +70,11 @@ class Fingerprinter:
         leader.scheduler.forget(name)
         if not task.prints:
             raise JobError(task.error or "no worker had a free slot to read the job's code")
-        return task.prints
+        hidden = functools.partial(leader.vault.hidden, owner=run.spec.owner)
+        return tuple(
+            StepPrints({n: hidden(code) for n, code in step.maps.items()}, hidden(step.reduce))
+            for step in task.prints
+        )
 
     def observe(self, actions: list[events.Action]) -> None:
         """Carry out what the scheduler has decided about these tasks."""

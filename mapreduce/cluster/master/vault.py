@@ -7,7 +7,8 @@ Everyone can read the store, so the values are only in the masters' replicated s
 
 In the master and in the store, a job's specification has tokens in place of values. They are
 replaced when a task is sent to a worker. A token is an HMAC of owner, name and value: equal values
-of one person have equal tokens, and nobody can test a guess against another's.
+of one person have equal tokens, and nobody can test a guess against another's. The fingerprints
+of code are stored as tokens too, because the code may have read a value while it was loaded.
 """
 
 import contextlib
@@ -23,6 +24,7 @@ from gevent.lock import Semaphore
 from mapreduce.cluster.master.decisions import Decisions
 from mapreduce.errors import JobError
 from mapreduce.jobs import variables
+from mapreduce.jobs.code_prints import CodePrint
 from mapreduce.jobs.specs import JobSpec
 
 _VALUES, _KEY = "env:", "env-key"
@@ -59,16 +61,24 @@ class Vault:
         values = {name: self._value(spec, name) for name in spec.env}
         return msgspec.structs.replace(spec, env=values)
 
+    def hidden(self, code: CodePrint, owner: str) -> CodePrint:
+        """The fingerprint with a token for each ingredient. Nothing is kept of these."""
+        key = self._key()
+        tokens = {name: _token(key, owner, name, one) for name, one in code.ingredients.items()}
+        return msgspec.structs.replace(code, ingredients=tokens)
+
     def forget(self, exists: Callable[[str], bool]) -> None:
         """Drop the values of all jobs that don't exist."""
         self._forget(lambda job, token: not exists(job))
 
     def _stored(self, spec: JobSpec, name: str) -> str:
         value = self._value(spec, name) if spec.env[name].startswith(_TOKEN) else spec.env[name]
-        key = self._decisions.get(_KEY) or self._decisions.set_once(_KEY, secrets.token_hex(32))
-        token = _token(key, spec.owner, name, value)
+        token = _token(self._key(), spec.owner, name, value)
         self._decisions.set_once(f"{_VALUES}{spec.name}:{token}", json.dumps(value))
         return token
+
+    def _key(self) -> str:
+        return self._decisions.get(_KEY) or self._decisions.set_once(_KEY, secrets.token_hex(32))
 
     def _value(self, spec: JobSpec, name: str) -> str:
         token = spec.env[name]

@@ -1,11 +1,14 @@
 """Reuse with `submit` and `run_job` on a real cluster, and `mapreduce cache`."""
 
+import contextlib
 import json
 import random
+import re
 import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+import msgspec
 import pytest
 from click.testing import CliRunner
 
@@ -13,7 +16,7 @@ from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
-from mapreduce.cluster.cache.entries import ENTRIES
+from mapreduce.cluster.cache.entries import ENTRIES, Entry
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
 from tests.mapreduce.cluster.test_cache import with_the_same_crc
@@ -138,6 +141,35 @@ def test_a_part_that_was_overwritten_with_the_same_checksum_is_written_again(
         store.put(key, forged := with_the_same_crc(written))
         assert b"".join(files.read(store, "/out/words/part-00000")) == forged
     assert words.run().tasks == [0, 0, 0, 1]
+
+
+def test_the_stored_fingerprints_neither_show_nor_confirm_the_value_of_a_variable(
+    words: Project,
+    mapreduce: Call,
+    config: ClusterConfig,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    words.edit("def tokenize(line):", 'PIN = os.environ["PIN"]\ndef tokenize(line, pin=PIN):')
+    words.edit("return line.split()", "return PIN and line.split()")
+    secrets = "--env", "PIN=4711", "--env", "TZ=Pacific/Nauru"
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    done(mapreduce("run", words.source, words.inputs, "-o", tmp_path / "out", "--reuse", *secrets))
+    local = b"".join(path.read_bytes() for path in tmp_path.glob("cache/*/reuse/*"))
+    [guessed] = set(re.findall(rb"`PIN` in words.py.{2}([0-9a-f]{32})", local, re.DOTALL))
+
+    words.run(*secrets)
+    stored = b""
+    with open_store(config) as store:
+        for reading in store.multi_get(list(store.list(ENTRIES))).values():
+            with contextlib.suppress(msgspec.DecodeError):  # it is not a record
+                content = msgspec.msgpack.decode(reading.value, type=Entry).content
+                manifest, _ = msgspec.msgpack.decode(content, type=tuple[files.Manifest, bytes])
+                stored += b"".join(files.read_range(store, manifest, 0, manifest.size_bytes))
+    assert b"`PIN` in words.py" in stored
+    assert guessed not in stored
+    assert b"Nauru" not in stored
+    assert words.run(*secrets).tasks == NONE
 
 
 def test_both_caches_are_listed_and_cleared(

@@ -29,6 +29,7 @@ from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.tasks.piece_store import PieceSink
 from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S
 
 DATA = bytes(range(250)) * 40
 LIMITS = Limits(size_bytes=10 * len(DATA), age_s=30 * DAY_S)
@@ -171,9 +172,9 @@ def test_long_look_ups_leave_the_master_its_threads() -> None:
     keeper = SimpleNamespace(limits=LIMITS)
     leader = SimpleNamespace(store=store, threads=threads, cache_keeper=keeper)
     drivers = [RunDriver(leader, Running(store, name).run) for name in "ab"]
-    slow = UseCache(lambda _: go_on.wait(60))
+    slow = UseCache(lambda _: go_on.wait(DEADLINE_S))
     look_ups = [gevent.spawn(driver.perform, slow) for driver in drivers]
-    gevent.sleep()
+    gevent.sleep(0)
     threads.call(go_on.set)
     threads.close()
     assert [one.get() for one in look_ups] == [True, True]
