@@ -13,7 +13,6 @@
 Blank lines are not rows.
 """
 
-import dataclasses
 import functools
 import itertools
 import re
