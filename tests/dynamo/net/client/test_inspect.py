@@ -3,6 +3,7 @@
 import json
 import signal
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
@@ -56,6 +57,20 @@ def store_on(config: ClusterConfig, node: str, key: str, copy: Siblings) -> None
     inspect.ask_each({node: config.node_addresses[node]}, request)
 
 
+def between_repairs(test: Callable[[Client, ClusterConfig, str], None]) -> Callable[..., None]:
+    """For a test that makes the replicas of a key differ. Anti-entropy may repair them at any
+    moment, so it gets further tries, each with a new key."""
+
+    def tried(client: Client, cluster: ClusterConfig) -> None:
+        *keys, last = (f"{test.__name__} {number}" for number in range(5))
+        for key in keys:
+            with suppress(AssertionError):
+                return test(client, cluster, key)
+        return test(client, cluster, last)
+
+    return tried
+
+
 # The nodes asked ---------------------------------------------------------------------------------
 
 
@@ -68,20 +83,22 @@ def test_every_node_tells_the_ring(cluster: ClusterConfig) -> None:
         assert told.addresses == cluster.node_addresses
 
 
-def test_each_node_tells_its_own_copy(client: Client, cluster: ClusterConfig) -> None:
-    owner, *others = client.locate("told")
-    client.put("told", b"here only", n=1)
-    found = inspect.copies("told", cluster.node_addresses)
+@between_repairs
+def test_each_node_tells_its_own_copy(client: Client, cluster: ClusterConfig, key: str) -> None:
+    owner, *others = client.locate(key)
+    client.put(key, b"here only", n=1)
+    found = inspect.copies(key, cluster.node_addresses)
     held = found[owner]
     assert isinstance(held, Siblings)
     assert held.values == (b"here only",)
     assert [found[node] for node in others] == [EMPTY, EMPTY]
 
 
-def test_asking_repairs_nothing(client: Client, cluster: ClusterConfig) -> None:
-    client.put("left alone", b"1", n=1)
-    first = inspect.copies("left alone", cluster.node_addresses)
-    assert inspect.copies("left alone", cluster.node_addresses) == first
+@between_repairs
+def test_asking_repairs_nothing(client: Client, cluster: ClusterConfig, key: str) -> None:
+    client.put(key, b"1", n=1)
+    first = inspect.copies(key, cluster.node_addresses)
+    assert inspect.copies(key, cluster.node_addresses) == first
 
 
 def test_a_large_copy_is_told_whole(client: Client, cluster: ClusterConfig) -> None:
@@ -129,46 +146,52 @@ def test_replicas_that_agree(client: Client, cluster: ClusterConfig) -> None:
     assert [r["versions"][0]["size_bytes"] for r in found["replicas"]] == [5, 5, 5]
 
 
+@between_repairs
 def test_a_replica_that_missed_a_write_is_behind_until_a_get(
-    client: Client, cluster: ClusterConfig
+    client: Client, cluster: ClusterConfig, key: str
 ) -> None:
-    client.put("stale", b"old", w=3)
-    client.put("stale", b"newer", n=1)
-    found = explained(cluster, "stale")
+    client.put(key, b"old", w=3)
+    client.put(key, b"newer", n=1)
+    found = explained(cluster, key)
     assert states(found) == ["current", "behind", "behind"]
     owner, second, _ = found["replicas"]
     new, old = owner["versions"][0]["dot"], second["versions"][0]["dot"]
     assert (second["lacks"], second["replaced"]) == ([new], [old])
-    text = call(cluster, "explain", "stale").stdout
+    text = call(cluster, "explain", key).stdout
     assert f"(behind): lacks {new}; still has {old}, which was replaced" in text
-    client.get("stale")
-    wait_until(lambda: explained(cluster, "stale")["agree"], "read repair")
+    client.get(key)
+    wait_until(lambda: explained(cluster, key)["agree"], "read repair")
 
 
-def test_a_key_that_only_one_replica_has_seen(client: Client, cluster: ClusterConfig) -> None:
-    client.put("seen once", b"1", n=1)
-    assert states(explained(cluster, "seen once")) == ["current", "empty", "empty"]
+@between_repairs
+def test_a_key_that_only_one_replica_has_seen(
+    client: Client, cluster: ClusterConfig, key: str
+) -> None:
+    client.put(key, b"1", n=1)
+    assert states(explained(cluster, key)) == ["current", "empty", "empty"]
 
 
-def test_a_delete_that_one_replica_alone_knows(client: Client, cluster: ClusterConfig) -> None:
-    client.put("half gone", b"1", w=3)
-    client.delete("half gone", n=1)
-    found = explained(cluster, "half gone")
+@between_repairs
+def test_a_delete_that_one_replica_alone_knows(
+    client: Client, cluster: ClusterConfig, key: str
+) -> None:
+    client.put(key, b"1", w=3)
+    client.delete(key, n=1)
+    found = explained(cluster, key)
     assert states(found) == ["current", "behind", "behind"]
     assert found["replicas"][0]["versions"][0]["tombstone"]
-    assert "the key is deleted" in call(cluster, "explain", "half gone").stdout
+    assert "the key is deleted" in call(cluster, "explain", key).stdout
 
 
-def test_concurrent_copies(client: Client, cluster: ClusterConfig) -> None:
-    first, second, _ = client.locate("two carts")
-    store_on(cluster, first, "two carts", update(EMPTY, NOTHING_SEEN, "a", b"milk", written_at=1.0))
-    store_on(
-        cluster, second, "two carts", update(EMPTY, NOTHING_SEEN, "b", b"eggs", written_at=2.0)
-    )
-    found = explained(cluster, "two carts")
+@between_repairs
+def test_concurrent_copies(client: Client, cluster: ClusterConfig, key: str) -> None:
+    first, second, _ = client.locate(key)
+    store_on(cluster, first, key, update(EMPTY, NOTHING_SEEN, "a", b"milk", written_at=1.0))
+    store_on(cluster, second, key, update(EMPTY, NOTHING_SEEN, "b", b"eggs", written_at=2.0))
+    found = explained(cluster, key)
     assert states(found) == ["concurrent", "concurrent", "empty"]
     assert found["replicas"][0]["context"] == {"a": 1}
-    text = call(cluster, "explain", "two carts").stdout
+    text = call(cluster, "explain", key).stdout
     assert f"{first} (concurrent): lacks b:1, written concurrently with its own version" in text
     assert "2 siblings of 4 B and 4 B" in text
 
