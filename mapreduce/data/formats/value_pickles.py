@@ -1,8 +1,8 @@
 """Pickles whose bytes depend on values alone.
 
 pickle writes an object that occurs twice only once, so its bytes show which equal texts and tuples
-were one object. That differs with and without the compiled core. But outputs should be equal
-everywhere, and the sizes of files between steps decide how they are split.
+were one object. But outputs should be equal everywhere, and the sizes of files between steps decide
+how they are split.
 """
 
 import io

@@ -13,7 +13,6 @@ lines of executables, sorted by key.
 """
 
 import bisect
-import io
 import itertools
 import pickle
 import struct
@@ -24,6 +23,7 @@ from typing import Any, NamedTuple
 
 import zstandard
 
+import mapreduce.data.shuffle.codes as codes
 from dynamo.store import VALUE_LIMIT_BYTES
 from mapreduce.api import Pair
 from mapreduce.data.shuffle.lines.text import Lines
@@ -41,6 +41,7 @@ _TABLE = b"\xff\xff\xff\xff"
 """The first bytes of a serialized table. Every pickle begins with 0x80."""
 _CHECKSUM = struct.Struct(">I")
 _FIRST_KEYS = 256
+_are_scalars = {type(None), bool, int, float, str, bytes}.issuperset
 _LARGEST = 8
 """The approximate limit for the memory use of a block's values, as a multiple of its size."""
 
@@ -81,8 +82,8 @@ PackedColumns = tuple[bytes, bytes, bytes, bytes]
 
 
 class Packed(NamedTuple):
-    """The columns of a block as the compiled core writes them. `keys` and `values` are sequences of
-    pickle's codes (pairs/core/values.pxi). Numbers have 4 bytes, little-endian.
+    """The columns of a block as map tasks write them. `keys` and `values` are sequences of
+    pickle's codes (`codes`). Numbers have 4 bytes, little-endian.
 
         sizes   for each entry: the number of its values, and their size
         orders  empty in pieces. In spilled runs, for each entry: the sizes of its key, of its
@@ -101,20 +102,8 @@ class Packed(NamedTuple):
         (['to'], [2], [7, None])
         """
         counts = list(struct.unpack(f"<{len(self.sizes) // 4}I", self.sizes)[::2])
-        keys, values = _unpickled(self.keys), _unpickled(self.values)
+        keys, values = codes.decoded(self.keys), codes.decoded(self.values)
         return keys, None if len(keys) == len(values) else counts, values
-
-
-class _Unpickler(pickle.Unpickler):
-    def persistent_load(self, pickled: bytes) -> Any:
-        return pickle.loads(pickled)
-
-
-def _unpickled(codes: bytes) -> list[Any]:
-    """The objects in a column of `Packed`."""
-    body = pickle.MARK + codes + pickle.LIST + pickle.STOP
-    head = pickle.PROTO + b"\5" + pickle.FRAME + len(body).to_bytes(8, "little")
-    return _Unpickler(io.BytesIO(head + body)).load()  # type: ignore[no-any-return]
 
 
 def encoded(
@@ -191,6 +180,14 @@ def columns_of(content: Any) -> Columns:
         keys, values = content.columns()
         return list(keys), None, values
     return content  # type: ignore[no-any-return]
+
+
+def separate_columns_of(content: Any) -> Columns:
+    """Like `columns_of`, but no two values share a part, as if the core had encoded each."""
+    keys, counts, values = columns_of(content)
+    if isinstance(content, Packed) or (type(values) is list and _are_scalars(map(type, values))):
+        return keys, counts, values
+    return keys, counts, codes.decoded(b"".join(map(codes.code_of, values)))
 
 
 def unpacked(data: bytes) -> Any:

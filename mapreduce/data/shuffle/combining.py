@@ -1,7 +1,7 @@
 """Combiners, which reduce the number of pairs before a map task stores them."""
 
 import operator
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple, Protocol
 
 import mapreduce.aggregates as aggregates
@@ -31,11 +31,9 @@ class Fold(NamedTuple):
     function: Callable[[Any, Any], Any]
 
     @property
-    def added_types(self) -> Container[type]:
-        """The immutable types for which the function is the operator +."""
-        if self.function is aggregates.add:
-            return aggregates.PLAIN_NUMBERS
-        return IMMUTABLE if self.function is operator.add else ()
+    def is_sum(self) -> bool:
+        """True if for plain numbers the function is the operator +."""
+        return self.function is aggregates.add or self.function is operator.add
 
 
 class CombineAll(NamedTuple):

@@ -2,17 +2,16 @@
 
 import bisect
 import itertools
-import pickle
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 import mapreduce.data.shuffle.pairs.core._core as _core
 from mapreduce.api import Pair
 from mapreduce.data.borders import RangePartitioner
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.pieces import Group
-from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, Packed, PackedColumns, encoded_content
+from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block
 from mapreduce.data.shuffle.combining import Fold
+from mapreduce.data.shuffle.pairs.packing import stored
 from mapreduce.data.shuffle.partitioning import Partitioning
 
 _PARTITIONED_KEYS = 4096
@@ -24,14 +23,21 @@ class ByteBuffer(_core.Buffer):
 
     is_distinct = False
 
-    def __init__(self, ordering: Ordering, partitioning: Partitioning, fold: Fold | None) -> None:
+    def __init__(
+        self,
+        ordering: Ordering,
+        partitioning: Partitioning,
+        fold: Fold | None,
+        *,
+        has_combiner: bool,
+    ) -> None:
         self._partitioning = partitioning
         self._is_hashed = (
             partitioning.partition is None and partitioning.group_key is ordering.group_key
         )
         partitions = partitioning.partitions if self._is_hashed else 1
-        is_sum = fold is not None and int in fold.added_types
-        super().__init__(ordering, partitions, fold and fold.function, is_sum)
+        is_sum = fold is not None and fold.is_sum
+        super().__init__(ordering, partitions, fold and fold.function, is_sum, has_combiner)
 
     def pairs(self) -> Iterator[Pair]:
         """All pairs. Those with equal keys are in order of emission."""
@@ -45,7 +51,7 @@ class ByteBuffer(_core.Buffer):
     def pieces(self) -> Iterator[tuple[int, Iterable[Block]]]:
         for partition, (start, stop) in enumerate(itertools.pairwise([0, *self._sorted()])):
             if start < stop:
-                yield partition, itertools.starmap(_stored, self.blocks(start, stop, BLOCK_BYTES))
+                yield partition, itertools.starmap(stored, self.blocks(start, stop, BLOCK_BYTES))
 
     def _sorted(self) -> list[int]:
         """Sort the keys by partition and order. Returns where each partition ends."""
@@ -63,12 +69,3 @@ class ByteBuffer(_core.Buffer):
                 keys = list(map(self.key, indexes[start : start + _PARTITIONED_KEYS]))
                 self.assign(start, self._partitioning.numbers(keys))
         return self.sort(partitions)
-
-
-def _stored(columns: PackedColumns, records: int) -> Block:
-    """A block for the store. One that is too large has a single pair, which the error names."""
-    packed = Packed(*columns)
-    key: Any = _core.decoded(packed.keys, 1)[0] if records == 1 else None
-    block = encoded_content(pickle.dumps(packed, protocol=5), records, key)
-    assert block is not None
-    return block

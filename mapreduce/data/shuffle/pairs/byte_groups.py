@@ -19,6 +19,7 @@ from mapreduce.data.shuffle.blocks import (
     columns_of,
     decoded,
     pairs_of,
+    separate_columns_of,
     spilled_content,
     unpacked,
 )
@@ -52,8 +53,8 @@ class ByteGroups(Runs):
         else:
             buffer.gather(pairs_of(columns_of(content)), 2 * MAX_HELD_BYTES)
         if buffer.has_refused:
-            rest = itertools.islice(pairs_of(columns_of(content)), buffer.records - before, None)
-            keys, values = zip(*rest)
+            pairs = pairs_of(separate_columns_of(content))
+            keys, values = zip(*itertools.islice(pairs, buffer.records - before, None))
             return itertools.chain(self._contents(), [(list(keys), None, values)])
         if buffer.held_bytes > self._limit_bytes:
             self._spill()

@@ -22,7 +22,8 @@ from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold, combined
 from mapreduce.data.shuffle.lines.text import LinePairs
 from mapreduce.data.shuffle.pairs.buffer import PairBuffer, Rest
-from mapreduce.data.shuffle.pairs.object_buffers import FoldingBuffer, ListBuffer
+from mapreduce.data.shuffle.pairs.folding_buffer import FoldingBuffer
+from mapreduce.data.shuffle.pairs.list_buffer import ListBuffer
 from mapreduce.data.shuffle.partial_aggregation import LEAST_VALUES, PartialAggregation
 from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter
@@ -54,7 +55,7 @@ class Collector:
         self.memory_bytes = min(self.memory_bytes, core.MAX_HELD_BYTES)
         self._fold = self.combine if isinstance(self.combine, Fold) else None
         self._on_bytes = core.IS_COMPILED
-        self._continues_run = False
+        self._continues_run = self._is_combined = False
         self._held = self._new_buffer()
 
     def collect(self, pairs: Iterable[Pair]) -> None:
@@ -81,14 +82,16 @@ class Collector:
         partitioning = (
             Partitioning(1) if isinstance(self.combine, CombineAll) else self.partitioning
         )
+        has_combiner = not isinstance(self.combine, PartialAggregation | None)
         if self._on_bytes:
             from mapreduce.data.shuffle.pairs.byte_buffer import ByteBuffer  # it needs the core
 
-            return ByteBuffer(self.ordering, partitioning, self._fold)
+            return ByteBuffer(self.ordering, partitioning, self._fold, has_combiner=has_combiner)
         if self._fold is not None:
             return FoldingBuffer(self.ordering, partitioning, self._fold)
-        has_combiner = not isinstance(self.combine, PartialAggregation | None)
-        return ListBuffer(self.ordering, partitioning, stops_if_distinct=not has_combiner)
+        buffer = ListBuffer(self.ordering, partitioning, stops_if_distinct=not has_combiner)
+        buffer.is_uniform = not self._is_combined  # also if it takes over the core's results
+        return buffer
 
     def _hand_over(self, pairs: Iterator[Pair]) -> None:
         """Go on with objects, as if the task had begun with them. `pairs` are those it holds."""
@@ -110,8 +113,7 @@ class Collector:
             self.counters["combine_input_records"] += records
 
     def _make_room(self) -> None:
-        is_only_counted = self._on_bytes and self._held.is_uniform
-        if not is_only_counted:
+        if not self._held.is_uniform:  # or else its values need no memory
             self._combine()
         if self._held.held_bytes > self.memory_bytes // 2:
             before = self.writer.records
@@ -128,6 +130,7 @@ class Collector:
             least = 1 if held.is_uniform else 2
             before, after = held.combine(functools.partial(combined, combine), least)
             self.counters.update(combine_input_records=before, combine_output_records=after)
+            self._is_combined = True
 
     def _write_run(self) -> None:
         held = self._held
@@ -140,6 +143,7 @@ class Collector:
         except BadPair as error:
             error.late()
             raise
+        self._is_combined = False
         self._held = self._new_buffer()
 
     def _write_combined(self, combine: CombineAll) -> None:

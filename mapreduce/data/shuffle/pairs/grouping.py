@@ -18,6 +18,7 @@ from mapreduce.api import Pair
 from mapreduce.data.ordering import asked
 from mapreduce.data.pieces import Group
 from mapreduce.data.portable_hash import order
+from mapreduce.data.shuffle.blocks import Columns, separate_columns_of
 from mapreduce.data.shuffle.contract import GroupingOptions
 from mapreduce.data.shuffle.pairs.object_groups import ObjectGroups
 from mapreduce.data.shuffle.pairs.sorted_values import SortedValues
@@ -71,6 +72,7 @@ class SortedGroups(Iterator[Group]):
     ) -> "ByteGroups | ObjectGroups":
         """Read all blocks. `stack` removes the runs."""
         contents = iter(self._contents)
+        refused: Iterable[Columns] | None = ()
         if core.IS_COMPILED:
             from mapreduce.data.shuffle.pairs.byte_groups import ByteGroups  # it needs the core
 
@@ -78,12 +80,11 @@ class SortedGroups(Iterator[Group]):
             refused = next(filter(None, map(on_bytes.add, contents)), None)
             if refused is None:
                 return on_bytes
-            contents = itertools.chain(refused, contents)
         on_objects = stack.enter_context(
             _checked(ObjectGroups(self._options, keeps_pairs=keeps_pairs))
         )
-        for content in contents:
-            on_objects.add(content)
+        for columns in itertools.chain(refused or (), map(separate_columns_of, contents)):
+            on_objects.add(columns)
         return on_objects
 
     def _of_keys(self, held: "ByteGroups | ObjectGroups", many: SortedValues) -> Iterator[Group]:

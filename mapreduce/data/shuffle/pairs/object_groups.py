@@ -16,7 +16,6 @@ from mapreduce.data.shuffle.blocks import (
     Block,
     Columns,
     Values,
-    columns_of,
     decoded,
     encoded,
     encoded_entries,
@@ -57,9 +56,9 @@ class ObjectGroups(Runs):
         self._held_bytes = 0
         self._pairs: list[Pair] | None = [] if keeps_pairs else None
 
-    def add(self, content: Any) -> None:
-        """Add the content of a block."""
-        keys, counts, values = columns = columns_of(content)
+    def add(self, columns: Columns) -> None:
+        """Add the pairs of a block."""
+        keys, counts, values = columns
         if self._pairs is not None and counts is None:
             self._pairs += zip(keys, values)
             new_keys = len(keys)

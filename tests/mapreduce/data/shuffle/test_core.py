@@ -6,6 +6,7 @@ import itertools
 import math
 import operator
 import os
+import pickle
 import random
 import shutil
 import signal
@@ -18,6 +19,7 @@ from collections import Counter, namedtuple
 from datetime import date
 from decimal import Decimal
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -28,7 +30,7 @@ from mapreduce.data import shuffle
 from mapreduce.data.borders import RangePartitioner
 from mapreduce.data.ordering import PLAIN, Ordering
 from mapreduce.data.portable_hash import order, partition_of
-from mapreduce.data.shuffle import CombineAll, Fold, Partitioning, PieceWriter, runs
+from mapreduce.data.shuffle import CombineAll, Fold, Partitioning, PieceWriter, codes, runs
 from mapreduce.data.shuffle.blocks import Packed, unpacked
 from mapreduce.data.shuffle.pairs import core
 from mapreduce.data.shuffle.pairs.collector import Collector
@@ -117,6 +119,7 @@ def test_values_come_back_with_their_types_with_the_core_and_without(values):
     [(columns, count)] = buffer.blocks(0, 1, LARGE)
     assert repr(_core.decoded(columns[2], count)) == repr(values)
     assert repr(Packed(*columns).columns()[2]) == repr(values)
+    assert columns[2] == b"".join(map(codes.code_of, values))
 
 
 @pytest.mark.parametrize("descending", [False, True])
@@ -133,9 +136,11 @@ def test_many_keys_with_long_common_beginnings_are_sorted(descending):
 # Whole shuffles ----------------------------------------------------------------------------------
 
 
-def shuffled(paths, maps, *, ordering=PLAIN, partition=None, memory=(LARGE, LARGE), combine=None):
-    """The groups of two partitions as a text, which shows types, and the map side's counters. The
-    tasks take turns in the `paths`."""
+def shuffled(
+    paths, maps, *, ordering=PLAIN, partition=None, memory=(LARGE, LARGE), combine=None, shown=repr
+):
+    """The groups of two partitions, by default as a text, which shows types, and the map side's
+    counters. The tasks take turns in the `paths`."""
     stored, pieces, counters, paths = {}, [], Counter(), itertools.cycle(paths)
     for index, pairs in enumerate(maps):
 
@@ -158,7 +163,7 @@ def shuffled(paths, maps, *, ordering=PLAIN, partition=None, memory=(LARGE, LARG
         with tempfile.TemporaryDirectory() as folder, on_path(next(paths)):
             options = {"scratch": Path(folder), "ordering": ordering, "memory_bytes": memory[1]}
             parts.append([(k, list(v)) for k, v in shuffle.grouped(its, fetch, **options)])
-    return repr(parts), counters
+    return shown(parts), counters
 
 
 def maps_of(keys, values):
@@ -231,6 +236,60 @@ def test_combiners_and_counters_are_those_of_the_python_path(maps, combine):
     assert shuffled(["bytes"], maps, combine=combine) == shuffled(
         ["objects"], maps, combine=combine
     )
+
+
+def listed(key, values):
+    """A combiner that shows when it ran."""
+    yield key, list(values)
+
+
+def listed_all(groups):
+    return [(key, list(values)) for key, values in groups]
+
+
+TELLING = [total, listed, CombineAll(listed_all), Fold(operator.add), Fold(lambda *both: both)]
+
+
+@given(maps_of(KEYS, SUMMANDS), st.sampled_from(TELLING), st.integers(1, 4000))
+def test_a_full_buffer_is_combined_and_spilled_at_the_same_pair(maps, combine, memory_bytes):
+    options = {"combine": combine, "memory": (memory_bytes, LARGE)}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+@pytest.mark.parametrize("combine", [total, CombineAll(totals), Fold(operator.add)])
+@pytest.mark.parametrize("ones", [0, 70_000])
+def test_sums_of_floats_are_equal_to_the_last_digit_after_spills(combine, ones):
+    draw = random.Random(1)
+    values = [*[1] * ones, *(draw.random() for _ in range(60_000))]
+    pairs = [(f"key {int(draw.random() ** 3 * 90_000 * n / len(values))}", value)
+             for n, value in enumerate(values)]  # fmt: skip
+    options = {"combine": combine, "memory": (3 << 20, LARGE)}
+    groups, counters = shuffled(["bytes"], [pairs], **options)
+    is_equal = (groups, counters) == shuffled(["objects"], [pairs], **options)
+    assert is_equal
+    assert counters["spills"] > 0
+
+
+WORD, MOMENT = "one text", date(2020, 1, 2)
+SHARED = st.sampled_from(
+    [WORD, MOMENT, (WORD, WORD), [WORD, WORD], (WORD, MOMENT), (WORD, SimpleNamespace(a=WORD))]
+)
+
+
+@given(
+    PATHS, maps_of(st.sampled_from([WORD, (WORD, 1), MOMENT]), SHARED), st.tuples(MEMORY, MEMORY)
+)
+def test_pickles_of_groups_do_not_show_the_path_or_the_memory(paths, maps, memory):
+    found, _ = shuffled(paths, maps, memory=memory, shown=pickle.dumps)
+    assert found == shuffled(["objects"], maps, shown=pickle.dumps)[0]
+
+
+@given(
+    maps_of(st.sampled_from([WORD, (WORD, WORD)]), SHARED), st.sampled_from(TELLING[1:3]), MEMORY
+)
+def test_neither_do_those_of_a_combiners_results(maps, combine, memory_bytes):
+    options = {"combine": combine, "memory": (memory_bytes, LARGE), "shown": pickle.dumps}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
 
 
 @pytest.mark.parametrize("combine", [None, total, Fold(operator.add)])

@@ -15,6 +15,7 @@ class Buffer:
 
     With several `partitions` it computes the default partition of each key, or of its group. With
     a `fold`, which `is_sum` if it is the operator +, it takes only numbers and keeps one for a key.
+    If it `is_charged`, `held_bytes` are its `charges`, and else the memory that it uses.
     """
 
     records: int
@@ -31,12 +32,13 @@ class Buffer:
         partitions: int = 1,
         fold: Callable[[Any, Any], Any] | None = None,
         is_sum: bool = False,
+        is_charged: bool = False,
     ) -> None: ...
     def __len__(self) -> int:
         """The number of keys."""
 
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Iterator[Pair] | None:
-        """Take pairs until it reaches the limit or refuses. Returns the rest; None at their end."""
+        """Take pairs until it exceeds the limit or refuses. Returns the rest; None at their end."""
 
     def load(self, block: PackedColumns) -> None:
         """Take the entries of a block, until it refuses a key. Values are not decoded."""

@@ -3,6 +3,11 @@
 cdef enum:
     NUMBER_BYTES = 40  # a number and its place in a list
     LIST_VALUES = 4096  # a combiner gets more values than this lazily
+    QUEUE_CHARGE = 2 << 20  # more than the charges for a queue that is not full
+
+cdef uint64_t KEY_CHARGE = charges.KEY, FOLDED_KEY_CHARGE = charges.FOLDED_KEY
+cdef uint64_t VALUE_CHARGE = charges.VALUE
+cdef uint64_t KEY_BYTE_CHARGE = charges.KEY_BYTE, VALUE_BYTE_CHARGE = charges.VALUE_BYTE
 
 
 cdef class Buffer:
@@ -16,7 +21,8 @@ cdef class Buffer:
     cdef object first, last  # immutable values, or NOTHING
     cdef Bytes encoded_first, encoded_last
     cdef object fold
-    cdef bint is_sum
+    cdef bint is_sum, is_charged
+    cdef uint64_t values_charge
     cdef list folded  # with a `fold`, the value of each key; `Key.repeats` is its index plus 1
 
     def __cinit__(self):
@@ -25,16 +31,16 @@ cdef class Buffer:
         self.first = self.last = NOTHING
         self.encoded_first, self.encoded_last = Bytes(), Bytes()
 
-    def __init__(self, ordering, size_t partitions=1, fold=None, bint is_sum=False):
+    def __init__(self, ordering, size_t partitions=1, fold=None, is_sum=False, is_charged=False):
         self.table = KeyTable(ordering, partitions)
-        self.fold, self.is_sum = fold, is_sum
+        self.fold, self.is_sum, self.is_charged = fold, is_sum, is_charged
         self.clear()
 
     def clear(self):
         self.table.clear()
         self.chunks, self.folded = no_chunks(), []
         self.first = self.last = NOTHING
-        self.records, self.is_uniform = 0, self.fold is None
+        self.records, self.values_charge, self.is_uniform = 0, 0, self.fold is None
 
     def __len__(self):
         return self.table.count
@@ -45,12 +51,23 @@ cdef class Buffer:
 
     @cython.final
     cdef inline uint64_t size(self) except? 0:
-        return self.table.held_bytes() + self.chunks.size + NUMBER_BYTES * len(self.folded)
+        if not self.is_charged:
+            return self.table.held_bytes() + self.chunks.size + NUMBER_BYTES * len(self.folded)
+        return (
+            self.table.count * (KEY_CHARGE if self.fold is None else FOLDED_KEY_CHARGE)
+            + self.table.encoded_bytes * KEY_BYTE_CHARGE
+            + (0 if self.is_uniform else self.values_charge)
+        )
+
+    @cython.final
+    cdef inline void charge_values(self, uint64_t count, uint64_t size) noexcept:
+        self.values_charge += count * VALUE_CHARGE + size * VALUE_BYTE_CHARGE
 
     # Taking pairs --------------------------------------------------------------------------------
 
     def gather(self, pairs, uint64_t limit_bytes):
         cdef uint64_t taken = 0, room = self.room(limit_bytes)
+        cdef bint was_uniform = self.is_uniform
         for pair in pairs:
             if type(pair) is tuple and len(<tuple>pair) == 2:
                 key, value = <tuple>pair
@@ -62,12 +79,12 @@ cdef class Buffer:
                 self.table, key, self.encoded_last.span(), 0 if self.is_uniform else 1
             ):
                 return self.refuse(pair, pairs)
-            if self.queue.is_full() or self.queue.data.size > room:
+            if self.queue.is_full() or self.queue.data.size > room or was_uniform > self.is_uniform:
                 left = self.flush()
-                room = self.room(limit_bytes)
+                room, was_uniform = self.room(limit_bytes), self.is_uniform
                 if self.has_refused:
                     return chain(left, pairs)
-                if room == 0:
+                if self.size() > limit_bytes:
                     return pairs
             taken += 1
             if taken % PAUSE_ITEMS == 0:
@@ -88,7 +105,10 @@ cdef class Buffer:
         self.flush()
 
     cdef uint64_t room(self, uint64_t limit_bytes) except? 0:
-        return limit_bytes - min(limit_bytes, self.size())
+        """How many bytes the queue may get before the limit is checked again. A buffer that is
+        charged must stop at exactly the pair that exceeds it."""
+        cdef uint64_t size = self.size() + (QUEUE_CHARGE if self.is_charged else 0)
+        return limit_bytes - min(limit_bytes, size)
 
     cdef refuse(self, pair, pairs):
         left = self.flush()
@@ -141,8 +161,10 @@ cdef class Buffer:
             self.add_folded(key, queue.keys[index], queue.values(index))
         elif waiting.count:
             append(self.chunks, key, queue.values(index), waiting.count)
+            self.charge_values(waiting.count, waiting.values_bytes)
         else:
             key.repeats += 1
+            self.charge_values(1, waiting.values_bytes)
         self.records += waiting.count or 1
         return True
 
@@ -206,7 +228,7 @@ cdef class Buffer:
         cdef Bytes chunks = no_chunks()
         cdef Key* key
         cdef uint64_t before = 0, after = 0, count
-        self.last, self.is_uniform = NOTHING, False
+        self.last, self.is_uniform, self.values_charge = NOTHING, False, 0
         for index in range(self.table.count):
             key = self.table.key(index)
             count = self.count(key)
@@ -227,13 +249,16 @@ cdef class Buffer:
             if encode(self.encoded_last, value) == REFUSED:
                 raise unpicklable(original, value)
             append(chunks, key, self.encoded_last.span(), 1)
+            self.charge_values(1, self.encoded_last.size)
         return len(values)
 
     cdef int move_values(self, Bytes chunks, Key* key) except -1:
         cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
         key.first_chunk = key.last_chunk = 0
+        self.charge_values(key.repeats, key.repeats * self.encoded_first.size)
         while chunk != NULL:
             append(chunks, key, values_in(chunk), chunk.count)
+            self.charge_values(chunk.count, chunk.size)
             chunk = chunk_at(self.chunks, chunk.next)
         return 0
 

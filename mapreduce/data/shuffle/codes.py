@@ -1,0 +1,92 @@
+"""Encodes keys and values in plain Python, to the same bytes as the compiled core.
+
+The codes are those of pickle; pairs/core/values.pxi lists them. Each value is encoded by itself, so
+decoded values share no parts, whichever of them were one object. A pickle of them would show that.
+"""
+
+import contextlib
+import io
+import pickle
+import struct
+from typing import Any
+
+_MAX_DEPTH = 32
+"""Deeper tuples are pickled."""
+_SMALL_INTS = [pickle.BININT1 + bytes([number]) for number in range(256)]
+_SHORT_TEXTS = [pickle.SHORT_BINUNICODE + bytes([size]) for size in range(256)]
+_CONSTANTS = {None: pickle.NONE, True: pickle.NEWTRUE, False: pickle.NEWFALSE}
+_int32, _int64 = struct.Struct("<ci").pack, struct.Struct("<cBq").pack
+_float, _long_size = struct.Struct(">cd").pack, struct.Struct("<cI").pack
+
+
+def plain_code(value: Any, depth: int = 0) -> bytes:
+    """The code of None, a number, a text, bytes or a tuple of these. b"" for all other objects.
+
+    >>> plain_code((7, "to")), plain_code((7, ["to"]))
+    (b'(K\\x07\\x8c\\x02tot', b'')
+    """
+    kind = type(value)
+    if kind is str:
+        text: bytes = value.encode("utf-8", "surrogatepass")
+        if len(text) < 256:
+            return _SHORT_TEXTS[len(text)] + text
+        return _long_size(pickle.BINUNICODE, len(text)) + text
+    if kind is int:
+        if 0 <= value < 256:
+            return _SMALL_INTS[value]  # type: ignore[no-any-return]
+        if -(1 << 31) <= value < 1 << 31:
+            return _int32(pickle.BININT, value)
+        return _int64(pickle.LONG1, 8, value) if -(1 << 63) <= value < 1 << 63 else b""
+    if kind is float:
+        return _float(pickle.BINFLOAT, value)
+    if kind is tuple:
+        return _of_tuple(value, depth + 1) if depth < _MAX_DEPTH else b""
+    if kind is bytes:
+        return _of_bytes(value)
+    return _CONSTANTS[value] if value is None or kind is bool else b""
+
+
+def pickled_code(value: Any) -> bytes:
+    """The code of any other object. b"" if it can't be pickled."""
+    try:
+        return _of_bytes(pickle.dumps(value, protocol=5)) + pickle.BINPERSID
+    except Exception:  # an object's __reduce__ may raise anything
+        return b""
+
+
+def code_of(value: Any) -> bytes:
+    """The code of any object. b"" if it can't be pickled."""
+    return plain_code(value) or pickled_code(value)
+
+
+def decoded(codes: bytes) -> list[Any]:
+    """The objects of a sequence of codes.
+
+    >>> decoded(plain_code(2.5) + pickled_code({"to"}))
+    [2.5, {'to'}]
+    """
+    body = pickle.MARK + codes + pickle.LIST + pickle.STOP
+    with contextlib.suppress(pickle.UnpicklingError):  # at the first pickled object
+        return pickle.loads(body)  # type: ignore[no-any-return]
+    head = pickle.PROTO + b"\5" + pickle.FRAME + len(body).to_bytes(8, "little")
+    return _Unpickler(io.BytesIO(head + body)).load()  # type: ignore[no-any-return]
+
+
+class _Unpickler(pickle.Unpickler):
+    persistent_load = staticmethod(pickle.loads)
+
+
+def _of_tuple(value: tuple[Any, ...], depth: int) -> bytes:
+    codes = [pickle.MARK]
+    for part in value:
+        if not (code := plain_code(part, depth)):
+            return b""
+        codes.append(code)
+    codes.append(pickle.TUPLE)
+    return b"".join(codes)
+
+
+def _of_bytes(data: bytes) -> bytes:
+    if len(data) < 256:
+        return pickle.SHORT_BINBYTES + bytes([len(data)]) + data
+    return _long_size(pickle.BINBYTES, len(data)) + data
