@@ -40,7 +40,10 @@ IN_CODE.update(options.names(options.StepOptions, is_code=True))
 """The fingerprints of code cover these, as far as a task can reach them."""
 OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
 """These reach a task only through its split."""
-_APART = {"inputs", "steps", "reads", "params", "env", "output_format", "merged", "partition_by"}
+_APART = {
+    *("inputs", "steps", "reads", "params", "env", "memory_bytes"),
+    *("output_format", "merged", "partition_by"),
+}
 
 
 def digest(*values: object) -> str:
@@ -129,6 +132,8 @@ def _with_earlier_code(
 
 def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, Any]:
     counted = sorted(fields.keys() - HARMLESS - IN_CODE - OF_SPLITS - _APART)
+    if subjob.sampling or fields["combiner"] is not None:
+        counted.append("memory_bytes")  # it limits a sample, and decides when a combiner runs
     return {
         **{f"the option {name}": fields[name] for name in counted},
         **{f"the parameter {name}": value for name, value in run.spec.params.items()},

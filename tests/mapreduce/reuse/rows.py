@@ -163,7 +163,8 @@ class Rows:
         assert _without_places(again) == _without_places(first)
         project.edit("def total", "# A comment that moves all lines.\n\ndef total")
         limits = "--time-limit", "500", "--priority", "3", "--max-attempts", "2"
-        assert project.run(*limits).tasks == NONE
+        memory = "--memory-mib", "64", "--memory-limit", "4000"
+        assert project.run(*limits, *memory).tasks == NONE
 
     def test_without_the_option_nothing_is_reused(self, project: Project) -> None:
         project.run()

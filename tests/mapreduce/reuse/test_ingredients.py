@@ -23,10 +23,11 @@ def fingerprint(
     partitions: int = 2,
     content: str = "1f",
     never: str = "",
+    combiner: str | None = None,
     **options: Any,
 ) -> str:
     """Of a map that reads the first step, and has `before` others before it."""
-    steps = StepSpec(), StepSpec(reducers="auto", total_order=True)
+    steps = StepSpec(), StepSpec(reducers="auto", total_order=True, combiner=combiner)
     spec = JobSpec(name="job", inputs=(InputSpec("/in"),), output="/out", steps=steps, **options)
     run = Run("job", spec, Scheduler(), "store", "/work")
     run.of_step(0).result = SubjobResult(versions={"a": content, "b": content})
@@ -50,7 +51,8 @@ UNNAMED = {"split": replace(SPLIT, name="")}
         ({}, {"partitions": 4}),
         ({}, {"content": "c3"}),
         ({}, {"params": {"least": "3"}}),
-        ({}, {"memory_bytes": 1 << 20}),
+        ({"combiner": "Sum"}, {"memory_bytes": 1 << 20}),
+        (SAMPLING, {"memory_bytes": 1 << 20}),
         ({}, {"requirements": "numpy"}),
         ({}, {"split": replace(SPLIT, slices=(Slice("/work/step-1/b", 0, 9),))}),
         ({"split": UNNAMED["split"]}, SAMPLING),
@@ -67,6 +69,10 @@ def test_it_changes_with(common: dict[str, Any], change: dict[str, Any]) -> None
 def test_it_stays_when_the_task_gets_another_number_or_its_data_other_nodes() -> None:
     moved = replace(SPLIT, slices=(replace(SPLIT.slices[0], nodes=("n2",), version="new"),))
     assert fingerprint() == fingerprint(moved, before=3) != ""
+
+
+def test_it_stays_with_other_memory_if_there_is_no_combiner() -> None:
+    assert fingerprint() == fingerprint(memory_bytes=1 << 20) != ""
 
 
 def test_there_is_none_after_a_step_whose_code_has_none() -> None:
