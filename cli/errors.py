@@ -49,25 +49,25 @@ class CommandGroup(click.Group):
         try:
             return super().invoke(ctx)
         except RequestError as error:
-            raise CommandError(_with_notes(str(error), error), exit_code=2) from error
+            raise CommandError(with_notes(str(error), error), exit_code=2) from error
         except DynamoError as error:
-            raise CommandError(_with_notes(str(error), error)) from error
+            raise CommandError(with_notes(str(error), error)) from error
         except KeyboardInterrupt as interrupt:
             if not hasattr(interrupt, "__notes__"):
                 raise
-            click.echo(_with_notes("\nAborted!", interrupt), err=True)
+            click.echo(with_notes("\nAborted!", interrupt), err=True)
             raise SystemExit(1) from None
         except BrokenPipeError:
             raise  # click ends quietly: `dynamo ls | head`
         except OSError as error:
             # A local file of the user: errors of servers are DynamoErrors.
             what = f"{error.filename}: {error.strerror}" if error.filename else str(error)
-            raise CommandError(_with_notes(what, error), exit_code=2) from error
+            raise CommandError(with_notes(what, error), exit_code=2) from error
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self.commands)
 
 
-def _with_notes(message: str, error: BaseException) -> str:
+def with_notes(message: str, error: BaseException) -> str:
     """A note may say, for example, how to continue."""
     return "\n".join([message, *getattr(error, "__notes__", ())])

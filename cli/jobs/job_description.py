@@ -132,7 +132,7 @@ def _complete_job(
         trace = error.__traceback__
         while trace and trace.tb_next and trace.tb_frame.f_code.co_filename == __file__:
             trace = trace.tb_next
-        traceback = masking.masked(child.describe(error.with_traceback(trace)), env)
+        traceback = child.describe(error.with_traceback(trace), env)
         raise SourceError(f"{code.filename} failed when it was run:\n{traceback}") from None
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from dynamo import ending, keyfiles
-from dynamo.cli.errors import CommandError
+from dynamo.cli.errors import CommandError, with_notes
 from dynamo.cli.jobs import job_creation
 from dynamo.cli.jobs.job_creation import run_and_wait
 from dynamo.cli.jobs.job_description import default_name, source_in
@@ -25,6 +25,8 @@ from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection, Record
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
+from mapreduce.jobs import masking
+from mapreduce.processes.masked_output import data_output, masked_output
 from mapreduce.runners.cluster import input_copies, local_inputs
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
@@ -166,22 +168,31 @@ def replay(
       mapreduce replay wc map-00003 --pdb
     """
     from mapreduce.runners.cluster.replay import replay as pairs_of
+    from mapreduce.runners.cluster.replay import variables_here
     from mapreduce.tasks.child import describe
 
     record = open_master(config).job_status(name)
     if not trust:
         _check_own(record, "replay runs its code in this process, with your key")
-    count = 0
+    task_name, count = parse_task(task), 0
+    env: dict[str, str] = {}
     try:
-        with open_store(config) as store:
-            for key, value in itertools.islice(pairs_of(store, record, parse_task(task)), limit):
-                click.echo(f"{_shown(key)}\t{_shown(value)}")
-                count += 1
-    except DynamoError:
-        raise
+        with open_store(config) as store, data_output() as output:
+            env = variables_here(records.read_spec(store, record["name"])[0])
+            # The masking ends before the debugger begins.
+            with (
+                masked_output(env),
+                contextlib.closing(pairs_of(store, record, task_name)) as pairs,
+            ):
+                for key, value in itertools.islice(pairs, limit):
+                    click.echo(f"{_shown(key)}\t{_shown(value)}", output)
+                    count += 1
+    except DynamoError as error:
+        told = masking.masked_error(with_notes(str(error), error), env)
+        raise CommandError(told, exit_code=2 if isinstance(error, RequestError) else 1) from error
     except Exception as error:
         here = error.__traceback__
-        click.echo(safe_text(describe(error.with_traceback(here and here.tb_next))), err=True)
+        click.echo(safe_text(describe(error.with_traceback(here and here.tb_next), env)), err=True)
         if debug:
             # The debugger handles Ctrl-C itself.
             signal.signal(signal.SIGINT, signal.default_int_handler)

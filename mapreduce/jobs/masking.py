@@ -3,8 +3,12 @@
 Text leaves a task in three ways, and each is masked in one place for all that read it later:
 
     its result                  `result`, where the attempt ends (`mapreduce.tasks.attempts`)
-    its error and its status    by the runner that gets them
+    its error                   `masked_error`, where it becomes text (`mapreduce.tasks.child`)
+    its status                  by the executor
     what it prints              by the executor, or else by `mapreduce.processes.masked_output`
+
+A long value is hidden wherever it occurs. A short one, such as "1", also occurs by chance, so it is
+hidden only as a whole word, and only in text from user code: "line 1" and "task 1" stay readable.
 
 This guards against accidents, such as a URL with a token in a traceback. Code that wants to reveal
 a value can: it may encode it, or write it to its output.
@@ -16,13 +20,14 @@ import os
 import re
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TypeVar
 from urllib.parse import quote, quote_plus
 
 import msgspec
 from msgspec.structs import replace
 
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import Outcome, TaskResult
 
 S = TypeVar("S", bound=msgspec.Struct)
@@ -30,41 +35,70 @@ Span = tuple[int, int]
 
 MASK = "***"
 SHORTEST = 4
-"""Shorter values, such as "1", are part of every traceback: they are hidden only after their
-names."""
+"""Values with fewer characters are short."""
 SHORTEST_PART = 12
 """Messages and logs cut long texts. This much of a value's beginning or end is hidden too; it is
 what `reprlib` leaves."""
-_AFTER_NAME = r"""[ \t=:,'"\\]{1,8}(?:b['"])?"""
+_OURS_IN_ERRORS = re.compile(
+    r"""
+    ^([ |]+) File\ ".*",\ line\ \d+ (,\ in\ .* (\n\1\ \ .*)*)?  # a frame, with its line of code
+    | \([^()\n]+,\ line\ \d+\)                                  # the place of a function
+    | ',\ byte\ [\d,]+                                          # a place in an input
+    | (exited\ with\ status | killed\ by\ signal)\ \d+          # the end of a program
+    | [\d.,]+\ [KMGT]iB                                         # a limit
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
+"""All else in an error may come from user code, as our own messages quote keys and items."""
 
 
 def masked(text: str, env: Mapping[str, str]) -> str:
-    """The text without the values of `env`.
+    """A text from user code without the values of `env`.
 
-    >>> masked("GET /?key=a%2Fb+cd failed in line 1", {"KEY": "a/b cd", "DEBUG": "1"})
-    'GET /?key=*** failed in line 1'
-    >>> masked("DEBUG=1 {'DEBUG': '1'} DEBUG=10", {"DEBUG": "1"})
-    "DEBUG=*** {'DEBUG': '***'} DEBUG=10"
+    >>> masked("GET /?key=a%2Fb+cd failed", {"KEY": "a/b cd"})
+    'GET /?key=*** failed'
+    >>> masked("123 {'PIN': '123'} 1234", {"PIN": "123"})
+    "*** {'PIN': '***'} 1234"
     """
-    if not (env and text):
-        return text
-    parts: list[str] = []
-    end = None
-    for start, stop in sorted(_spans(text, env)):
-        if end is None or start > end:
-            parts += text[end:start], MASK
-        end = max(end or 0, stop)
-    return "".join([*parts, text[end:]])
+    return _hidden(text, [*_long_spans(text, env), *_short_spans(text, env)])
 
 
-def counters(counted: Mapping[str, int], env: Mapping[str, str]) -> Mapping[str, int]:
-    """The user's counters without the values in their names. Those that get one name are added."""
+def masked_ours(text: str, env: Mapping[str, str]) -> str:
+    """A text of the engine without the long values of `env`.
+
+    >>> masked_ours("task 1 has read /sesame", {"DEBUG": "1", "WORD": "sesame"})
+    'task 1 has read /***'
+    """
+    return _hidden(text, _long_spans(text, env))
+
+
+def masked_error(text: str, env: Mapping[str, str]) -> str:
+    """The text of an exception without the values of `env`. Its places stay readable.
+
+    >>> masked_error("in Sum.reduce (sum.py, line 1), at the key 1", {"DEBUG": "1"})
+    'in Sum.reduce (sum.py, line 1), at the key ***'
+    """
+    users = _OURS_IN_ERRORS.sub(lambda ours: " " * len(ours[0]), text) if env else text
+    return _hidden(text, [*_long_spans(text, env), *_short_spans(users, env)])
+
+
+def counters(
+    counted: Mapping[str, int], env: Mapping[str, str]
+) -> tuple[Mapping[str, int], tuple[Note, ...]]:
+    """The user's counters without the values in their names; those that get one name are added.
+    Programs read counters as results, so there is a warning if a name has changed."""
     if not env:
-        return counted
+        return counted, ()
     sums: Counter[str] = Counter()
     for name, count in counted.items():
         sums[masked(name, env) if isinstance(name, str) else name] += count
-    return sums
+    if not (renamed := sums.keys() - counted.keys()):
+        return sums, ()
+    text = (
+        f"names of counters, such as {min(renamed)!r}, had the value of an environment variable, "
+        "and those that are now equal were added up: rename them, or give the value with --set"
+    )
+    return sums, (Note(topic="warning", text=text, subject="masked counters"),)
 
 
 def result(done: TaskResult, env: Mapping[str, str]) -> TaskResult:
@@ -72,53 +106,80 @@ def result(done: TaskResult, env: Mapping[str, str]) -> TaskResult:
     value such as "input" must not rename those of the engine."""
     if not env:
         return done
+    users = functools.partial(masked, env=env)
+    ours = functools.partial(masked_ours, env=env)
     return replace(
         done,
-        largest_key=done.largest_key and _in_fields(done.largest_key, env, "key"),
-        heavy_keys=tuple(_in_fields(one, env, "key") for one in done.heavy_keys),
-        skipped=tuple(_in_fields(one, env, "position", "error") for one in done.skipped),
-        notes=tuple(_in_fields(one, env, "text", "subject") for one in done.notes),
-        profile=tuple(_in_fields(one, env, "source") for one in done.profile),
+        largest_key=done.largest_key and _changed(done.largest_key, key=users),
+        heavy_keys=tuple(_changed(one, key=users) for one in done.heavy_keys),
+        skipped=tuple(_changed(one, position=users, error=ours) for one in done.skipped),
+        notes=tuple(_changed(one, text=ours, subject=ours) for one in done.notes),
+        profile=tuple(_changed(one, source=ours) for one in done.profile),
     )
 
 
 def outcome(ended: Outcome, env: Mapping[str, str]) -> Outcome:
-    """The outcome without the values in its error, its output and the errors of skipped records."""
+    """The outcome without the values in its output, and in what the executor has added to its
+    error and its result."""
     if not env:
         return ended
-    ended = replace(ended, result=ended.result and result(ended.result, env))
-    return _in_fields(ended, env, "error", "output")
+    return replace(
+        ended,
+        result=ended.result and result(ended.result, env),
+        error=masked_ours(ended.error, env),
+        output=masked(ended.output, env),
+    )
 
 
 def warn_of_short(env: Mapping[str, str]) -> None:
-    """Tell who submits a job of the values that are not hidden everywhere. It is no note of the
-    run, which other users would read."""
+    """Tell who submits a job of its short values. It is no note of the run, which other users would
+    read."""
     for name, value in env.items():
-        if 0 < len(value) < SHORTEST:
+        if _is_short(value):
             _warn_once(name)
 
 
 @functools.cache
 def _warn_once(name: str) -> None:
     print(
-        f"warning: the value of {name} has fewer than {SHORTEST} characters, so logs and errors "
-        f"hide it only after its name, as in {name}={MASK}; if it is a secret, use a longer one",
+        f"warning: the value of {name} has fewer than {SHORTEST} characters, so logs, errors and "
+        f"names of counters show {MASK} for every word that equals it, and may give it away by "
+        "that; use a longer value for a secret, and --set for a setting",
         file=sys.stderr,
     )
 
 
-def _in_fields(struct: S, env: Mapping[str, str], *fields: str) -> S:
-    return replace(struct, **{field: masked(getattr(struct, field), env) for field in fields})
+def _changed(struct: S, **changes: Callable[[str], str]) -> S:
+    return replace(struct, **{name: to(getattr(struct, name)) for name, to in changes.items()})
 
 
-def _spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
-    """Where the values are. The spans may overlap."""
+def _hidden(text: str, spans: Iterable[Span]) -> str:
+    """The text with a mask for each span. Spans that overlap or touch get one."""
+    parts: list[str] = []
+    end = None
+    for start, stop in sorted(spans):
+        if end is None or start > end:
+            parts += text[end:start], MASK
+        end = max(end or 0, stop)
+    return "".join([*parts, text[end:]])
+
+
+def _is_short(value: str) -> bool:
+    return 0 < len(value.strip()) < SHORTEST
+
+
+def _short_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
+    r"""Where short values are whole words. One may also begin after an escape such as \n."""
+    for value in filter(_is_short, env.values()):
+        for form in set(_forms(value.strip())):
+            word = rf"(?:(?<!\w)|(?<=\\[nrt])){re.escape(form)}(?!\w)"
+            yield from (found.span() for found in re.finditer(word, text))
+
+
+def _long_spans(text: str, env: Mapping[str, str]) -> Iterator[Span]:
+    """Where long values, their beginnings and their ends are."""
     backwards = text[::-1]
-    for name, value in env.items():
-        if 0 < len(value) < SHORTEST:
-            forms = "|".join(map(re.escape, _forms(value)))
-            pattern = rf"(?<!\w){re.escape(name)}{_AFTER_NAME}({forms})(?!\w)"
-            yield from (found.span(1) for found in re.finditer(pattern, text))
+    for value in env.values():
         for form in _long_forms(value):
             yield from _beginnings(form, text)
             for start, stop in _beginnings(form[::-1], backwards):

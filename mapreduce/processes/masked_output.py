@@ -1,4 +1,4 @@
-"""Masks what this process prints, for tasks that run without an executor: inline, and on Spark.
+"""Masks what this process prints, for tasks without an executor: inline, replayed and on Spark.
 
 `sys.stdout` and `sys.stderr` are wrapped. Child processes, libraries in C and loggers that have the
 old streams write past them, so the file descriptors are diverted too, unless they are terminals: a
@@ -31,6 +31,19 @@ def masked_output(env: Mapping[str, str]) -> Iterator[None]:
             stack.enter_context(contextlib.redirect_stdout(_MaskedStream(sys.stdout, env)))
             stack.enter_context(contextlib.redirect_stderr(_MaskedStream(sys.stderr, env)))
         yield
+
+
+@contextlib.contextmanager
+def data_output() -> Iterator[TextIO]:
+    """The standard output, for data: a `masked_output` inside the block does not change it."""
+    stream = sys.stdout
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError):  # without a descriptor it is not diverted
+            copy = os.dup(stream.fileno())
+            stream = stack.enter_context(
+                os.fdopen(copy, "w", encoding=stream.encoding, errors=stream.errors)
+            )
+        yield stream
 
 
 class _MaskedStream:

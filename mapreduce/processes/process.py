@@ -18,7 +18,7 @@ from typing import Protocol
 import msgspec
 
 from dynamo.errors import UNDECODABLE
-from mapreduce.jobs import store_keys
+from mapreduce.jobs import masking, store_keys
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.specs import (
     ChildConfig,
@@ -306,7 +306,8 @@ class TaskProcess:
 
     def _failed(self, attempt: AttemptId, error: str) -> Outcome:
         self._tail.read()
-        if printed := self._tail.text()[-_SHOWN_BYTES:]:
+        env = self._subjob.spec.env if self._subjob else {}
+        if printed := masking.masked(self._tail.text(), env)[-_SHOWN_BYTES:]:
             error += f"; its last output:\n{printed}"
         return Outcome(
             attempt=attempt,

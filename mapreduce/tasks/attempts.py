@@ -83,8 +83,8 @@ def run(
     if task_spec.probe is not None:
         return TaskResult(records=task.selection.records)
     counters = +task.counters
-    # User counters are kept even if 0 or negative.
-    counters.update(masking.counters(task.context.counters, subjob.spec.env))
+    users_counters, warnings = masking.counters(task.context.counters, subjob.spec.env)
+    counters.update(users_counters)  # they are kept even if 0 or negative
     if task.selection.skipped:
         counters["skipped_records"] = len(task.selection.skipped)
     _count_output(task_spec, counters, parts)
@@ -97,7 +97,7 @@ def run(
         usage=meter.usage or Usage(),
         largest_key=metering.largest_key(task.progress),
         profile=meter.profile,
-        notes=(*result.notes, *meter.notes),
+        notes=(*result.notes, *meter.notes, *warnings),
         records=task.selection.records,
         skipped=tuple(task.selection.skipped),
         shuffle_core=shuffle.CORE,

@@ -16,7 +16,7 @@ import sys
 import threading
 import traceback
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from multiprocessing.connection import Connection
 from pathlib import Path
 
@@ -26,7 +26,7 @@ from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError, PieceLost, ScratchFailed
-from mapreduce.jobs import worker_limits
+from mapreduce.jobs import masking, worker_limits
 from mapreduce.jobs.progress import STATUS_CHARACTERS, AttemptProgress, ProgressReporter
 from mapreduce.jobs.specs import (
     ChildConfig,
@@ -179,7 +179,7 @@ class Child:
             return Outcome(attempt=task_spec.attempt, spent=True)
         except BaseException as error:
             # Also SystemExit: later tasks need this process.
-            return Outcome(attempt=task_spec.attempt, error=self._described(error))
+            return Outcome(attempt=task_spec.attempt, error=self._described(error, subjob))
         return Outcome(attempt=task_spec.attempt, result=result)
 
     def _clean_up(self) -> bool:
@@ -236,8 +236,8 @@ class Child:
         status = text[:STATUS_CHARACTERS]
         self._send(AttemptProgress(attempt=attempt, status=status, is_installing=bool(line)))
 
-    def _described(self, error: BaseException) -> str:
-        text = describe(error)
+    def _described(self, error: BaseException, subjob: SubjobSpec) -> str:
+        text = describe(error, subjob.spec.env)
         if isinstance(error, ScratchFailed) or full_disk(error):
             text += f"\n{task_limits.room(self._config.place, self._scratch)}"
         if explained := self._config.allowance.explained(error):
@@ -273,8 +273,9 @@ def full_disk(error: BaseException) -> bool:
     return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
-def describe(error: BaseException) -> str:
-    """Format an error for the user, with the traceback from the first frame of user code.
+def describe(error: BaseException, env: Mapping[str, str]) -> str:
+    """Format an error for the user, with the traceback from the first frame of user code, and
+    without the values of the job's variables `env`.
 
     An error of this system without user code in its traceback is one line.
     """
@@ -282,6 +283,6 @@ def describe(error: BaseException) -> str:
     while trace is not None and trace.tb_frame.f_code.co_filename.startswith(_PACKAGE):
         trace = trace.tb_next
     if trace is None and isinstance(error, DynamoError):
-        return f"{type(error).__name__}: {error}"
+        return masking.masked_error(f"{type(error).__name__}: {error}", env)
     shown = trace or error.__traceback__
-    return "".join(traceback.format_exception(type(error), error, shown))
+    return masking.masked_error("".join(traceback.format_exception(type(error), error, shown)), env)

@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from mapreduce.jobs.code_prints import CodePrint, StepPrints
-from mapreduce.jobs.masking import masked
+from mapreduce.jobs.masking import masked_ours
 from mapreduce.jobs.specs import JobSpec, TaskResult
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.usercode.fingerprints import steps
@@ -19,7 +19,7 @@ def run(spec: JobSpec, program: Program, environment: AttemptEnvironment) -> Tas
     def without_copies(code: CodePrint) -> CodePrint:
         """Nobody edits the run's own copies of modules."""
         files = (one for one in code.files if not Path(one).is_relative_to(environment.scratch))
-        return replace(code, files=tuple(files), never=masked(code.never, spec.env))
+        return replace(code, files=tuple(files), never=masked_ours(code.never, spec.env))
 
     prints = (
         StepPrints(

@@ -9,7 +9,7 @@ import contextlib
 import functools
 import os
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -40,7 +40,7 @@ from mapreduce.usercode.shipping import loading, sidefiles
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 
-def replay(store: Store, record: Record, task: TaskName) -> Iterator[Pair]:
+def replay(store: Store, record: Record, task: TaskName) -> Generator[Pair, None, None]:
     """The output of a task of the job's latest run. Errors of user code are raised while the pairs
     are read.
 
@@ -50,11 +50,6 @@ def replay(store: Store, record: Record, task: TaskName) -> Iterator[Pair]:
     """
     spec, code = records.read_spec(store, record["name"])
     splits = _plan(store, record, spec, task)
-    if missing := [name for name in spec.env if name not in os.environ]:
-        raise JobError(
-            f"job {spec.name!r} has the environment variable {missing[0]}, whose value only its "
-            "workers get: export it here for the replay"
-        )
     with contextlib.ExitStack() as resources:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
         side_files = SideFiles(spec, record["run"], "store", store, scratch)
@@ -71,6 +66,17 @@ def replay(store: Store, record: Record, task: TaskName) -> Iterator[Pair]:
         environment = AttemptEnvironment(store, pieces, "store", scratch, side_files)
         replayed = _Replay(spec, record["run"], task, splits, task_code, environment)
         yield from replayed.mapped() if task.kind == "map" else replayed.reduced()
+
+
+def variables_here(spec: JobSpec) -> dict[str, str]:
+    """The values that the job's variables have in this process. Raises `JobError` if one has
+    none."""
+    if missing := [name for name in spec.env if name not in os.environ]:
+        raise JobError(
+            f"job {spec.name!r} has the environment variable {missing[0]}, whose value only its "
+            "workers get: export it here for the replay"
+        )
+    return {name: os.environ[name] for name in spec.env}
 
 
 class _Replay(NamedTuple):

@@ -13,7 +13,7 @@ from pathlib import Path
 from dynamo.store import MemoryStore
 from mapreduce.errors import JobFailed
 from mapreduce.jobs import variables
-from mapreduce.jobs.masking import masked
+from mapreduce.jobs.masking import masked_error
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.processes.masked_output import masked_output
 from mapreduce.runners.driver import Driver
@@ -56,19 +56,17 @@ def run(
         store = MemoryStore()
         driver = Driver(spec, code, store, work, scheduler(), limit=limit, progress=progress)
         side_files = SideFiles(driver.spec, driver.spec.name, "local", store, work)
-        with (
-            variables.applied(spec.env),
-            masked_output(spec.env),
-            _masked_errors(spec),
-            with_requirements(spec, side_files),
-            sidefiles.importable(side_files.modules()),
-        ):
+        with variables.applied(spec.env), masked_output(spec.env), contextlib.ExitStack() as stack:
+            with _masked_errors(spec):
+                stack.enter_context(with_requirements(spec, side_files))
+            stack.enter_context(sidefiles.importable(side_files.modules()))
             environment = AttemptEnvironment(
                 store, store, "local", work, side_files, folder=current_folder()
             )
 
             def load() -> Program:
-                return program or loading.load(driver.spec, code, spec.name)
+                with _masked_errors(spec):
+                    return program or loading.load(driver.spec, code, spec.name)
 
             is_running = program is not None
             for_pools = pools.code_importable(driver.spec, code, spec.name, work)
@@ -91,9 +89,9 @@ def _masked_errors(spec: JobSpec) -> Iterator[None]:
         yield
     except Exception as error:
         messages = "".join(traceback.format_exception(error, limit=0)) if spec.env else ""
-        if masked(messages, spec.env) == messages:
+        if masked_error(messages, spec.env) == messages:
             raise
-        failed = JobFailed(spec.name, "failed", masked(describe(error), spec.env))
+        failed = JobFailed(spec.name, "failed", describe(error, spec.env))
         raise failed.with_traceback(error.__traceback__) from None
 
 
@@ -102,7 +100,7 @@ def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) 
 
     def attempt(subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
         meter = Meter(owns_process=False)
-        with code.task(subjob, task_spec) as program:
+        with _masked_errors(subjob.spec), code.task(subjob, task_spec) as program:
             return code.with_cost(attempts.run(subjob, task_spec, program, environment, meter))
 
     def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:

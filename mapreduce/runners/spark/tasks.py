@@ -20,7 +20,7 @@ import msgspec
 
 from mapreduce.data.pieces import Piece
 from mapreduce.errors import JobError
-from mapreduce.jobs import masking, store_keys
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import SideFile, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.processes.masked_output import masked_output
 from mapreduce.runners.local.packstore import PackStore
@@ -164,8 +164,8 @@ class _Attempt:
         except BaseException as error:  # also SystemExit of user code
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
-            told = f"{self.id.task} failed in {times}; the last error:\n{describe(error)}"
-            told = masking.masked(told, self._common.subjob.spec.env)
+            described = describe(error, self._common.subjob.spec.env)
+            told = f"{self.id.task} failed in {times}; the last error:\n{described}"
             raise RuntimeError(f"{MARK}{told}{MARK}") from None
         return Ended(self.id.task, result, time.time(), self._new_split_points())
 

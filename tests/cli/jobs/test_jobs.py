@@ -143,6 +143,41 @@ def test_a_job_that_fails_shows_the_users_traceback(mapreduce: Call, tmp_path: P
     failed(mapreduce("replay", "bad", "map"), 2, "is not a task name")
 
 
+TALKS = """\
+import os
+def MyMapper(key, value):
+    print("printed", os.environ["TOKEN"], os.environ["PIN"])
+    os.system("echo echoed $TOKEN >&2")
+    yield "pair", 123
+    raise LookupError(os.environ["TOKEN"], 123)
+"""
+
+
+def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
+    mapreduce: Call, config: ClusterConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def replay(name: str, *more: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-m", "mapreduce", "replay", name, "map-00000", *more]
+        command += ["--config", str(config.path)]
+        return subprocess.run(command, input="p 120 + 3\n", capture_output=True, text=True)
+
+    (tmp_path / "talks.py").write_text(TALKS)
+    options = "--reducers", "0", "--max-attempts", "1", "--env", "TOKEN=sesame", "--env", "PIN=123"
+    done(new_job(mapreduce, "talks", tmp_path / "talks.py", *options))
+    program = "--mapper", "sh -c 'echo is $TOKEN >&2; false'"
+    done(mapreduce("new_job", "echoes", *program, "--input", "/texts", "--output", "/e", *options))
+    for name in "talks", "echoes":
+        failed(mapreduce("run_job", name, "--wait"), 1, "failed")
+    failed(mapreduce("replay", "talks", "map-00000"), 2, "export it here for the replay")
+    monkeypatch.setenv("TOKEN", "sesame")
+    monkeypatch.setenv("PIN", "123")
+    talks, echoes = replay("talks", "--pdb"), replay("echoes")
+    assert all(text in talks.stdout for text in ("printed *** ***", "pair\t123", "(Pdb) 123"))
+    assert all(text in talks.stderr for text in ("echoed ***", "LookupError: ('***', ***)"))
+    assert "its stderr ends with\nis ***" in echoes.stderr
+    assert "sesame" not in talks.stdout + talks.stderr + echoes.stderr
+
+
 def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) -> None:
     source = tmp_path / "failing.py"
     source.write_text(FAILING)

@@ -59,9 +59,15 @@ def test_values_that_overlap_are_both_hidden():
         lambda env: "\n".join(f'declare -x {name}="{value}"' for name, value in env.items()),
     ],
 )
-def test_a_short_value_is_hidden_after_its_name_and_nowhere_else(show):
-    others = {"MY_PIN": "7", "PINS": "7", "LINE": "7"}
-    assert masked(show({"PIN": "7", **others}), {"PIN": "7"}) == show({"PIN": "***", **others})
+def test_a_short_value_is_hidden_as_a_whole_word(show):
+    others = {"A": "77", "B": "x7", "C": "7_"}
+    hidden = show({"PIN": "***", "COPY": "***", **others})
+    assert masked(show({"PIN": "7", "COPY": "7", **others}), {"PIN": "7"}) == hidden
+
+
+def test_white_space_is_no_part_of_a_short_value():
+    env = {"PIN": "123\n", "SEPARATOR": " "}
+    assert masked("(123)  " + repr("pin\n123"), env) == "(***)  'pin\\n***'"
 
 
 def test_who_submits_a_short_value_is_told_once_and_nobody_else(capsys):
@@ -71,7 +77,7 @@ def test_who_submits_a_short_value_is_told_once_and_nobody_else(capsys):
     assert warning.startswith("warning: the value of PIN has fewer than 4 characters")
     assert "PIN" not in str(results[0].summary)
     words = "run --mapper cat range:1 -o out --runner inline --env DEBUG=1"
-    assert "as in DEBUG=***" in CliRunner().invoke(main, words.split()).stderr
+    assert "DEBUG has fewer" in CliRunner().invoke(main, words.split()).stderr
 
 
 class Counts(Mapper):
@@ -98,6 +104,23 @@ def test_no_summary_has_a_value_in_its_counters_or_keys(total_order, monkeypatch
     summary = Path("out/_SUCCESS").read_text()
     assert ("'***...***'" if total_order else "the key '***...***' held the job up") in summary
     assert not shows(summary)
+
+
+def test_a_warning_says_that_counters_were_renamed():
+    class Sizes(Mapper):
+        def map(self, key, value):
+            self.context.count(f"size {value}")
+            return []
+
+    def run(**env):
+        result = Job("sizes", mapper=Sizes, env=env).run("range:3", runner="inline")
+        sizes = {name: count for name, count in result.counters.items() if "size" in name}
+        return sizes, [str(note) for note in result.notes if note.topic == "warning"]
+
+    assert run(A="7") == ({"size 0": 1, "size 1": 1, "size 2": 1}, [])
+    sizes, [warning] = run(A="1", B="2")
+    assert sizes == {"size 0": 1, "size ***": 2}
+    assert warning.startswith("warning: names of counters, such as 'size ***', had the value")
 
 
 def test_a_profile_has_no_value_that_is_written_in_the_code():
@@ -136,13 +159,54 @@ def test_inline_masks_streams_that_are_no_files(capsys):
     assert capsys.readouterr().out == f"***\n{SECRET}\n"
 
 
+FIRST_LINE = """\
+def MyMapper(key, value): print("pin", value); raise ExceptionGroup(value, [error(value)])
+def error(value):
+    try:
+        {}[int(value) + 1 - 1]
+    except KeyError as error:
+        return error
+"""
+
+
+def failure(words: str) -> str:
+    """All that a job says which fails at the line "1", with the variable DEBUG=1."""
+    Path("in").write_text("1\n")
+    options = "in -o out --reducers 0 --max-attempts 1 --env DEBUG=1"
+    result = CliRunner().invoke(main, ["run", *shlex.split(f"{words} {options}")])
+    assert result.exit_code == 1, result.output
+    return result.output
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_an_error_hides_a_short_value_but_not_its_own_places(runner):
+    Path("job.py").write_text(FIRST_LINE)
+    said = failure(f"job.py --runner {runner}")
+    for hidden in "pin ***", "ExceptionGroup: ***", "KeyError: ***", "the record (0, '***')":
+        assert hidden in said
+    for readable in 'job.py", line 1, in MyMapper', "job.py, line 1)", "int(value) + 1 - 1":
+        assert readable in said
+
+
+def test_the_end_of_a_program_is_readable_but_not_its_last_words():
+    said = failure("""--mapper 'sh -c "echo pin $DEBUG >&2; false"'""")
+    assert "exited with status 1; its stderr ends with\npin ***" in said
+
+
+def test_the_end_of_a_process_is_readable_but_not_its_last_words():
+    Path("job.py").write_text("import os\ndef MyMapper(line): print('pin', line); os._exit(1)")
+    said = failure("job.py")
+    assert " 1 while it ran map-00000.1" in said
+    assert "its last output:\npin ***" in said
+
+
 PRINTS = """\
 import ctypes, os, subprocess, sys, mapreduce
 print("loads", os.environ["TOKEN"], flush=True)
 def says(key, value):
     token = os.environ["TOKEN"]
     print("old stream", token, file=sys.__stderr__)
-    subprocess.run("echo program $TOKEN PIN=$PIN", shell=True)
+    subprocess.run("echo program $TOKEN $PIN", shell=True)
     text = f"C {token} {200_000 * 'x'}\\n".encode()
     ctypes.PyDLL(None).write(2, text, len(text))  # with the GIL
     for character in f"in parts {token}":
@@ -158,6 +222,6 @@ def test_inline_masks_all_that_goes_to_a_log():
     words = f"run job.py range:1 -o out --runner inline --env TOKEN={SECRET} --env PIN=12"
     command = [sys.executable, "-m", "mapreduce", *shlex.split(words)]
     log = subprocess.check_output(command, stderr=subprocess.STDOUT, text=True)
-    expected = "loads ***\nold stream ***\nprogram *** PIN=***\nC *** " + 200_000 * "x"
+    expected = "loads ***\nold stream ***\nprogram *** ***\nC *** " + 200_000 * "x"
     assert f"{expected}\nin parts ***" in log
     assert not shows(log)

@@ -56,7 +56,7 @@ def test_threads_fit_the_share_unless_the_user_has_set_them(large, monkeypatch):
 
     assert threads("plain") == ("4", "4")
     assert threads("asks", cpus=6) == ("6", "6")
-    assert threads("sets", cpus=6, env={"OMP_NUM_THREADS": "2"}) == ("***", "2")
+    assert threads("sets", cpus=6, env={"OMP_NUM_THREADS": "2"}) == ("***", "***")  # both 2
     monkeypatch.setenv("OPENBLAS_NUM_THREADS", "3")
     assert threads("owner", cpus=5) == ("5", "3")
 
