@@ -46,11 +46,15 @@ class Meter:
             with self._profiling() if task.subjob.spec.profile else contextlib.nullcontext():
                 yield
         finally:
-            self.usage = Usage(
-                cpu_seconds=round(process_cpu_s() - self._cpu_before_s, 4),
-                peak_memory_bytes=self._memory.read_bytes(),
-                records=task.input_records(),
-            )
+            self.usage = self.so_far(task.input_records())
+
+    def so_far(self, records: int) -> Usage:
+        """What the attempt has used until now."""
+        return Usage(
+            cpu_seconds=round(process_cpu_s() - self._cpu_before_s, 4),
+            peak_memory_bytes=self._memory.read_bytes(),
+            records=records,
+        )
 
     def waiting(self, wait: Callable[[], T]) -> T:
         """Call `wait`, and add its time to `waited_s`."""

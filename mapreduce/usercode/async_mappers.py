@@ -31,6 +31,14 @@ def is_async(mapper: Any) -> bool:
     return awaiting.is_async(method)
 
 
+def turns_out_async(mapper: Any) -> bool:
+    """Like `is_async`, but calls a function without parameters to see what it returns."""
+    made = mapper.func if isinstance(mapper, functools.partial) else mapper
+    if callable(made) and not isinstance(made, type) and not functions.required_parameters(mapper):
+        return is_async(mapper())
+    return is_async(mapper)
+
+
 def concurrency_of(mappers: Sequence[Any], given: int) -> int:
     """The concurrency of a step with these mappers. Raises `JobError` for a useless one."""
     if any(map(is_async, mappers)):

@@ -179,9 +179,10 @@ def _stop(context: "SparkContext") -> None:
 
 def _defaults(spec: JobSpec, *, is_local: bool) -> dict[str, str]:
     """Settings that apply unless the user or Spark's configuration has others."""
+    has_backups = all(map(spec.has_backups, spec.steps)) and not is_local  # they need other hosts
     defaults = {
         "spark.task.maxFailures": str(spec.max_attempts),
-        "spark.speculation": str(all(map(spec.has_backups, spec.steps))).lower(),
+        "spark.speculation": str(has_backups).lower(),
         "spark.task.cpus": str(_cpus(spec)),
         "spark.shuffle.compress": "false",  # blocks are compressed already
         "spark.python.daemon.module": "mapreduce.runners.spark.daemon",
@@ -216,6 +217,11 @@ def _check_cores(conf: "SparkConf") -> None:
         )
 
 
+def speculates(conf: "SparkConf") -> bool:
+    """True if Spark starts backups of slow tasks."""
+    return (conf.get("spark.speculation") or "").strip().lower() == "true"
+
+
 def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
     """Raise `JobError` if Spark is set to something else than the job asks for."""
     is_local = _LOCAL.fullmatch(conf.get("spark.master") or "")
@@ -227,7 +233,7 @@ def check_agrees(spec: JobSpec, conf: "SparkConf") -> None:
             f"the job has max_attempts={spec.max_attempts}, but Spark is set to {attempts}: set "
             f"{remedy}, or leave max_attempts out"
         )
-    if conf.get("spark.speculation", "false") == "true":
+    if speculates(conf):
         if spec.backups is False:
             raise JobError("the job has backups=False, but spark.speculation is true: turn it off")
         if not all(map(spec.has_backups, spec.steps)):

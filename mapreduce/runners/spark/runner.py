@@ -4,12 +4,13 @@ Spark places, retries and copies tasks, and shuffles (`scheduler`). Tasks are th
 `mapreduce.tasks`; steps and commits are those of every run (`mapreduce.jobs.lifecycle`).
 """
 
+import contextlib
 import hashlib
 import shutil
 import tempfile
 import time
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -21,17 +22,24 @@ import mapreduce.runners.spark.tasks as spark_tasks
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.data.locations import TEMPORARY, is_url
+from mapreduce.errors import JobFailed
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import JobSpec, SideFile
+from mapreduce.jobs.notes import Note
+from mapreduce.jobs.options import CONCURRENCY
+from mapreduce.jobs.specs import JobSpec, SideFile, SubjobSpec, TaskSpec
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler
+from mapreduce.runners.spark.context import own_processes
+from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler, explained
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import Common, Ended, Record
 from mapreduce.scheduling.events import AttemptId, AttemptWon, TaskId, Tick
 
 if TYPE_CHECKING:
     from pyspark import RDD, SparkContext
+
+_FAILURES_NOTED = 20
+"""Of a stage. Spark's own history has all failed attempts, each with its usage in its error."""
 
 
 def run(
@@ -52,11 +60,32 @@ def run(
         tempfile.TemporaryDirectory(prefix="mapreduce-") as folder,
         SparkDriver(spec, code, Path(folder), progress) as driver,
         driver.keeping_work(),
-        spark_context.opened(spec, master, settings or {}) as spark,
-        spark_context.own_processes(spark, spec),
+        _opened(driver, master, settings or {}) as spark,
     ):
         driver.run_on(spark)
     return driver.result()
+
+
+@contextlib.contextmanager
+def _opened(
+    driver: "SparkDriver", master: str | None, settings: Mapping[str, str]
+) -> "Iterator[SparkContext]":
+    """A context that suits the job, also if a function returns an async mapper.
+
+    Our own scheduler learns of such a mapper from its first task, and forbids backups then. A
+    context can't stop speculating, so here that is found out first.
+    """
+    spec = driver.spec
+    with spark_context.opened(spec, master, settings) as spark, own_processes(spark, spec):
+        may_repeat_calls = spec.backups is None and spark_context.speculates(spark.getConf())
+        if not (may_repeat_calls and driver.has_async_mapper(spark)):
+            yield spark
+            return
+    # As for any async job: a new context does not speculate, and one that is set to is refused.
+    steps = tuple(msgspec.structs.replace(step, concurrency=CONCURRENCY) for step in spec.steps)
+    as_async = msgspec.structs.replace(spec, steps=steps)
+    with spark_context.opened(as_async, master, settings) as spark, own_processes(spark, spec):
+        yield spark
 
 
 class SparkDriver(Driver):
@@ -72,6 +101,17 @@ class SparkDriver(Driver):
             spec, code, MemoryStore(), scratch, scheduler, between=self._folder, progress=progress
         )
         self.run.reuses_tasks = False
+
+    def has_async_mapper(self, spark: "SparkContext") -> bool:
+        """Ask an executor: it has the job's requirements, which this machine may lack."""
+        name = f"{self._id}.mappers"
+        subjob = SubjobSpec(name=name, run=self._id, spec=self._sent(spark), code=self._code)
+        ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd()), ""))
+        task_spec = TaskSpec(attempt=AttemptId(TaskId(name, "map", 0), 1))
+        try:
+            return any(spark.parallelize([task_spec], 1).map(ask).collect())
+        except Exception as error:
+            raise JobFailed(self.spec.name, "failed", explained(error)) from None
 
     def run_on(self, spark: "SparkContext") -> None:
         """Run the job to its end. Afterwards no attempt is running."""
@@ -116,9 +156,8 @@ class SparkDriver(Driver):
     ) -> SparkJob:
         """Start the map and reduce tasks of a subjob, unless all are `reused`."""
         subjob = self.run.subjobs[name]
-        stages = SparkStages(
-            spark, f"{self._id}.{name}", len(subjob.layout.splits), subjob.reducers
-        )
+        maps = len(subjob.layout.splits)
+        stages = SparkStages(spark, f"{self._id}.{name}", maps, subjob.reducers)
         if reused:
             done = [Ended(won.attempt.task, won.result, time.time(), {}) for won in reused]
             return SparkJob(spark, stages, lambda: done)
@@ -134,8 +173,7 @@ class SparkDriver(Driver):
         )
         common = Common(subjob_spec, for_tasks, str(Path.cwd()), output)
         tasks = [
-            self.run.task_spec(AttemptId(TaskId(name, "map", index), 1))
-            for index in range(len(subjob.layout.splits))
+            self.run.task_spec(AttemptId(TaskId(name, "map", index), 1)) for index in range(maps)
         ]
         shared = spark.broadcast(common)
         mapped = spark.parallelize(tasks, len(tasks)).flatMap(partial(spark_tasks.run_map, shared))
@@ -151,6 +189,10 @@ class SparkDriver(Driver):
                 ended: list[Ended] = results.collect()
             finally:
                 shared.unpersist()
+            self.run.driver_notes += (
+                Note(topic="retried", text=text, step=subjob.step + 1)
+                for text in stages.failures(_FAILURES_NOTED)
+            )
             for computed in (one for task in ended for one in task.split_points.values()):
                 self._store.put(points_key, computed)
             return ended

@@ -86,7 +86,7 @@ class SparkScheduler:
         job.settle()
         del self._running[name]
         if error := job.future.exception():
-            return [events.JobEnded(name, JobState.FAILED, _explained(error))]
+            return [events.JobEnded(name, JobState.FAILED, explained(error))]
         job.ended = sorted(job.future.result(), key=lambda task: task.task)
         return [*map(_won, job.ended), events.CommitJob(name)]
 
@@ -122,11 +122,12 @@ def _won(ended: Ended) -> events.AttemptWon:
     return events.AttemptWon(events.AttemptId(ended.task, 1), "spark", events.Locality.ANY, result)
 
 
-def _explained(error: BaseException) -> str:
+def explained(error: BaseException) -> str:
     """The error of a task, without the frames of Spark; or Spark's own message."""
     text = str(error)
-    if MARK in text:
-        return text.split(MARK)[1]
+    if text.count(MARK) >= 3:
+        _, told, usage, *_ = text.split(MARK)
+        return f"{told.rstrip()}\nIt {usage}."
     if missing := re.search(r"No module named '(\w+)", text):
         return (
             f"Spark's Python has no module {missing[1]}: install dynamo-mapreduce on all machines, "

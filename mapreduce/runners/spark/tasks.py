@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from dynamo.store import MemoryStore
 from mapreduce.data.pieces import Piece
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
@@ -25,18 +26,21 @@ from mapreduce.jobs.specs import SideFile, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.processes.masked_output import masked_output
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.usage import Usage
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.child import collect_seldom, describe
 from mapreduce.tasks.loaded_code import CodeLoader
 from mapreduce.tasks.metering import Meter
+from mapreduce.usercode import async_mappers
 from mapreduce.usercode.isolation.working_folder import current_folder, working_in
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
 
 MARK = "\x1e"
-"""Surrounds the text of an error, to find it between the traces of Spark."""
+"""Surrounds the text of an error and what its attempt has used, to find them between the traces of
+Spark. The error is all that Spark passes on from a failed attempt."""
 _BATCH_BYTES = 1 << 20
 """Blocks are shuffled and stored in batches of about this size."""
 
@@ -153,26 +157,29 @@ class _Attempt:
             yield Blocks(piece, {key: reading.value or b"" for key, reading in found.items()})
 
     def run(self, task_spec: TaskSpec) -> Ended:
-        """Run the task. Its error is the text that users see, between two `MARK`s."""
+        """Run the task. Its error has the text that users see and its usage, between `MARK`s."""
         self._flush()
+        meter = Meter(owns_process=True)
         try:
             # First, because Spark's paths are relative to the folder where it starts processes.
             subjob = _with_local_files(self._common.subjob)
             with working_in(self._common.folder), masked_output(subjob.spec.env):
                 check_paths(self._common.output, task_spec)
-                result = self._run(subjob, msgspec.structs.replace(task_spec, attempt=self.id))
+                result = self._run(
+                    subjob, msgspec.structs.replace(task_spec, attempt=self.id), meter
+                )
         except BaseException as error:  # also SystemExit of user code
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
             described = describe(error, self._common.subjob.spec.env)
             told = f"{self.id.task} failed in {times}; the last error:\n{described}"
-            raise RuntimeError(f"{MARK}{told}{MARK}") from None
+            used = _in_words(meter.usage or meter.so_far(records=0))
+            raise RuntimeError(MARK.join(["", told.replace(MARK, " "), used, ""])) from None
         return Ended(self.id.task, result, time.time(), self._new_split_points())
 
-    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
+    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec, meter: Meter) -> TaskResult:
         for key, data in self._common.split_points.items():
             self._pieces.put(key, data)
-        meter = Meter(owns_process=True)
         loaded = _code_loader().load(subjob, self._pieces)
         environment = AttemptEnvironment(
             self._pieces,
@@ -194,6 +201,13 @@ class _Attempt:
         return {key: self._pieces.get(key).value or b""}
 
 
+def _in_words(used: Usage) -> str:
+    return (
+        f"had used {used.cpu_seconds:.2f} s of processor time and {used.peak_memory_bytes >> 20:,} "
+        f"MiB of memory at its peak; records: {used.records:,}"
+    )
+
+
 def check_paths(output: str, task_spec: TaskSpec) -> None:
     """Raise `JobError` if this machine does not have the job's local files."""
     slices = task_spec.split.slices if task_spec.split else ()
@@ -203,6 +217,21 @@ def check_paths(output: str, task_spec: TaskSpec) -> None:
                 f"{path} is missing on {socket.gethostname()}: if Spark runs on several machines, "
                 "use URLs (s3://, hdfs://, dynamo://), or a file system that all have mounted"
             )
+
+
+def has_async_mapper(common: Common, task_spec: TaskSpec) -> bool:
+    """True if a mapper of the job is async. Calls the functions that return mappers, but maps
+    nothing. If the job's code raises, its tasks will tell of that."""
+    subjob = _with_local_files(common.subjob)
+    with (
+        contextlib.suppress(Exception, SystemExit),
+        working_in(common.folder),
+        masked_output(subjob.spec.env),
+        _code_loader().load(subjob, MemoryStore()).code.task(subjob, task_spec) as program,
+    ):
+        later = tuple(step.mapper for step in program.steps[1:])
+        return any(map(async_mappers.turns_out_async, program.mappers + later))
+    return False
 
 
 # Kept in a worker's process, which runs many tasks ------------------------------------------------

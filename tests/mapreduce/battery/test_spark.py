@@ -1,5 +1,8 @@
 """Spark writes the bytes of a plain sequential evaluation, like the other runners."""
 
+import os
+import re
+import signal
 import socket
 import time
 from collections.abc import Iterator
@@ -8,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from examples import hadoop_wordcount
-from mapreduce import Executable, Job, Mapper
+from mapreduce import Executable, Job, Mapper, Reducer
+from mapreduce.errors import JobFailed
 from mapreduce.jobs import library_versions
 from tests.mapreduce.battery import pipelines
 from tests.mapreduce.battery.jobs import BATTERY
@@ -26,7 +30,7 @@ def spark() -> Iterator[None]:
     """One context for all jobs, as in a notebook."""
     from mapreduce.runners.spark import context as spark_context
 
-    with spark_context.opened(spark_context.DEFAULTS, "local[2]", {}):
+    with spark_context.opened(spark_context.DEFAULTS, "local[2]", {"spark.speculation": "true"}):
         yield
     stop_java()
 
@@ -79,6 +83,38 @@ def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:
     result = job.run(tmp_path / "given", runner="spark")
     assert "time.sleep(0.2)" in [line.source for line in result.profile]
     assert result.summary["steps"][0]["map"]["usage"]["records"] == TEXT.count(b"\n")
+
+
+USED = (
+    r"had used \d+\.\d\d s of processor time and [1-9][\d,]* MiB of memory at its peak; records: "
+)
+
+
+def test_attempts_that_were_retried_have_their_usage() -> None:
+    class Fails(Mapper):
+        def cleanup(self) -> None:
+            if self.context.task.endswith(".1"):
+                raise ValueError("once \x1e")
+            if self.context.task.endswith(".2"):
+                os.kill(os.getpid(), signal.SIGKILL)
+
+    class FailsToo(Reducer):
+        def cleanup(self) -> None:
+            assert not self.context.task.endswith(".1")
+
+    result = Job("retried", mapper=Fails, reducer=FailsToo, reducers=1).run(
+        "range:1", runner="spark"
+    )
+    raised, killed, reduced = (note.text for note in result.notes if note.topic == "retried")
+    assert re.fullmatch(rf"map-00000\.1 failed, and {USED}1", raised)
+    assert killed == "map-00000.2 ended before it could tell what it had used"
+    assert re.fullmatch(rf"reduce-00000\.1 failed, and {USED}1", reduced)
+
+
+def test_the_error_of_a_job_has_the_usage_and_no_short_value() -> None:
+    job = Job("fails", mapper=lambda key, value: {}[value + 1], env={"DEBUG": "1"})
+    with pytest.raises(JobFailed, match=rf"(?s)KeyError: \*\*\*.*\nIt {USED}1\.$"):
+        job.run("range:1", runner="spark")
 
 
 def test_on_several_machines_tasks_name_their_libraries(monkeypatch: pytest.MonkeyPatch) -> None:
