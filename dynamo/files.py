@@ -2,7 +2,7 @@
 
 A file is a manifest under its path, and extents of 16 MiB, each of chunks of 1 MiB:
 
-    /books/emma.txt                  the manifest: sizes, and where each extent's chunks are
+    /books/emma.txt                  the manifest: sizes, digests, and where the chunks are
     file:{4f2a9c…:00000}:00000       chunk 0 of extent 0 of the upload 4f2a9c…
     file:{4f2a9c…:00000}:00001       chunk 1, on the same nodes: they share the routing part
 
@@ -19,7 +19,6 @@ manifest, so a reader sees the old file or the new one, never a mixture. Copies 
 
 import io
 import itertools
-import time
 import weakref
 import zlib
 from collections import deque
@@ -37,7 +36,7 @@ from dynamo.catalog.naming import Changes as Changes
 from dynamo.catalog.sharing import free as free
 from dynamo.errors import CorruptData, DynamoError, FileMissing
 from dynamo.interrupts import OneLineInterrupt
-from dynamo.manifest import SMALL_BYTES, Chunk, Extent, restored, shortened
+from dynamo.manifest import SMALL_BYTES, Chunk, Extent, digest_of, of_extents, restored, shortened
 from dynamo.manifest import Manifest as Manifest
 from dynamo.manifest import manifests_in as manifests_in
 from dynamo.manifest import newest as newest
@@ -59,8 +58,8 @@ Progress = Callable[[int], None]
 """Called with the bytes just moved, for progress bars."""
 
 
-Window = list[tuple[str, int, Chunk]]
-"""Key, offset in the file, and description of each chunk in one call."""
+Window = list[tuple[str, int, Chunk, bytes | None]]
+"""Key, offset in the file, description and digest of each chunk in one call."""
 
 
 class Writer(AbstractContextManager["Writer"]):
@@ -102,6 +101,7 @@ class Writer(AbstractContextManager["Writer"]):
         self._under_way: deque[Future[int]] = deque()
         self._threads = ThreadPoolExecutor(WINDOWS, thread_name_prefix="upload")
         self._extents: list[Extent] = []
+        self._digests = bytearray()
         self._open = self._next_extent()
 
     def write(self, data: bytes) -> None:
@@ -147,8 +147,7 @@ class Writer(AbstractContextManager["Writer"]):
             self._extents.append(msgspec.structs.replace(self._open, ends_record=True))
         elif self._extents:
             self._extents[-1] = msgspec.structs.replace(self._extents[-1], ends_record=True)
-        size = sum(extent.size_bytes for extent in self._extents)
-        self.manifest = Manifest(size, time.time(), tuple(self._extents))
+        self.manifest = of_extents(self._extents, bytes(self._digests))
 
     def _clean_up(self) -> None:
         with suppress(DynamoError):  # it would hide the error that has brought us here
@@ -182,6 +181,7 @@ class Writer(AbstractContextManager["Writer"]):
             ends_record=data.endswith(b"\n"),
             chunks=(*self._open.chunks, Chunk(size_bytes, zlib.crc32(data))),
         )
+        self._digests += digest_of(data)
         self._window[key] = data
         if len(self._window) >= WINDOW_CHUNKS:
             self._send()
@@ -319,6 +319,7 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
 
     Publish this one or those, not both: a purge of one file deletes the chunks of the other.
     """
+    manifests = list(manifests)
     extents: list[Extent] = []
     size_bytes = 0
     for manifest in manifests:
@@ -330,7 +331,8 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
         )
         size_bytes += manifest.size_bytes
     extents[-1:] = [msgspec.structs.replace(last, ends_record=True) for last in extents[-1:]]
-    return Manifest(size_bytes, time.time(), tuple(extents))
+    is_sealed = all(manifest.is_sealed for manifest in manifests)
+    return of_extents(extents, b"".join(one.digests for one in manifests) if is_sealed else b"")
 
 
 def discard(store: Store, manifest: Manifest) -> None:
@@ -422,8 +424,8 @@ def read_range(store: Store, manifest: Manifest, start: int, stop: int) -> Itera
     wanted = _chunks_between(manifest, start, stop)
     windows = iter(lambda: list(itertools.islice(wanted, WINDOW_CHUNKS)), [])
     for window, readings in _ahead(partial(_read_window, store, window) for window in windows):
-        for key, offset, chunk in window:
-            data = checked(key, chunk, readings[key])
+        for key, offset, chunk, digest in window:
+            data = checked(key, chunk, readings[key], digest)
             yield data[max(start - offset, 0) : stop - offset]
 
 
@@ -445,7 +447,7 @@ def _ahead(reads: Iterable[Callable[[], Result]]) -> Iterator[Result]:
 
 
 def _read_window(store: Store, window: Window) -> tuple[Window, dict[str, Reading]]:
-    return window, read_chunks(store, {key: chunk for key, _, chunk in window})
+    return window, read_chunks(store, {key: chunk for key, _, chunk, _ in window})
 
 
 def read_chunks(store: Store, chunks: Mapping[str, Chunk]) -> dict[str, Reading]:
@@ -458,20 +460,24 @@ def read_chunks(store: Store, chunks: Mapping[str, Chunk]) -> dict[str, Reading]
     return readings
 
 
-def _chunks_between(manifest: Manifest, start: int, stop: int) -> Iterator[tuple[str, int, Chunk]]:
-    """Key, offset in the file, and description of each chunk that overlaps the range."""
-    for extent in manifest.extents:
+def _chunks_between(
+    manifest: Manifest, start: int, stop: int
+) -> Iterator[tuple[str, int, Chunk, bytes | None]]:
+    """Each chunk that overlaps the range, as in a `Window`."""
+    firsts = itertools.accumulate((len(extent.chunks) for extent in manifest.extents), initial=0)
+    for extent, first in zip(manifest.extents, firsts):
         offset = extent.offset
         if offset >= stop or offset + extent.size_bytes <= start:
             continue
-        for key, chunk in extent.keyed_chunks:
+        for index, (key, chunk) in enumerate(extent.keyed_chunks, first):
             if offset < stop and offset + chunk.size_bytes > start:
-                yield key, offset, chunk
+                yield key, offset, chunk, manifest.digest(index)
             offset += chunk.size_bytes
 
 
-def checked(key: str, chunk: Chunk, reading: Reading) -> bytes:
-    """The one value of a chunk, or the error that says why it can't be had."""
+def checked(key: str, chunk: Chunk, reading: Reading, digest: bytes | None = None) -> bytes:
+    """The one value of a chunk, or the error that says why it can't be had. Without its `digest`,
+    only its CRC-32 is checked."""
     data = reading.value
     if data is None:
         raise CorruptData(
@@ -479,6 +485,7 @@ def checked(key: str, chunk: Chunk, reading: Reading) -> bytes:
             "deleted while it was read, or its replicas are lost; read it again"
         )
     data = restored(data, chunk.size_bytes)
-    if zlib.crc32(data) != chunk.crc32:
+    is_intact = zlib.crc32(data) == chunk.crc32 if digest is None else digest_of(data) == digest
+    if not is_intact:
         raise CorruptData(f"chunk {key} from {', '.join(reading.nodes)} fails its checksum")
     return data

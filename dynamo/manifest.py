@@ -1,13 +1,18 @@
 """The manifest of a file: what the store has under the file's path. `dynamo.files` uses it.
 
-    [size, modified_at, [[route, offset, size, ends_record, [[size, crc32, stored], ...]], ...]]
+    manifest = [size, modified_at, [extent, ...], digests]
+    extent   = [route, offset, size, ends_record, [[size, crc32, stored], ...]]
 
 It is msgpack. `stored` is empty, or missing, if the chunk has a key of its own.
+
+Every user can overwrite a chunk, and keep its CRC-32. So `digests` has the SHA-256 of each chunk:
+whoever has the manifest reads the bytes that it was made for, or gets an error.
 """
 
+import hashlib
 import time
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from uuid import uuid4
 
@@ -15,11 +20,17 @@ import lz4.block
 import msgspec
 
 from dynamo.errors import UNDECODABLE, CorruptData, FileMissing
-from dynamo.store import Reading
+from dynamo.store import VALUE_LIMIT_BYTES, Reading
 
 SMALL_BYTES = 512
 """The manifest has the contents of files up to this size. It is small because all manifests of a
 folder, or of a job's output, may be read together."""
+DIGEST_BYTES = 32
+SEALED_LIMIT_BYTES = VALUE_LIMIT_BYTES * 7 // 8
+"""A manifest that would be larger has no digests, so that it still fits into a value. That is a
+file of about 140 GiB."""
+SEALED = "sha256-"
+"""How the versions of sealed files begin, and no others."""
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True):
@@ -55,16 +66,53 @@ class Extent(msgspec.Struct, frozen=True, array_like=True):
         return [key for key, chunk in self.keyed_chunks if not chunk.stored]
 
 
-class Manifest(msgspec.Struct, frozen=True, array_like=True):
+class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     """What is stored under a file's path."""
 
     size_bytes: int
     modified_at: float
     extents: tuple[Extent, ...]
+    digests: bytes = b""
+    """Those of all chunks, concatenated. Files of older releases have none."""
 
     @property
     def chunk_keys(self) -> list[str]:
         return [key for extent in self.extents for key in extent.chunk_keys]
+
+    @property
+    def is_sealed(self) -> bool:
+        """True if nobody can change the contents without changing the manifest."""
+        return bool(self.digests) or not self.extents
+
+    def digest(self, index: int) -> bytes | None:
+        """That of a chunk, counted through all extents; None if the file has no digests."""
+        start = index * DIGEST_BYTES
+        return self.digests[start : start + DIGEST_BYTES] if self.digests else None
+
+    @property
+    def version(self) -> str:
+        """A text that changes when the file is replaced: each upload has its own routes. That of
+        a sealed file also stands for its contents, whatever a writer tries."""
+        if self.is_sealed:
+            described = msgspec.msgpack.encode((self.size_bytes, self.extents, self.digests))
+            return SEALED + hashlib.sha256(described).hexdigest()[:32]
+        # A merged output consists of several uploads, and may begin like the one before it.
+        uploads = dict.fromkeys(extent.route.rpartition(":")[0] for extent in self.extents)
+        if len(uploads) == 1 and not self.extents[0].route.startswith(SEALED):
+            return self.extents[0].route
+        return hashlib.sha256(" ".join(uploads).encode()).hexdigest()
+
+
+def of_extents(extents: Sequence[Extent], digests: bytes) -> Manifest:
+    """The manifest of a file that is written now."""
+    size_bytes = sum(extent.size_bytes for extent in extents)
+    manifest = Manifest(size_bytes, time.time(), tuple(extents), digests)
+    fits = len(msgspec.msgpack.encode(manifest)) <= SEALED_LIMIT_BYTES
+    return manifest if fits else msgspec.structs.replace(manifest, digests=b"")
+
+
+def digest_of(chunk: bytes) -> bytes:
+    return hashlib.sha256(chunk).digest()
 
 
 def of_small_file(data: bytes) -> Manifest:
@@ -82,7 +130,7 @@ def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "") -> Manifest
     chunk has to be stored under its key, as part of `upload`."""
     chunk = Chunk(len(data), zlib.crc32(data), stored)
     extent = Extent(f"{upload or uuid4().hex}:00000", 0, len(data), True, (chunk,))
-    return Manifest(len(data), time.time(), (extent,) if data else ())
+    return of_extents([extent], digest_of(data)) if data else of_extents([], b"")
 
 
 def shortened(data: bytes) -> bytes:

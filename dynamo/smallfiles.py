@@ -81,7 +81,10 @@ def read_many(store: Store, manifests: Mapping[str, Manifest]) -> dict[str, byte
     }
     readings = read_chunks(store, dict(pair for pairs in chunks.values() for pair in pairs))
     return {
-        path: b"".join(checked(key, chunk, readings[key]) for key, chunk in pairs)
+        path: b"".join(
+            checked(key, chunk, readings[key], manifests[path].digest(index))
+            for index, (key, chunk) in enumerate(pairs)
+        )
         for path, pairs in chunks.items()
     }
 

@@ -35,6 +35,7 @@ class FileReader(io.BufferedReader):
     def __init__(self, store: Store, manifest: Manifest) -> None:
         super().__init__(_ChunkReader(store, manifest), BUFFER_BYTES)
         self.size = manifest.size_bytes
+        self.manifest = manifest
 
 
 class _ChunkReader(io.RawIOBase):

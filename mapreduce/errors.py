@@ -4,6 +4,7 @@ DynamoError
 ├── RequestError
 │   └── JobError        the user's error: the job can't run as it is
 │       ├── InputMissing    an input does not exist
+│       ├── InputChanged    an input was changed while the job ran
 │       ├── NotUploaded     a task reads beyond the excerpt of a local input
 │       ├── OutputExists    the output exists already
 │       ├── OutputChanged   a pickled file is not what its job wrote
@@ -50,6 +51,10 @@ class InputMissing(JobError):
     def __init__(self, path: str, remedy: str) -> None:
         super().__init__(f"no input {path!r}; {remedy}")
         self.path = path
+
+
+class InputChanged(JobError):
+    """An input is not what it was when the job was planned."""
 
 
 class NotUploaded(JobError):

@@ -182,6 +182,7 @@ def _file_info(path: str, reading: Reading) -> Info:
         "size": manifest.size_bytes,
         "type": "file",
         "mtime": manifest.modified_at,
+        "etag": manifest.version,
     }
 
 

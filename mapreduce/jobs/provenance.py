@@ -6,14 +6,15 @@ write. docs/security.md has the rules for readers.
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
 from dynamo import files, people
 from dynamo.errors import UNDECODABLE, CorruptData, FileMissing, RequestError
 from dynamo.store import Store
-from mapreduce.data.locations import SUCCESS
+from mapreduce.data.locations import SUCCESS, links
+from mapreduce.data.slices import Source
 from mapreduce.jobs import store_keys
 from mapreduce.scheduling.events import JobState
 
@@ -33,6 +34,26 @@ def read_digests(store: Store, prefix: str, names: Iterable[str] = ()) -> dict[s
 def has_other_writers(store: Store, person: str) -> bool:
     """True if someone else than `person` and the servers has, or has had, a key that can write."""
     return any(one.name != person and one.can_write for one in people.everyone(store))
+
+
+def shared_store(store: Store, owner: str, path: str, source: Source) -> tuple[Store, str] | None:
+    """The store of a job's input and the person who reads it, if others can write there. `store`
+    and `owner` are the job's."""
+    stores = _stores(store, owner, path, source)
+    return next((one for one in stores if has_other_writers(*one)), None)
+
+
+def _stores(store: Store, owner: str, path: str, source: Source) -> Iterator[tuple[Store, str]]:
+    if source in ("store", "key"):
+        yield store, owner
+    elif source == "url":
+        from mapreduce.data import remote  # slow to import
+
+        # The job's own URL decides, because other people may have named the files.
+        for url in links(path):
+            if url.partition("://")[0] == "dynamo":
+                fs, _ = remote.opened(url)
+                yield fs.store, owner or fs.person  # only jobs on a cluster have an owner
 
 
 class _Summary(msgspec.Struct):

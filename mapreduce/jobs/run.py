@@ -95,6 +95,8 @@ class Run:
         """The parts of the job's output, from the moment at which they are being published."""
         self.written_keys = 0, 0
         """See `JobStatus.written_keys`. The thread that commits sets it."""
+        self.verified_bytes = 0, 0
+        """See `JobStatus.verified_bytes`. The threads that read the cache set it."""
         self.keep_parts = False
         """True if parts of a failed commit may still be visible. Then none may be deleted."""
         self.ending: End | None = None
@@ -144,12 +146,15 @@ class Run:
         return self.plan.inputs(step, self.folder)
 
     def check_sizes(self, step: int, splits: Iterable[Split]) -> None:
-        """Raise if files that `step` reads of other steps were added, removed or cut. Tasks check
-        the content."""
+        """Raise if files that `step` reads of other steps were added, removed, moved or cut. Tasks
+        check the content."""
         writers = self.plan.input_steps(step)
         found: dict[int, Counter[str]] = {}
         for part in (part for split in splits for part in split.slices):
-            found.setdefault(part.input, Counter())[part.path.rpartition("/")[2]] += part.size_bytes
+            name = part.path.rpartition("/")[2]
+            if part.source == "store" and (writer := writers[part.input]) is not None:
+                name = part.path.removeprefix(f"{self.folder(writer)}/")
+            found.setdefault(part.input, Counter())[name] += part.size_bytes
         for need in {writer for writer in writers if writer is not None}:
             result = self._steps[need].result
             assert result

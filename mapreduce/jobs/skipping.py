@@ -70,7 +70,7 @@ def run(task_spec: TaskSpec, limit: int, attempt: Callable[[TaskSpec], Outcome])
         probe = next(binary_search)
         while True:
             outcome = attempt(_probe(task_spec, probe))
-            if outcome.lost:
+            if outcome.lost or outcome.is_input_changed:
                 return outcome
             if outcome.result is None and probe[1] - probe[0] == 1:
                 errors[probe[0]] = outcome.error

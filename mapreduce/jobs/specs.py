@@ -316,6 +316,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """For people: the traceback of user code, or how the process ended."""
     lost: tuple[TaskId, ...] = ()
     """Map tasks whose output this reduce attempt could not read."""
+    is_input_changed: bool = False
+    """True: it has failed because what it reads was changed or damaged, so no record is bad."""
     usage: Usage | None = None
     """None if it has ended before anything was measured."""
     process_cpu_seconds: float = 0.0

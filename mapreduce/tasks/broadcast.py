@@ -4,12 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from dynamo.errors import FileMissing
 from mapreduce.api import Pair
 from mapreduce.canonical import CANONICAL, canonical
 from mapreduce.data import formats, outputs
 from mapreduce.data.digests import Verifier
 from mapreduce.data.locations import anchored
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, OutputChanged
 from mapreduce.jobs import provenance, store_keys
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, SubjobSpec
 from mapreduce.tasks.attempt_context import AttemptEnvironment
@@ -60,7 +61,14 @@ def _pairs(subjob: SubjobSpec, environment: AttemptEnvironment, index: int) -> I
         folder = anchored(folder, environment.folder)
     output = outputs.open_output(environment.files, folder, environment.store)
     for name in sorted(digests or filter(outputs.is_main, output.names())):
-        blocks = output.read(name)
+        blocks = _read(output, name)
         if digests:
             blocks = Verifier(f"{folder}/{name}", digests[name]).whole(blocks)
         yield from formats.decode_output(INTERMEDIATE_FORMAT, blocks, f"{folder}/{name}")
+
+
+def _read(output: outputs.Output, name: str) -> Iterator[bytes]:
+    try:
+        yield from output.read(name)
+    except FileMissing as error:
+        raise OutputChanged(error.path) from error

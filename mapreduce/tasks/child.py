@@ -22,10 +22,10 @@ from pathlib import Path
 
 import msgspec
 
-from dynamo.errors import DynamoError
+from dynamo.errors import CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.data.locations import is_url
-from mapreduce.errors import JobError, PieceLost, ScratchFailed
+from mapreduce.errors import InputChanged, JobError, OutputChanged, PieceLost, ScratchFailed
 from mapreduce.jobs import masking, worker_limits
 from mapreduce.jobs.progress import STATUS_CHARACTERS, AttemptProgress, ProgressReporter
 from mapreduce.jobs.specs import (
@@ -179,7 +179,11 @@ class Child:
             return Outcome(attempt=task_spec.attempt, spent=True)
         except BaseException as error:
             # Also SystemExit: later tasks need this process.
-            return Outcome(attempt=task_spec.attempt, error=self._described(error, subjob))
+            return Outcome(
+                attempt=task_spec.attempt,
+                error=self._described(error, subjob),
+                is_input_changed=isinstance(error, CorruptData | InputChanged | OutputChanged),
+            )
         return Outcome(attempt=task_spec.attempt, result=result)
 
     def _clean_up(self) -> bool:

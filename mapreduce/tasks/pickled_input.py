@@ -13,7 +13,6 @@ from mapreduce.data.digests import Verifier
 from mapreduce.data.inputs import Slice
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import InputFile, InputSource
-from mapreduce.data.locations import links
 from mapreduce.errors import OutputChanged
 from mapreduce.jobs import provenance, store_keys
 from mapreduce.tasks.attempt_context import AttemptContext
@@ -39,22 +38,10 @@ def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> 
 
 
 def _shared_store(task: AttemptContext, part: Slice) -> tuple[Store, str] | None:
-    """The store of an input and the person who reads it, if others can write there."""
-    return next((one for one in _stores(task, part) if provenance.has_other_writers(*one)), None)
-
-
-def _stores(task: AttemptContext, part: Slice) -> Iterator[tuple[Store, str]]:
-    spec = task.subjob.spec
-    if part.source in ("store", "key"):
-        yield task.environment.store, spec.owner
-    elif part.source == "url" and task.input_step is None:
-        from mapreduce.data import remote  # slow to import
-
-        # The job's own URL decides, because other people may have named the files.
-        for url in links(task.input.path):
-            if url.partition("://")[0] == "dynamo":
-                fs, _ = remote.opened(url)
-                yield fs.store, spec.owner or fs.person  # only jobs on a cluster have an owner
+    if part.source == "url" and task.input_step is not None:
+        return None  # the task has got their digests
+    store, owner = task.environment.store, task.subjob.spec.owner
+    return provenance.shared_store(store, owner, task.input.path, part.source)
 
 
 def _digests(

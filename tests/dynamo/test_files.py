@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 import pytest
 
-from dynamo import files
+from dynamo import files, smallfiles
 from dynamo.catalog import leases, naming
 from dynamo.errors import CorruptData, FileMissing, RequestError, Unreachable
 from dynamo.files import CHUNK_BYTES, EXTENT_BYTES, WINDOW_CHUNKS, WINDOWS, Manifest
@@ -458,3 +458,36 @@ def test_many_manifests_are_read_at_once(store: MemoryStore) -> None:
     assert {path: manifest.size_bytes for path, manifest in found.items()} == {
         path: number for number, path in enumerate(paths)
     }
+
+
+def test_a_chunk_with_other_bytes_and_the_same_crc_is_not_read(store: MemoryStore) -> None:
+    data = bytes(EXTENT_BYTES + 2 * CHUNK_BYTES)
+    parts = [files.write(store, f"/{name}", io.BytesIO(data)) for name in "ab"]
+    merged = files.concatenate([files.of_small_file(b"head"), files.of_small_file(b""), *parts])
+    files.publish(store, PATH, merged)
+    assert contents(store) == b"head" + data + data
+    other = bytes.fromhex("410671db01").ljust(CHUNK_BYTES, b"\0")  # the polynomial of CRC-32
+    assert zlib.crc32(other) == zlib.crc32(bytes(CHUNK_BYTES))
+    store.put(merged.chunk_keys[-1], other)
+    with pytest.raises(CorruptData, match="fails its checksum"):
+        contents(store)
+    with pytest.raises(CorruptData, match="fails its checksum"):
+        smallfiles.read_many(store, {PATH: merged})
+
+
+def test_a_file_whose_digests_do_not_fit_is_stored_without_them(
+    store: MemoryStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dynamo.manifest.SEALED_LIMIT_BYTES", 150)
+    data = lines(3 * CHUNK_BYTES)
+    large, small = stored(store, data), files.of_small_file(b"text")
+    assert contents(store) == data
+    monkeypatch.undo()
+    merged = files.concatenate([small, large])
+    assert [one.is_sealed for one in (small, large, merged)] == [True, False, False]
+
+
+def test_a_file_without_digests_cannot_have_the_version_of_a_sealed_one() -> None:
+    sealed = files.of_small_file(b"text")
+    extent = files.msgspec.structs.replace(sealed.extents[0], route=sealed.version)
+    assert Manifest(4, 0.0, (extent,)).version != sealed.version

@@ -20,7 +20,7 @@ from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
-from dynamo.manifest import Chunk
+from dynamo.manifest import Chunk, digest_of
 from mapreduce import Cluster, Input, Job, Mapper, Reducer, Step
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
@@ -217,12 +217,13 @@ def test_each_input_of_a_join_has_its_own_rules(ann, eve, tmp_path, change, says
 
 
 def change_in_place(store, path):
-    """Change a file of one chunk, but not its size, time and keys. Its checksum is right."""
+    """Change a file of one chunk, but not its size, time and keys. Its checksums are right."""
     manifest = files.stat(store, path)
     content = b"".join(files.read(store, path))[::-1]
     store.put(manifest.chunk_keys[0], content)
     extent = replace(manifest.extents[0], chunks=(Chunk(len(content), zlib.crc32(content)),))
-    store.put(path, msgspec.msgpack.encode(replace(manifest, extents=(extent,))))
+    changed = replace(manifest, extents=(extent,), digests=digest_of(content))
+    store.put(path, msgspec.msgpack.encode(changed))
 
 
 @needs_bwrap

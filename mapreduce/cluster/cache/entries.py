@@ -54,7 +54,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     uploads: tuple[str, ...] = ()
     """Those that have the chunks of its parts, or of the record."""
     content: bytes
-    """msgpack: a `TaskResult`, or the manifest and the SHA-256 of a record."""
+    """msgpack: a `TaskResult`, or the manifest of a record."""
 
     def is_expired(self, limits: Limits, now: float) -> bool:
         return now - self.used_at > min(limits.age_s, self.ttl_s or limits.age_s)

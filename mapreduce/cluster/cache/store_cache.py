@@ -1,6 +1,6 @@
 """The cache as one run sees it: see `mapreduce.jobs.reuse.contract`."""
 
-import hashlib
+import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
@@ -35,6 +35,8 @@ class StoreCache:
         self._clock = clock
         self._room_bytes = limits.size_bytes
         """A run that saved more than this would only evict its own entries."""
+        self._progress_lock = threading.Lock()
+        """Steps that run side by side restore their tasks in a thread each."""
         self.has_written = False
 
     # Results of tasks ----------------------------------------------------------------------------
@@ -46,17 +48,17 @@ class StoreCache:
     def restore(self, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
         found = self._use(self._entries(one.fingerprint for one in wanted))
         listed = cache(lambda prefix: set(self._store.list(prefix)))
-        return [
-            self._restored(one, found[one.fingerprint], listed)
-            if one.fingerprint in found
-            else None
+        results = [
+            self._present(one, found[one.fingerprint], listed) if one.fingerprint in found else None
             for one in wanted
         ]
+        self._count(total=sum(part.size_bytes for one in results if one for part in one.parts))
+        return [one if one and self._are_intact(one.parts) else None for one in results]
 
-    def _restored(
+    def _present(
         self, wanted: Wanted, entry: Entry, listed: Callable[[str], set[str]]
     ) -> TaskResult | None:
-        """`listed` returns the keys with a prefix."""
+        """What is wanted of an entry, if its pieces exist. `listed` returns keys by prefix."""
         if (result := _result(entry)) is None:
             return None
         pieces = result.pieces if wanted.with_pieces else ()
@@ -64,25 +66,33 @@ class StoreCache:
         parts = [part for part in result.parts if wanted.with_main_part or not is_main(part.name)]
         blocks = [key for piece in pieces for key in store_keys.block_keys("", piece)]
         writer = store_keys.run_of(entry.origin.partition(":")[0])
-        is_usable = (
-            self._are_in_store(wanted.attempt.task.job, parts)
-            and (not blocks or listed(store_keys.pieces(writer)).issuperset(blocks))
-            and all(map(self._is_intact, parts))
+        is_usable = self._are_in_store(wanted.attempt.task.job, parts) and (
+            not blocks or listed(store_keys.pieces(writer)).issuperset(blocks)
         )
         return replace(result, pieces=pieces, parts=tuple(parts)) if is_usable else None
 
-    def _is_intact(self, part: Part) -> bool:
-        """True if the chunks have what the task wrote. Every user can overwrite them, and keep
-        their CRC-32. This reads all of the part, but gives up when the run is killed."""
-        found = hashlib.sha256()
+    def _are_intact(self, parts: Sequence[Part]) -> bool:
+        """True if the chunks have what the task wrote: every user can overwrite them. This reads
+        all of the parts, but gives up when the run is killed."""
+        left_bytes = sum(part.size_bytes for part in parts)
         try:
-            for block in files.read_range(self._store, _manifest(part), 0, part.size_bytes):
-                if self._run.ending:
-                    return False
-                found.update(block)
+            for manifest in map(_manifest, parts):
+                for block in files.read_range(self._store, manifest, 0, manifest.size_bytes):
+                    if self._run.ending or not manifest.is_sealed:
+                        return False
+                    left_bytes -= len(block)
+                    self._count(done=len(block))
         except CorruptData:
             return False
-        return found.digest() == part.sha256
+        finally:
+            self._count(done=left_bytes)
+        return True
+
+    def _count(self, done: int = 0, total: int = 0) -> None:
+        """Add bytes to the progress that the run's users see."""
+        with self._progress_lock:
+            done_before, total_before = self._run.verified_bytes
+            self._run.verified_bytes = done_before + done, total_before + total
 
     def save(self, finished: Sequence[Finished], ttl_s: float | None = None) -> int:
         new: dict[str, Entry] = {}
@@ -117,17 +127,15 @@ class StoreCache:
         if entry is None:
             return None
         try:
-            manifest, digest = msgspec.msgpack.decode(entry.content, type=tuple[Manifest, bytes])
-            value = b"".join(files.read_range(self._store, manifest, 0, manifest.size_bytes))
+            manifest = msgspec.msgpack.decode(entry.content, type=Manifest)
+            return b"".join(files.read_range(self._store, manifest, 0, manifest.size_bytes))
         except (CorruptData, *UNDECODABLE):
             return None
-        # All users can write chunks.
-        return value if hashlib.sha256(value).digest() == digest else None
 
     def write_record(self, key: str, value: bytes, ttl_s: float | None = None) -> None:
         with files.Writer(self._store, owner=self._run.id) as writer:
             writer.write(value)
-        content = msgspec.msgpack.encode((writer.manifest, hashlib.sha256(value).digest()))
+        content = msgspec.msgpack.encode(writer.manifest)
         entry = self._entry(content, [writer.manifest], len(value), ttl_s)
         self._add({key: entry}, [writer.manifest])
 

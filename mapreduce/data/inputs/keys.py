@@ -1,6 +1,6 @@
 """Input from plain keys of the store. Each key is read as a small file with that name."""
 
-import zlib
+import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
@@ -8,7 +8,7 @@ from dynamo.store import Reading, Store
 from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
 from mapreduce.data.locations import KEYS
 from mapreduce.data.slices import Slice
-from mapreduce.errors import InputMissing, JobError
+from mapreduce.errors import InputChanged, InputMissing, JobError
 
 INTERNAL = ("/", "file:{", "file-meta:", "job:", "piece:{", "piece:cache:")
 """The prefixes of keys that can't be input: those of files and their chunks, of jobs and their
@@ -90,9 +90,9 @@ def _windows(slices: Sequence[Slice]) -> Iterator[list[Slice]]:
 
 
 def _only_value(key: str, reading: Reading) -> bytes | None:
-    """The value of a key. Raises `JobError` if it has siblings, which only the user can resolve."""
+    """The value of a key. Raises if it has siblings, which only the user can resolve."""
     if len(reading.values) > 1:
-        raise JobError(
+        raise InputChanged(
             f"the key {key!r} has {len(reading.values)} values, which were written concurrently: "
             f"`dynamo get --all {key}` shows them; put the right one, and run the job again"
         )
@@ -100,4 +100,5 @@ def _only_value(key: str, reading: Reading) -> bytes | None:
 
 
 def _version(value: bytes) -> str:
-    return f"{len(value)}:{zlib.crc32(value):08x}"
+    """Not a CRC-32, which another writer could keep."""
+    return hashlib.sha256(value).hexdigest()[:32]

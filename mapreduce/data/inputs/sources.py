@@ -6,7 +6,7 @@ from operator import attrgetter
 from typing import NamedTuple, Protocol
 
 from mapreduce.data.slices import COMPLETE, Missing, Slice
-from mapreduce.errors import JobError
+from mapreduce.errors import InputChanged
 
 BLOCK_BYTES = 1 << 20
 SPLITS_LIMIT = 100_000
@@ -78,8 +78,8 @@ def check_version(part: Slice, version: str) -> None:
         raise changed(part)
 
 
-def changed(part: Slice) -> JobError:
-    return JobError(
+def changed(part: Slice) -> InputChanged:
+    return InputChanged(
         f"the input {part.path!r} was changed or removed while the job ran; run it again, on a "
         "copy if another program keeps writing to the file"
     )

@@ -1,6 +1,5 @@
 """Input from files in the store, whose extents have the nodes that store them."""
 
-import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 
 import mapreduce.data.inputs.uploads as uploads
@@ -49,7 +48,7 @@ class StoreSource:
             gone = next(part for part in slices if part.path == error.path)
             raise changed(gone) from error
         for part in slices:
-            check_version(part, _version(self._manifests[part.path]))
+            check_version(part, self._manifests[part.path].version)
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         read = self._read if part.missing == COMPLETE else self._read_excerpt
@@ -110,15 +109,7 @@ class StoreSource:
             Extent(one.offset, one.offset + one.size_bytes, self._store.locate(one.chunk_key(0)))
             for one in manifest.extents
         )
-        return InputFile(path, name, _version(manifest), tuple(extents))
-
-
-def _version(manifest: files.Manifest) -> str:
-    """A string that changes when the file is replaced: each upload has its own routes. A
-    merged output consists of several uploads, and may begin like the one that it has replaced."""
-    first = manifest.extents[0].route if manifest.extents else ""
-    written = dict.fromkeys(extent.route.rpartition(":")[0] for extent in manifest.extents)
-    return first if len(written) < 2 else hashlib.sha256(" ".join(written).encode()).hexdigest()
+        return InputFile(path, name, manifest.version, tuple(extents))
 
 
 def paths_of(store: Store, path: str) -> list[str]:

@@ -11,6 +11,7 @@ In the list of an excerpt (`mapreduce.runners.cluster.excerpts`) a file may lack
 Its splits are planned as if it were complete, so tasks get the records that they would get then.
 """
 
+import hashlib
 from collections.abc import Mapping
 
 import msgspec
@@ -23,6 +24,7 @@ from mapreduce.errors import InputMissing
 
 FOLDER = "/uploads"
 LISTS = f"{FOLDER}/lists"
+DIGEST_DIGITS = 16
 
 
 class Entry(msgspec.Struct, frozen=True, array_like=True):
@@ -35,6 +37,10 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
 def is_stored(missing: Missing) -> bool:
     """False for a file that lacks its beginning: nothing of it is uploaded."""
     return missing == COMPLETE or missing[0] > 0
+
+
+def digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:DIGEST_DIGITS]
 
 
 def is_list(path: str) -> bool:
@@ -62,8 +68,12 @@ def as_list(entries: Mapping[str, Entry]) -> bytes:
 
 def read_list(store: Store, path: str) -> dict[str, Entry]:
     """The entry of each file, by its name. Raises `FileMissing` and `InputMissing`."""
+    listing = b"".join(files.read(store, path))
     try:
-        found = msgspec.json.decode(b"".join(files.read(store, path)), type=dict[str, str | Entry])
+        found = msgspec.json.decode(listing, type=dict[str, str | Entry])
     except UNDECODABLE as error:
         raise InputMissing(path, f"it is not a list of uploaded files: {error}") from error
+    # Every user can write it, and for reuse its path stands for the names of its files.
+    if not f"{path}/".startswith(f"{LISTS}/{digest(listing)}/"):
+        raise InputMissing(path, "the list was changed; `dynamo delete` it, and submit again")
     return {name: Entry(one) if isinstance(one, str) else one for name, one in found.items()}

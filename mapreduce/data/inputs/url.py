@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from dynamo.errors import DynamoError
+from dynamo.manifest import Manifest
 from mapreduce.data import remote
 from mapreduce.data.codecs import SUFFIXES, Codec, codec_of, decompress
 from mapreduce.data.inputs.local_walk import files_below, real_path
@@ -108,6 +109,7 @@ class UrlSource:
         position = start
         end = math.inf if file.size_bytes is None else min(stop, file.size_bytes)
         with _opened(file, start, by_range=is_resumed) as stream:
+            _check_opened(part, stream)
             if codec := _transfer_codec(stream, part.path):
                 yield from decompress(codec, iter(lambda: stream.read(RANGE_BYTES), b""), part.path)
                 return
@@ -141,6 +143,14 @@ def _look_up(part: Slice, url: str, *, refresh: bool) -> tuple[File, str]:
 
 def _version(part: Slice, url: str) -> str:
     return _look_up(part, url, refresh=True)[1]
+
+
+def _check_opened(part: Slice, stream: Any) -> None:
+    """An open file of `dynamo://` knows its version. A look before and after the read would miss
+    one that was replaced and put back."""
+    own = getattr(stream, "manifest", None)
+    if isinstance(own, Manifest):
+        check_version(part, remote.version_of({"size": own.size_bytes, "etag": own.version}))
 
 
 def _transfer_codec(stream: Any, path: str) -> Codec | None:

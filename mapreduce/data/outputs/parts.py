@@ -38,8 +38,6 @@ class Part(msgspec.Struct, frozen=True, array_like=True):
     """Only for pickles: see `mapreduce.data.digests`."""
     schema: str = ""
     """The names and types of its columns, if its format stores them."""
-    sha256: bytes = b""
-    """Only in the store, where every user can overwrite chunks: the digest of what was written."""
 
 
 def part_name(index: int, extension: str = "") -> str:

@@ -1,7 +1,6 @@
 """Output to a folder in the store. The token of a part is its manifest; the commit publishes it."""
 
 import contextlib
-import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any
@@ -115,17 +114,15 @@ class StorePartWriter:
         self._name = name
         self._writer = files.Writer(store, owner=run)
         self._records = 0
-        self._hash = hashlib.sha256()
 
     def write(self, data: bytes, records: int) -> None:
         self._writer.write(data)
-        self._hash.update(files.as_bytes(data))
         self._records += records
 
     def close(self) -> Part:
         manifest = self._writer.close()
-        token, digest = msgspec.msgpack.encode(manifest), self._hash.digest()
-        return Part(self._name, token, manifest.size_bytes, self._records, sha256=digest)
+        token = msgspec.msgpack.encode(manifest)
+        return Part(self._name, token, manifest.size_bytes, self._records)
 
     def abort(self) -> None:
         with contextlib.suppress(DynamoError):

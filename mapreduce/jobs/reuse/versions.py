@@ -2,18 +2,24 @@
 
 A slice has a version too, which protects one run against a file that changes under it. Reuse needs
 more: a file may be rewritten between two runs with the same size and the same modification time.
+
+In a store, other people may change a file during a run, and put it back. So its version must be
+that of a sealed file (`dynamo.manifest`): a task reads the bytes that it stands for, or fails.
 """
 
+import functools
 import hashlib
 import re
 from pathlib import Path
 from typing import NamedTuple
 
-from dynamo import files
+from dynamo.manifest import SEALED
 from dynamo.store import Store
 from mapreduce.data import inputs
-from mapreduce.data.inputs import InputSpec, Slice
+from mapreduce.data.inputs import InputSpec, Slice, uploads
 from mapreduce.data.locations import is_url, links
+from mapreduce.data.slices import Source
+from mapreduce.jobs import provenance
 from mapreduce.jobs.run import Run
 
 _UNCUT_BYTES = 1 << 40
@@ -47,18 +53,43 @@ def of_step(store: Store, run: Run, step: int, began_ns: int | None) -> dict[str
             run.files, own, store, split_bytes=_UNCUT_BYTES, combine_files=not keeps_empty
         )
     slices = {part.path: part for split in splits for part in split.slices}
-    return {path: _of_file(store, own[one.input], one, began_ns) for path, one in slices.items()}
+
+    @functools.cache
+    def is_shared(given: InputSpec, source: Source) -> bool:
+        return bool(provenance.shared_store(store, run.spec.owner, given.path, source))
+
+    found = {}
+    for path, part in slices.items():
+        file = _of_file(own[part.input], part, began_ns)
+        is_safe = _is_sealed(part) or not is_shared(own[part.input], part.source)
+        found[path] = file if is_safe else file._replace(version="")
+    return found
 
 
-def _of_file(store: Store, given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion:
-    if given.is_copy and part.source in ("local", "store"):
+def _is_sealed(part: Slice) -> bool:
+    """True if a writer of the store can't change what the slice's version stands for."""
+    match part.source:
+        case "store":
+            return part.version.startswith(SEALED) or not uploads.is_stored(part.missing)
+        case "url":
+            return len(links(part.path)) == 1 and _stamp(part).startswith(SEALED)
+    return True
+
+
+def _stamp(part: Slice) -> str:
+    """What the server of a URL tells besides the size."""
+    return part.version.partition(":")[2]
+
+
+def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion:
+    if given.is_copy and part.source == "local":
         name = part.path.removeprefix(given.path) or Path(part.path).name
-        return FileVersion(name, f"{name} {_content_digest(store, part)}", part.version)
+        return FileVersion(name, f"{name} {_content_digest(part)}", part.version)
     name = _UPLOADED.sub("", part.path).encode(errors="backslashreplace").decode()
     if local := _local_path(part):
         stamp = change_stamp(local, began_ns)
     elif part.source == "url":
-        stamp = part.version.partition(":")[2]  # what the server tells besides the size
+        stamp = _stamp(part)
     else:
         stamp = part.source
     return FileVersion(name, stamp and f"{part.path!a} {part.version} {stamp}", part.version)
@@ -83,11 +114,6 @@ def change_stamp(path: str, began_ns: int | None) -> str:
     return "" if is_later else f"{status.st_ino}:{status.st_ctime_ns}"
 
 
-def _content_digest(store: Store, part: Slice) -> str:
-    if part.source == "local":
-        with Path(part.path).open("rb") as file:
-            return hashlib.file_digest(file, "sha256").hexdigest()
-    digest = hashlib.sha256()
-    for block in files.read(store, part.path):
-        digest.update(block)
-    return digest.hexdigest()
+def _content_digest(part: Slice) -> str:
+    with Path(part.path).open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()

@@ -10,7 +10,6 @@ would read the file once reads the copy once.
 """
 
 import contextlib
-import hashlib
 import io
 import os
 import posixpath
@@ -32,8 +31,6 @@ from mapreduce.errors import InputMissing
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import excerpts, local_inputs, transfers
-
-DIGEST_DIGITS = 16
 
 Version = tuple[int, int, int]
 """The size of a local file, and the times of its last changes."""
@@ -96,7 +93,7 @@ def find(
             paths[text] = entry.path
         else:
             listing = uploads.as_list(entries)
-            paths[text] = f"{uploads.LISTS}/{_digest(listing)}/{folder or ''}".rstrip("/")
+            paths[text] = f"{uploads.LISTS}/{uploads.digest(listing)}/{folder or ''}".rstrip("/")
             lists[paths[text]] = listing
     stored = tuple(one for one in copies.values() if uploads.is_stored(one.missing))
     return Inputs(tuple(paths.get(text, text) for text in given), stored, lists)
@@ -191,11 +188,7 @@ def _path_of_copy(folder: str, name: str, digest: str, equals: Counter[str]) -> 
     identity = f"{folder}\0{digest} {name}"
     unique = identity + "\0" * equals[identity]
     equals[identity] += 1
-    return posixpath.join(uploads.FOLDER, _digest(os.fsencode(unique)), folder, name)
-
-
-def _digest(data: bytes) -> str:
-    return hashlib.sha256(data).hexdigest()[:DIGEST_DIGITS]
+    return posixpath.join(uploads.FOLDER, uploads.digest(os.fsencode(unique)), folder, name)
 
 
 def _digests(copies: Sequence[Copy], shown: bool) -> dict[Path, str]:

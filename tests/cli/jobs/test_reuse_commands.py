@@ -138,8 +138,7 @@ def test_a_part_that_was_overwritten_with_the_same_checksum_is_written_again(
     with open_store(config) as store:
         [key] = files.stat(store, "/out/words/part-00000").chunk_keys
         store.delete(key)
-        store.put(key, forged := with_the_same_crc(written))
-        assert b"".join(files.read(store, "/out/words/part-00000")) == forged
+        store.put(key, with_the_same_crc(written))
     assert words.run().tasks == [0, 0, 0, 1]
 
 
@@ -164,7 +163,7 @@ def test_the_stored_fingerprints_neither_show_nor_confirm_the_value_of_a_variabl
         for reading in store.multi_get(list(store.list(ENTRIES))).values():
             with contextlib.suppress(msgspec.DecodeError):  # it is not a record
                 content = msgspec.msgpack.decode(reading.value, type=Entry).content
-                manifest, _ = msgspec.msgpack.decode(content, type=tuple[files.Manifest, bytes])
+                manifest = msgspec.msgpack.decode(content, type=files.Manifest)
                 stored += b"".join(files.read_range(store, manifest, 0, manifest.size_bytes))
     assert b"`PIN` in words.py" in stored
     assert guessed not in stored

@@ -1,21 +1,25 @@
 """The cluster's cache over a store in memory: limits, and eviction at any moment of a look-up."""
 
 import itertools
+import re
 import threading
 from collections.abc import Callable
 from types import SimpleNamespace
 
 import gevent
+import msgspec
 import pytest
 
 from dynamo import files
 from dynamo.catalog.collector import Collector
+from dynamo.cli.ui import job_page
+from dynamo.cli.views import job_view
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
 from mapreduce.cluster.cache import eviction
 from mapreduce.cluster.cache.entries import DAY_S, Limits
 from mapreduce.cluster.cache.store_cache import StoreCache
-from mapreduce.cluster.master import runs
+from mapreduce.cluster.master import live_record, runs
 from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.data import outputs
@@ -25,6 +29,8 @@ from mapreduce.jobs.reuse.contract import KEPT_S, Finished, Wanted
 from mapreduce.jobs.reuse.requests import UseCache
 from mapreduce.jobs.run import End
 from mapreduce.jobs.specs import TaskResult
+from mapreduce.runners import bars
+from mapreduce.runners.cluster import handle, notebook
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.tasks.piece_store import PieceSink
@@ -155,8 +161,47 @@ def test_a_part_of_any_size_is_restored_only_as_its_task_wrote_it(mib: int) -> N
     last = max(store.list("file:{"))
     store.delete(last)
     store.put(last, with_the_same_crc(block))
-    assert sum(map(len, output.read_part(part))) == part.size_bytes  # the store notices nothing
-    assert Running(store, "third").restore("a") is None
+    third = Running(store, "third")
+    assert third.restore("a") is None
+    assert third.run.verified_bytes == (part.size_bytes, part.size_bytes)
+
+
+def test_a_part_without_digests_is_not_restored(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dynamo.manifest.SEALED_LIMIT_BYTES", 0)
+    store = MemoryStore()
+    saved(store, "a")
+    assert Running(store, "second").restore("a") is None
+
+
+def test_users_see_how_much_reused_output_is_verified(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    store = Interrupted()
+    first = Running(store, "a")
+    output = outputs.open_output("store", "/out", store, first.run.id)
+    for name in "xy":
+        part = output.write("part-00000", "", [(bytes(2 << 20), 1)])
+        finished = Finished(name, first.attempt(), TaskResult(parts=(part,)))
+        assert StoreCache(store, first.run, Limits()).save([finished])
+    second, seen = Running(store, "second"), []
+    started = records.started(records.new(second.run.spec), second.run.id)
+
+    def watch() -> None:
+        seen.append(msgspec.to_builtins(live_record.refreshed(started, second.run)))
+        store.before = 0
+
+    store.before, store.meanwhile = 0, watch
+    assert all(second.cache.restore([Wanted(name, second.attempt()) for name in "xy"]))
+    record = seen[-1]  # before the second part is read
+    assert "  verify   2 of 4 MiB of reused output checked" in job_view.summary(record)
+    assert job_page.stages(record)[0][:2] == ("verify", 50.0)
+    assert job_page.headline(record) == "Checking the output that is reused."
+    assert "2 of 4" in notebook.job(record)
+    with bars.job_bars() as show:
+        show(handle._as_status(record))
+    assert re.search("verify .*2/4", capsys.readouterr().err)
+    assert second.run.verified_bytes == (4 << 20, 4 << 20)
 
 
 def test_a_run_that_is_killed_stops_reading_parts() -> None:
