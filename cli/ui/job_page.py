@@ -79,7 +79,8 @@ def progress(record: Record) -> str:
                 return f"{done}. {waits} {reason}."
             left = counts["seconds_left"]
             return f"{done}." if left is None else f"{done}, about {rough_duration(left)} left."
-    return "Planning the tasks."
+    done, total = record.get("verified_bytes", (0, 0))
+    return "Checking the output that is reused." if done < total else "Planning the tasks."
 
 
 def rough_duration(seconds: float) -> str:
@@ -115,6 +116,10 @@ def stages(record: Record) -> list[Stage]:
     none_waits = {"waiting": 0} if ended(record) else {}
     past = job_view.ended_stages(record["told"][: record["step"] - 1], record["steps"])
     return [
+        *(
+            Stage(name, round(100 * mib["done"] / mib["total"], 2), 0.0, job_view.verify_text(mib))
+            for name, mib in bars.verify_stage(record).items()
+        ),
         *(Stage(name, 100.0, 0.0, job_view.stage_text(counts)) for name, counts in past),
         *(
             Stage(

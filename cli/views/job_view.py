@@ -13,7 +13,7 @@ from msgspec.structs import asdict
 
 from dynamo.cli.views import show, usage_view
 from dynamo.keyfiles import Role
-from mapreduce.runners.bars import keys_stage, label, stages
+from mapreduce.runners.bars import keys_stage, label, stages, verify_stage
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:
@@ -68,6 +68,7 @@ def summary(record: Record) -> list[str]:
     """A job in a few lines: state, time per stage, tasks by locality, counters, output."""
     lines = [f"job {record['name']}: {state_text(record)}"]
     lines += [f"  owner    {owner(record)}"] if owner(record) else []
+    lines += [f"  {name:<8} {verify_text(mib)}" for name, mib in verify_stage(record).items()]
     past = ended_stages(record["told"][: record["step"] - 1], record["steps"])
     lines += [_line(name, counts) for name, counts in past]
     no_waiting = {"waiting": 0} if ended(record) else {}
@@ -237,6 +238,14 @@ def state_text(record: Record) -> str:
     if taken is None:
         return state
     return f"{state} {'in' if ended(record) else 'for'} {show.duration(taken)}"
+
+
+def verify_text(stage: Record) -> str:
+    """
+    >>> verify_text({"done": 512, "total": 2048})
+    '512 of 2,048 MiB of reused output checked'
+    """
+    return f"{stage['done']:,} of {stage['total']:,} MiB of reused output checked"
 
 
 def keys_text(stage: Record) -> str:

@@ -92,6 +92,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     committing: bool = False
     written_keys: tuple[int, int] = (0, 0)
     """See `JobStatus.written_keys`."""
+    verified_bytes: tuple[int, int] = (0, 0)
+    """See `JobStatus.verified_bytes`."""
     paused: bool = False
     """True if no further task starts until the job is resumed."""
     map: StageRecord = StageRecord()

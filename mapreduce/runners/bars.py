@@ -43,6 +43,18 @@ def keys_stage(status: "JobStatus | Mapping[str, Any]") -> dict[str, Mapping[str
     return {"keys": {"done": done, "total": total, "underway": 0}} if total else {}
 
 
+def verify_stage(status: "JobStatus | Mapping[str, Any]") -> dict[str, Mapping[str, Any]]:
+    """The master's check of reused output like one of `stages`, with MiB in the place of tasks.
+    It is empty for less than one MiB.
+
+    >>> verify_stage({"verified_bytes": (3 << 20, 8 << 20)})
+    {'verify': {'done': 3, 'total': 8, 'underway': 0}}
+    """
+    record = status if isinstance(status, Mapping) else msgspec.structs.asdict(status)
+    done, total = (size_bytes >> 20 for size_bytes in record.get("verified_bytes", (0, 0)))
+    return {"verify": {"done": done, "total": total, "underway": 0}} if total else {}
+
+
 def share_done(stage: Mapping[str, Any]) -> float:
     """How much of a stage is done, in tasks. Running tasks count with the share of their input
     that they have read.
@@ -89,7 +101,7 @@ def job_bars() -> "Iterator[Callable[[JobStatus | Mapping[str, Any]], None]]":
         bars = {}
 
         def show(status: "JobStatus | Mapping[str, Any]") -> None:
-            for name, stage in (stages(status) | keys_stage(status)).items():
+            for name, stage in (verify_stage(status) | stages(status) | keys_stage(status)).items():
                 total = stage["total"] or None
                 if name not in bars:
                     bars[name] = progress.add_task(name, total=total)

@@ -63,6 +63,8 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
     """True while the input is sampled for the step's total order."""
     written_keys: tuple[int, int] = (0, 0)
     """From the commit of an output keys:PREFIX on: how many pairs it has put, and of how many."""
+    verified_bytes: tuple[int, int] = (0, 0)
+    """With reuse on a cluster: how much cached output the master has verified, and of how much."""
     first_error: str = ""
     """The error of the first failed attempt, with its task and worker."""
     paused: bool = False

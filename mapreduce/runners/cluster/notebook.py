@@ -11,7 +11,7 @@ from html import escape
 from typing import Any
 
 from mapreduce.cluster.connection import Record
-from mapreduce.runners.bars import STAGES, keys_stage, label, share_done, stages
+from mapreduce.runners.bars import STAGES, keys_stage, label, share_done, stages, verify_stage
 
 STAGE_COLUMNS = ("stage", "done", "running", "waiting", "tasks", "failed attempts", "seconds")
 JOB_COLUMNS = ("job", "state", "map", "reduce", "created", "seconds", "output")
@@ -47,7 +47,7 @@ def job(record: Record) -> str:
     """The HTML of a job: its state, a bar and a table row for each stage, its counters, and its
     error, if any."""
     title = f"<b>{escape(record['name'])}</b> {escape(_state(record))}"
-    shown = stages(record) | keys_stage(record)
+    shown = verify_stage(record) | stages(record) | keys_stage(record)
     bars = "".join(_bar(name, stage) for name, stage in shown.items())
     rows = [_stage_row(record, stage) for stage in STAGES if record[stage]["total"]]
     parts = [f"<p>{title}</p>", bars, table(STAGE_COLUMNS, rows)]
