@@ -18,6 +18,7 @@ from mapreduce.data.inputs import Slice, uploads
 from mapreduce.data.inputs.url import RANGE_BYTES, UrlSource
 from mapreduce.errors import InputChanged, InputMissing
 from mapreduce.jobs import store_keys
+from mapreduce.runners.cluster import input_copies
 from tests.integration.test_between_users import environment, put, started
 from tests.mapreduce.cluster.test_cache import with_the_same_crc
 from tests.waiting import wait_until
@@ -225,15 +226,18 @@ def test_a_file_without_digests_is_read_but_its_tasks_always_run(ann):
     assert "a change of /old/a would not be noticed" in str(result.summary["notes"])
 
 
-def test_a_list_of_uploads_is_read_only_as_it_was_written(ann, eve):
-    put(ann, "/listed/a", TEXT)
-    listing = uploads.as_list({"a": uploads.Entry("/listed/a")})
-    path = f"{uploads.LISTS}/{uploads.digest(listing)}/books"
-    put(ann, path, listing)
-    assert list(uploads.read_list(ann.store, path)) == ["a"]
-    put(eve, path, uploads.as_list({"b": uploads.Entry("/listed/a")}))
+def test_copies_and_lists_that_were_replaced_are_uploaded_again(ann, eve, tmp_path):
+    for name in "ab":
+        (tmp_path / name).write_bytes(TEXT)
+    found = input_copies.find(ann.store, [str(tmp_path)])
+    assert len(input_copies.upload(ann.store, found)) == 2
+    [(path, listing)], (_, second) = found.lists.items(), found.copies
+    put(eve, second.path, with_the_same_crc(TEXT))
+    put(eve, path, listing.replace(b'"a"', b'"c"'))
     with pytest.raises(InputMissing, match="the list was changed"):
         uploads.read_list(ann.store, path)
+    assert input_copies.upload(ann.store, found) == [second]
+    assert contents(ann.run(copying(), path)) == [TEXT, TEXT]
 
 
 @pytest.fixture

@@ -75,5 +75,5 @@ def read_list(store: Store, path: str) -> dict[str, Entry]:
         raise InputMissing(path, f"it is not a list of uploaded files: {error}") from error
     # Every user can write it, and for reuse its path stands for the names of its files.
     if not f"{path}/".startswith(f"{LISTS}/{digest(listing)}/"):
-        raise InputMissing(path, "the list was changed; `dynamo delete` it, and submit again")
+        raise InputMissing(path, "the list was changed; `mapreduce submit` uploads it again")
     return {name: Entry(one) if isinstance(one, str) else one for name, one in found.items()}

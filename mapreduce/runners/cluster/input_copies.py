@@ -22,12 +22,14 @@ from msgspec.structs import replace
 
 from dynamo import files
 from dynamo.errors import FileMissing, RequestError
+from dynamo.manifest import Manifest, digest_of
 from dynamo.store import Store
 from mapreduce.cluster.records import may_read
 from mapreduce.data.inputs import uploads
 from mapreduce.data.inputs.local_walk import real_path
 from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.errors import InputMissing
+from mapreduce.jobs import provenance
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import excerpts, local_inputs, transfers
@@ -118,9 +120,13 @@ def _unnamed_copies(
 
 def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
     """Upload the files that are not in the store yet, and return them. Their paths name their
-    contents, so a file that is there is the same."""
-    copies, lists = {copy.path: copy for copy in inputs.copies}, inputs.lists
-    uploaded = [copies[path] for path in _absent(store, {p: copies[p].size_bytes for p in copies})]
+    contents, so a file that is there is the same, unless another person has replaced it."""
+    stored = _stored(store, [*(copy.path for copy in inputs.copies), *inputs.lists])
+    present = [copy for copy in inputs.copies if _has_size(copy, stored)]
+    if provenance.has_other_writers(store, person=""):
+        present = _unchanged(present, stored, shown)
+    kept = {copy.path for copy in present}
+    uploaded = [copy for copy in inputs.copies if copy.path not in kept]
     if uploaded:
         transfers.upload(store, uploaded, shown)
     changed = [one for one in uploaded if _version(one.source) != one.version]
@@ -128,24 +134,50 @@ def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
         files.remove(store, one.path, purge=True)
     if changed:
         raise RequestError(f"{changed[0].source} changed while it was uploaded; submit it again")
-    for path in _absent(store, {path: len(listing) for path, listing in lists.items()}):
-        files.write(store, path, io.BytesIO(lists[path]))
+    for path, listing in inputs.lists.items():
+        if path not in stored or not _describes(stored[path], io.BytesIO(listing)):
+            files.write(store, path, io.BytesIO(listing))
     return uploaded
 
 
 def are_stored(store: Store, inputs: Inputs) -> bool:
     """True if the store has all copies of local files."""
-    return not _absent(store, {c.path: c.size_bytes for c in inputs.copies})
+    stored = _stored(store, (copy.path for copy in inputs.copies))
+    return all(_has_size(copy, stored) for copy in inputs.copies)
 
 
-def _absent(store: Store, wanted: Mapping[str, int]) -> list[str]:
-    """The paths that have no file of the wanted size."""
-    sizes = {
-        path: files.manifests_in(path, reading)[0].size_bytes
-        for path, reading in store.multi_get(wanted).items()
-        if reading.values
-    }
-    return [path for path in wanted if sizes.get(path) != wanted[path]]
+def _stored(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
+    """The manifests of those files that exist."""
+    readings = store.multi_get(paths)
+    return {path: files.newest(path, one) for path, one in readings.items() if one.values}
+
+
+def _has_size(copy: Copy, stored: Mapping[str, Manifest]) -> bool:
+    return copy.path in stored and stored[copy.path].size_bytes == copy.size_bytes
+
+
+def _unchanged(copies: Sequence[Copy], stored: Mapping[str, Manifest], shown: bool) -> list[Copy]:
+    """Those whose manifests have the digests of the local files. Downloads nothing."""
+    unchanged = []
+
+    def compare(copy: Copy, report: files.Progress) -> None:
+        with copy.open() as file:
+            if _describes(stored[copy.path], file, report):
+                unchanged.append(copy)
+
+    total_bytes = sum(copy.size_bytes for copy in copies)
+    transfers.transfer("checking copies", total_bytes, compare, copies, shown and bool(copies))
+    return unchanged
+
+
+def _describes(manifest: Manifest, file: BinaryIO, report: files.Progress = lambda _: None) -> bool:
+    """True if the manifest has the digests of the file's contents."""
+    chunks = (chunk for extent in manifest.extents for chunk in extent.chunks)
+    for index, chunk in enumerate(chunks):
+        if digest_of(file.read(chunk.size_bytes)) != manifest.digest(index):
+            return False
+        report(chunk.size_bytes)
+    return not file.read(1)
 
 
 def delete_unused(store: Store, inputs: Iterable[str]) -> int:
