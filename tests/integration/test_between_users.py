@@ -185,7 +185,9 @@ def test_data_between_steps_is_what_the_job_wrote(ann, eve, tmp_path, change):
     if change == "none":
         assert list(handle.results()) == OBJECTS
     else:
-        with pytest.raises(JobFailed, match="was changed after"):
+        # The step that reads the changed file is planned, so its version tells the change.
+        says = {"added": "was changed after", "chunks": "step-1/part-00000' was changed or removed"}
+        with pytest.raises(JobFailed, match=says[change]):
             handle.results()
 
 
