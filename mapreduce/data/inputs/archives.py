@@ -4,7 +4,7 @@
     .tar .tar.gz .tgz .tar.bz2 .tar.xz .tar.zst     POSIX pax, ustar and GNU's format
 
 A tar archive is read as a stream. A zip archive has its index at the end, so it is first copied to
-a temporary file, unless it is a local file.
+a temporary file, unless it is a local file or in the store.
 """
 
 import contextlib
@@ -19,9 +19,10 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from lzma import LZMAError
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, cast
 
 from mapreduce.data.codecs import SHORT_TARS, Archive, decompress
+from mapreduce.data.formats.ranges import SeekableFile
 from mapreduce.data.inputs.naming import is_hidden
 from mapreduce.errors import BadRecord
 
@@ -107,11 +108,22 @@ def _seekable(content: Iterable[bytes]) -> Iterator[IO[bytes]]:
     if isinstance(content, io.BufferedReader):
         with content:
             yield content
-        return
-    with tempfile.TemporaryFile(prefix="archive-") as file:
-        for block in content:
-            file.write(block)
-        yield file
+    elif isinstance(content, SeekableFile) and _is_in_order(cast(IO[bytes], content)):
+        yield cast(IO[bytes], content)
+    else:
+        with tempfile.TemporaryFile(prefix="archive-") as file:
+            for block in content:
+                file.write(block)
+            yield file
+
+
+def _is_in_order(file: IO[bytes]) -> bool:
+    """False if the index of a zip archive jumps between its members, as each jump costs a block."""
+    if not file.seek(0, os.SEEK_END):
+        return True
+    with zipfile.ZipFile(file) as archive:
+        positions = [member.header_offset for member in archive.infolist()]
+    return positions == sorted(positions)
 
 
 def _in_tar(content: Iterable[bytes]) -> Members:

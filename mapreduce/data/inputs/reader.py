@@ -8,7 +8,7 @@ from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import Archive, archive_of, codec_of, decompress, decompressed
 from mapreduce.data.formats import ReadFormat, hive
-from mapreduce.data.formats.ranges import BlocksReader
+from mapreduce.data.formats.ranges import BlocksReader, SeekableFile
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
 from mapreduce.data.locations import file_name
@@ -45,6 +45,8 @@ def files_of(
         return iter([(part, reader)])
     if kind == "zip" and part.source == "local":
         return _files_in(kind, part, open_unchanged(part, folder))
+    if kind == "zip" and part.source == "store":
+        return _files_in(kind, part, SeekableFile(part, reader))
     return _files_in(kind, part, reader.read(part, 0, part.stop))
 
 

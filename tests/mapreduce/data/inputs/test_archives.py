@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from dynamo.files import write
+from dynamo.store import MemoryStore
 from mapreduce import Job, Mapper
 from mapreduce.data import formats, inputs
 from mapreduce.data.inputs import InputSpec
@@ -75,6 +77,23 @@ def test_each_file_in_an_archive_is_read_wherever_that_is(
     with place_of(kind, tmp_path) as place:
         place.put(name, packed(name, FILES))
         assert lines(place, name) == LINES
+
+
+@pytest.mark.parametrize("direction", [1, -1])
+def test_a_zip_archive_is_fetched_once_in_whichever_order_its_index_is(direction: int) -> None:
+    file, store = io.BytesIO(), MemoryStore()
+    with zipfile.ZipFile(file, "w") as archive:
+        for number in range(100):
+            archive.writestr(str(number), f"{number:30000}")
+        archive.filelist = archive.filelist[::direction]
+    write(store, "/all.zip", io.BytesIO(file.getvalue()))
+    [split] = inputs.plan("store", [InputSpec("/all.zip")], store, split_bytes=None)
+    reader = inputs.open_reader(store)
+    reader.prepare(split.slices)
+    members = inputs.files_of(split.slices[0], reader, formats.reading("text"))
+    numbers = [int(b"".join(own.read(member, 0, 0))) for member, own in members]
+    assert numbers == list(range(100))[::direction]
+    assert reader.read_bytes < 1.1 * split.size_bytes
 
 
 @pytest.mark.parametrize("name", ["all.tar.gz", "all.tar.bz2", "all.TAR.xz"])
