@@ -16,6 +16,8 @@ from mapreduce.errors import BadRecord
 
 BATCH_ROWS = 4096
 SCAN_ROWS = 1 << 16
+USUAL_YEARS = range(2, 9999)
+"""Python has the times of these years in every time zone."""
 TABLE_ROWS = 1 << 18
 TABLE_BYTES = 16 << 20
 """The limits of a table. Folding many smaller ones takes a third longer."""
@@ -258,19 +260,36 @@ def _columns_with_times(file: Any) -> list[str]:
 
 
 def _text_columns(file: Any, times: str, chosen: Sequence[str] | None) -> set[str]:
-    """The columns whose times are read as texts. Each column is scanned completely first, so that
-    all its values have one type."""
+    """The columns whose times are read as texts. A column is scanned completely first, so that all
+    its values have one type, unless the index of the file settles that."""
     from mapreduce.data.formats import columns
 
     names = [name for name in _columns_with_times(file) if chosen is None or name in chosen]
-    if times == "text" or not names:
+    if times == "text":
         return set(names)
+    names = [name for name in names if not _has_usual_times(file, name)]
     inexact: set[str] = set()
-    for batch in file.iter_batches(SCAN_ROWS, columns=names):
+    for batch in file.iter_batches(SCAN_ROWS, columns=names) if names else ():
         for name, column in zip(batch.schema.names, batch.columns):
             if name not in inexact and not columns.is_exact(column):
                 inexact.add(name)
     return inexact
+
+
+def _has_usual_times(file: Any, name: str) -> bool:
+    """True if the statistics show that a column has only dates, or timestamps without nanoseconds,
+    of `USUAL_YEARS`."""
+    schema, groups = file.schema, map(file.metadata.row_group, range(file.num_row_groups))
+    places = [at for at in range(len(schema)) if schema.column(at).path == name]
+    if len(places) != 1 or file.schema_arrow.names.count(name) != 1:
+        return False
+    if getattr(file.schema_arrow.field(name).type, "unit", "") == "ns":
+        return False
+    found = [group.column(places[0]).statistics for group in groups]
+    try:
+        return all(one.min.year in USUAL_YEARS and one.max.year in USUAL_YEARS for one in found)
+    except (AttributeError, OverflowError, ValueError):  # no statistics, or none of such times
+        return False
 
 
 def _as_dicts(part: Slice, batch: Any, texts: set[str]) -> list[dict[str, Any]]:

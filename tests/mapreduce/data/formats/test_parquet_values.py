@@ -90,6 +90,15 @@ def test_one_type_holds_for_the_column_wherever_the_odd_value_is(
     assert set(map(type, found)) == {str}
 
 
+@pytest.mark.parametrize("has_statistics", [True, False])
+@pytest.mark.parametrize("odd", [-719_163, 2_932_897])
+def test_so_it_does_if_that_is_in_a_later_row_group(odd: int, has_statistics: bool) -> None:
+    content = file_of(
+        counts("date32", 0, 0, 0, odd), row_group_size=2, write_statistics=has_statistics
+    )
+    assert set(map(type, values(content))) == {str}
+
+
 @pytest.mark.parametrize("nanosecond", [0, 1])
 def test_so_it_is_in_lists_dicts_and_maps(nanosecond: int) -> None:
     kind = pyarrow.timestamp("ns")
