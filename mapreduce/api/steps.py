@@ -48,7 +48,8 @@ class Step:
     A mapper may be `async def`. Each task then runs up to `concurrency` calls at the same time, by
     default 16.
 
-    With `max_splits` it reads only the beginning of its input, in at most so many map tasks.
+    With `max_splits` it reads only the beginning of its input, in at most so many map tasks. With
+    `stable_splits`, no split depends on what earlier steps have written after its beginning.
 
     Each of its tasks gets `cpus`, `memory` (bytes, or a text such as "4GiB") and `gpus` reserved on
     its worker: see docs/resources.md.
@@ -78,6 +79,7 @@ class Step:
     inputs: "Iterable[Given] | Given | None" = field(default=None, repr=False, hash=False)
     broadcast: "Sequence[Step]" = field(default=(), repr=False, hash=False)
     max_splits: int = 0
+    stable_splits: bool = False
     cpus: int = 0
     memory: int | str = 0
     gpus: int = 0

@@ -1,8 +1,7 @@
 """Runs the job of a dataset."""
 
-import dataclasses
 import inspect
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
@@ -16,6 +15,8 @@ from mapreduce.runners.result import RunResult
 
 Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
+Rewrite = Callable[[list[Step]], list[Step]]
+"""Returns the steps to run in place of the compiled ones."""
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
 _OF_JOB = inspect.signature(Job).parameters.keys() - {"steps", "output_format", "one_step"}
@@ -27,10 +28,9 @@ def job_of(
     output_format: str | None,
     small_sides: sizes.SmallSides,
     options: Options,
-    max_splits: int = 0,
+    rewrite: Rewrite = list,
 ) -> Job:
-    """The job that writes the items of `last`. With `max_splits`, a last step that only maps the
-    sources reads no more than that."""
+    """The job that writes the items of `last`."""
     if wrong := sorted(options.keys() - _OF_JOB):
         raise JobError(
             f"an action has no option {wrong[0]}: reducers, cpus and the like belong to an "
@@ -45,14 +45,7 @@ def job_of(
             output_format = "parquet"
     writer, written = writers.writer_for(output_format, output, is_partitioned)
     steps = compiler.steps_of(last, writer, options["input_format"], small_sides)
-    if max_splits and _only_maps_sources(steps[-1]):
-        steps[-1] = dataclasses.replace(steps[-1], max_splits=max_splits)
-    return Job(steps=steps, output_format=written, **options)
-
-
-def _only_maps_sources(step: Step) -> bool:
-    reads_steps = any(isinstance(given.path, Step) for given in inputs_in(step.inputs))
-    return step.reducer is None and not reads_steps
+    return Job(steps=rewrite(steps), output_format=written, **options)
 
 
 def run(
@@ -78,13 +71,13 @@ def check_has_inputs(last: Node) -> None:
 
 
 def prepared(
-    last: Node, options: Options, output: str, output_format: str | None, max_splits: int = 0
+    last: Node, options: Options, output: str, output_format: str | None, rewrite: Rewrite = list
 ) -> tuple[Job, dict[str, Any]]:
     """The job, and the arguments with which to run it."""
     how = run_options(last, options)
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
     small_sides = _small_sides(last, how)
-    return job_of(last, output, output_format, small_sides, of_job, max_splits), how
+    return job_of(last, output, output_format, small_sides, of_job, rewrite), how
 
 
 def run_options(last: Node, options: Options) -> dict[str, Any]:

@@ -36,6 +36,14 @@ class Awaited(Operation):
     def label(self) -> str:
         return label_of(self.method, self.function)
 
+    @property
+    def depends_on_split(self) -> bool:
+        return self.size > 0
+
+    @property
+    def reads_ahead(self) -> int:
+        return awaiting.AHEAD * self.concurrency * max(1, self.size)
+
     def apply(self, items: Items, context: Context) -> Items:
         # Calls run later, when the task may be in another file, and the item may have changed.
         kept = map(snapshot, items)

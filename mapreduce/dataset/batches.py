@@ -23,8 +23,22 @@ def items_of(returned: Any) -> Any:
     return _tables().rows_of(_tables().as_table(returned)) if is_table else returned
 
 
+class InBatches(Operation):
+    """An operation that takes `size` items at a time."""
+
+    size: int
+
+    @property
+    def depends_on_split(self) -> bool:
+        return True
+
+    @property
+    def reads_ahead(self) -> int:
+        return self.size
+
+
 @dataclass(frozen=True)
-class MapLists(Call):
+class MapLists(Call, InBatches):
     size: int
     may_grow = True
     method = "map_batches"
@@ -42,7 +56,7 @@ class MapLists(Call):
 
 
 @dataclass(frozen=True)
-class ToTables(Operation):
+class ToTables(InBatches):
     size: int
 
     def apply(self, items: Items, context: Context) -> Items:

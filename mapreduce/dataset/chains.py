@@ -19,6 +19,10 @@ class Chain:
         labels = filter(None, (one.label for one in operations))
         self.__name__ = name or " > ".join(labels) or "items"
 
+    def between(self, before: Sequence[Operation], after: Sequence[Operation]) -> "Chain":
+        """A chain of the same name, with more operations."""
+        return Chain(self.method, (*before, *self.operations, *after), self.__name__)
+
     def __call__(self) -> TaskObject:
         task = TaskObject()
         setattr(task, self.method, _Method(self, task))

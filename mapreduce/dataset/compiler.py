@@ -7,6 +7,7 @@ made when a shuffle needs the streams as its inputs, or when several nodes read 
 Equal graphs give equal steps, and each chain holds only the functions that it calls.
 """
 
+import itertools
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -84,7 +85,7 @@ class _Compiler:
                 inputs = sources.inputs_of(node, self._input_format)
                 return [_Stream(given, (reader,)) for given, reader in inputs]
             case Apply(operations=operations, needs=needs):
-                return [self._needing(one, needs).then(*operations) for one in parents[0]]
+                return [one.then(*operations) for one in self._needing(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
                 return [_Stream(_Groups(self._keyed(parents[0], before), options), (after,))]
             case Join():
@@ -103,19 +104,27 @@ class _Compiler:
         large = (stream.then(lookup) for stream in sides[1 - small])
         return [replace(one, small_sides=(*one.small_sides, step)) for one in large]
 
-    def _needing(self, stream: _Stream, needs: Mapping[str, Any]) -> _Stream:
-        """The stream in map tasks that have these needs."""
-        if not needs or needs == stream.needs:
-            return stream
-        return replace(self._for_any_mapper(stream), needs=needs)
+    def _needing(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> Sequence[_Stream]:
+        """The streams in map tasks that have these needs."""
+        if not needs:
+            return streams
+        return [replace(one, needs=needs) for one in self._for_mappers(streams, needs)]
 
-    def _for_any_mapper(self, stream: _Stream) -> _Stream:
-        """The stream as the input of a step that has other tasks too, which need nothing."""
-        is_free = isinstance(stream.origin, Input) and not stream.needs
-        return stream if is_free else self.stored([stream])
+    def _for_mappers(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> list[_Stream]:
+        """The streams as inputs of a step with these needs. Those that come from reducers, or have
+        other needs, are stored first: neighbours with equal needs by one step."""
+        mapped: list[_Stream] = []
+        for (is_reduced, own), group in itertools.groupby(streams, _tasks_of):
+            if is_reduced:
+                mapped += [self.stored([one]) for one in group]
+            elif own and own != needs:
+                mapped.append(self.stored(list(group)))
+            else:
+                mapped += group
+        return mapped
 
     def _keyed(self, streams: Sequence[_Stream], before: Operation) -> list[_Stream]:
-        return [self._for_any_mapper(stream).then(before) for stream in streams]
+        return [stream.then(before) for stream in self._for_mappers(streams, {})]
 
     def stored(self, streams: Sequence[_Stream]) -> _Stream:
         """Make a step that writes the items. Returns the stream that reads them."""
@@ -124,14 +133,28 @@ class _Compiler:
     def written(self, streams: Sequence[_Stream], writer: Operation) -> Step:
         """Make a step whose output is what `writer` makes of the items."""
         if any(isinstance(one.origin, _Groups) or one.needs != streams[0].needs for one in streams):
-            streams = list(map(self._for_any_mapper, streams)) if len(streams) > 1 else streams
+            streams = self._for_mappers(streams, {}) if len(streams) > 1 else streams
         streams = [stream.then(writer) for stream in streams]
         if isinstance(groups := streams[0].origin, _Groups):
             step = _step(groups.inputs, streams[0], groups.options)
         else:
-            step = _step(streams, None, streams[0].needs)
+            stable_splits = _needs_stable_splits(streams)
+            step = _step(streams, None, {**streams[0].needs, "stable_splits": stable_splits})
         self.steps.append(step)
         return step
+
+
+def _tasks_of(stream: _Stream) -> tuple[bool, Mapping[str, Any]]:
+    """Whether reduce tasks compute a stream, and what its tasks need."""
+    return isinstance(stream.origin, _Groups), stream.needs
+
+
+def _needs_stable_splits(streams: Sequence[_Stream]) -> bool:
+    """True if the results of a step without a shuffle could change when earlier steps stop early,
+    as they do for `take`."""
+    paths = (one.origin.path for one in streams if isinstance(one.origin, Input))
+    reads_steps = any(isinstance(path, Step) for path in paths)
+    return reads_steps and any(part.depends_on_split for one in streams for part in one.operations)
 
 
 def _step(mapped: Sequence[_Stream], reduced: _Stream | None, options: Mapping[str, Any]) -> Step:

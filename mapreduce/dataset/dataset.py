@@ -359,8 +359,8 @@ class Dataset(Generic[T_co]):
         return list(records.unpacked(iter(actions.run(self._node, {"runner": runner, **options}))))
 
     def take(self, count: int, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
-        """The first `count` items. Without a shuffle, only the beginning of the input is read,
-        and uploaded to a cluster."""
+        """The first `count` items of `collect`. Of an input that no shuffle needs, only the
+        beginning is read, and uploaded to a cluster."""
         check_count("count", count, 0)
         return taking.taken(self._node, count, {"runner": runner, **options})
 

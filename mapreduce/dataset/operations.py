@@ -36,6 +36,16 @@ class Operation(ABC):
         """How the user wrote it, for `explain` and the names of steps; "" if they did not."""
         return ""
 
+    @property
+    def depends_on_split(self) -> bool:
+        """True if its results may change with the places where tasks begin and end."""
+        return False
+
+    @property
+    def reads_ahead(self) -> int:
+        """How many items it may take before it returns a result for the first."""
+        return 0
+
     @abstractmethod
     def apply(self, items: Items, context: Context) -> Items:
         """The resulting items. They are computed while they are read."""
@@ -195,6 +205,10 @@ class Sample(Operation):
     @property
     def label(self) -> str:
         return label_of("sample", self.fraction)
+
+    @property
+    def depends_on_split(self) -> bool:
+        return True
 
     def apply(self, items: Items, context: Context) -> Items:
         # Not the task's own generator: its seed depends on the job, so on the action.

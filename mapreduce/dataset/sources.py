@@ -53,6 +53,8 @@ def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Inp
         name += "" if ":header=" in name or ":pairs=yes" in name else ":header=yes"
     if name.startswith("jsonlines") and ":values=" not in name:
         name += ":values=yes"
+    if name.startswith("parquet") and ":split=" not in name:
+        name += ":split=yes"
     read_format = formats.reading(name)
     if name.startswith("pickle"):
         return Input(origin, name), Unpack()

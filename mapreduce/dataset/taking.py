@@ -1,78 +1,161 @@
-"""`take`: jobs read more and more of the input, from its beginning on, until they have enough."""
+"""`take`: jobs compute more and more of the beginning of a dataset, until they have enough.
+
+They have the steps of `collect`, with limits. A task that a limit has stopped ends its output with
+a *gap*, and a task that reads a gap passes it on. So the items before the first gap of the result
+are those of `collect`, and the gap names the limit to raise.
+"""
 
 import itertools
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, NamedTuple
 
-from mapreduce.api import Context
+from mapreduce.api import Context, Input, Pair, Step, inputs_in
 from mapreduce.dataset import actions, records
-from mapreduce.dataset.nodes import Apply, Node
-from mapreduce.dataset.operations import Items, Operation, Sample
+from mapreduce.dataset.chains import Chain
+from mapreduce.dataset.nodes import Node
+from mapreduce.dataset.operations import Items, Operation
 from mapreduce.errors import NotUploaded
-from mapreduce.job import Job
 from mapreduce.runners.result import RunResult
 
 FIRST_BYTES = 4 << 20
-"""So much of each local input is uploaded for the first job on a cluster."""
 MORE = 8
-"""If a job has found too few items, the next one gets so many times as many splits, or bytes."""
+"""The factor by which a limit is raised."""
+GAP = b"\0mapreduce gap"
+"""The key of a gap. Its value is the name of one of the `Limits`."""
 
 
-class Unread:
-    """This class is the last item of a task that has reached the end of what was uploaded."""
-
-
-@dataclass(frozen=True)
-class Limit(Operation):
-    count: int
-
-    def apply(self, items: Items, context: Context) -> Items:
-        try:
-            yield from itertools.islice(items, self.count)
-        except NotUploaded:
-            yield Unread
+class Limits(NamedTuple):
+    splits: int
+    """The most map tasks of a step."""
+    first_bytes: int
+    """So much of a step's local inputs is uploaded to a cluster."""
+    surplus: int
+    """A task writes so many times the items that later steps need if they drop none."""
 
 
 def taken(last: Node, count: int, options: actions.Options) -> list[Any]:
-    """The first items. Each task stops when it has `count`."""
+    """The first `count` items."""
     actions.check_has_inputs(last)
-    limited, splits, first_bytes = Apply((_in_one_step(last),), (Limit(count),)), 1, FIRST_BYTES
+    limits = Limits(splits=1, first_bytes=FIRST_BYTES, surplus=1)
     while True:
-        job, how = actions.prepared(limited, options, "", "pickle", splits)
-        result = _run(job, how, first_bytes)
-        items = list(itertools.islice(records.unpacked(iter(result)), count))
-        tasks = result.summary["steps"][-1]["map"]["tasks"]
-        if any(item is Unread for item in items):
-            first_bytes *= MORE
-        elif len(items) < count and job.steps[-1].max_splits and tasks == splits:
-            splits *= MORE
-        else:
-            return items
+        result = _run(last, count, limits, options)
+        try:
+            return list(records.unpacked(_up_to_gap(itertools.islice(result, count))))
+        except _Gap as gap:
+            limits = limits._replace(**{gap.limit: getattr(limits, gap.limit) * MORE})
 
 
-def _run(job: Job, how: actions.Options, first_bytes: int) -> RunResult:
-    if how.get("runner") != "cluster" or not job.steps[-1].max_splits:
+def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> RunResult:
+    job, how = actions.prepared(
+        last, options, "", "pickle", lambda steps: _limited(steps, count, limits)
+    )
+    if how.get("runner") != "cluster":
         return job.run(**how)
     from mapreduce.runners.cluster.client import Cluster  # it brings gevent and zerorpc
 
     cluster = Cluster(how.get("cluster", "cluster.ini"))
-    return cluster.run(job, progress=how.get("progress"), first_bytes=first_bytes)
+    return cluster.run(job, progress=how.get("progress"), first_bytes=limits.first_bytes)
 
 
-def _in_one_step(last: Node) -> Node:
-    """The last operations with equal needs, so that they run in one task, which stops them all.
-    Nothing changes if they ask for different resources, which no worker may have together, or if
-    one takes a sample, which depends on the splits."""
-    chain: list[Apply] = []
-    node = last
-    while isinstance(node, Apply):
-        chain.insert(0, node)
-        (node,) = node.parents
-    asked = [{**one.needs, "concurrency": 0} for one in chain if one.needs.keys() - {"concurrency"}]
-    has_sample = any(isinstance(part, Sample) for one in chain for part in one.operations)
-    if has_sample or any(resources != asked[0] for resources in asked):
-        return last
-    needs = {name: value for one in chain for name, value in one.needs.items()}
-    for one in chain:
-        node = replace(one, parents=(node,), needs=one.needs and needs)
-    return node
+# The steps ---------------------------------------------------------------------------------------
+
+
+def _limited(steps: Sequence[Step], count: int, limits: Limits) -> list[Step]:
+    """The steps, with limits on those of whose output only a beginning is needed."""
+    needed = _needed_items(steps, count)
+    limited: dict[int, Step] = {}
+    for step in steps:
+        if (items := needed[id(step)]) < math.inf:
+            surplus = 1 if step is steps[-1] else limits.surplus
+            limited[id(step)] = _with_limits(step, int(items) * surplus, limits.splits, limited)
+    return [limited.get(id(step), step) for step in steps]
+
+
+def _needed_items(steps: Sequence[Step], count: int) -> Mapping[int, float]:
+    """By the `id` of each step, how many of its items are needed if no later step drops any. A
+    shuffle and the small side of a join need all: infinity."""
+    needed: dict[int, float] = defaultdict(int, {id(steps[-1]): count})
+    for step in reversed(steps):
+        for side in step.broadcast:
+            needed[id(side)] = math.inf
+        own = needed[id(step)] if step.reducer is None else math.inf
+        for given in inputs_in(step.inputs):
+            if isinstance(given.path, Step):
+                ahead = sum(
+                    one.reads_ahead for one in _chain(given.mapper or step.mapper).operations
+                )
+                needed[id(given.path)] = max(needed[id(given.path)], own + ahead)
+    return needed
+
+
+def _with_limits(step: Step, items: int, splits: int, earlier: Mapping[int, Step]) -> Step:
+    """`earlier` has the steps that replace others, by the `id` of these."""
+    if step.reducer is not None:
+        reducer = _chain(step.reducer)
+        return replace(step, reducer=reducer.between([], [_Limit(items)]))
+
+    def mapper_for(given: Input) -> Chain:
+        first = [_StopAtGap()] if id(given.path) in earlier else []
+        return _chain(given.mapper or step.mapper).between(first, [_Limit(items, splits)])
+
+    inputs = [
+        replace(given, path=earlier.get(id(given.path), given.path), mapper=mapper_for(given))
+        for given in inputs_in(step.inputs)
+    ]
+    return replace(step, inputs=inputs, max_splits=splits)
+
+
+def _chain(code: object) -> Chain:
+    assert isinstance(code, Chain)  # a dataset has no other mappers and reducers
+    return code
+
+
+# In the tasks ------------------------------------------------------------------------------------
+
+
+class _Gap(Exception):
+    """It passes through all operations of a chain, so none takes the gap for the end of its input
+    and makes a last, smaller batch."""
+
+    def __init__(self, limit: str) -> None:
+        self.limit = limit
+
+
+def _up_to_gap(pairs: Iterator[Pair]) -> Iterator[Pair]:
+    for pair in pairs:
+        if type(pair[0]) is bytes and pair[0] == GAP:
+            raise _Gap(pair[1])
+        yield pair
+
+
+class _StopAtGap(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return _up_to_gap(items)
+
+
+@dataclass(frozen=True)
+class _Limit(Operation):
+    """The first records, and a gap unless they are followed by those of the next task."""
+
+    count: int
+    splits: int = 0
+    """The `max_splits` of the step. More input may follow the last of so many map tasks."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        left = self.count
+        try:
+            for record in itertools.islice(items, self.count):
+                left -= 1
+                yield record
+        except _Gap as gap:
+            yield GAP, gap.limit
+        except NotUploaded:
+            yield GAP, "first_bytes"
+        else:
+            if not left:
+                yield GAP, "surplus"
+            elif context.task.startswith(f"map-{self.splits - 1:05}."):
+                yield GAP, "splits"

@@ -25,7 +25,9 @@ def plan_first(store: Store, run: Run) -> None:
 
 def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
     """The tasks of a subjob. Raises `InputMissing` and `OutputChanged`."""
-    spec, reads_files = run.spec, None in run.plan.input_steps(subjob.step)
+    spec, step, writers = run.spec, run.spec.steps[subjob.step], run.plan.input_steps(subjob.step)
+    reads_files = None in writers
+    of_steps = {index for index, writer in enumerate(writers) if writer is not None}
     splits = inputs.plan(
         run.files,
         run.inputs(subjob.step),
@@ -35,10 +37,11 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
         task_per_file=spec.task_per_file and reads_files,
         combine_files=spec.combine_files or not reads_files,
         # An async mapper can't run more calls at a time than its task has records.
-        least_numbers=spec.steps[subjob.step].concurrency if spec.combine_files else 0,
+        least_numbers=step.concurrency if spec.combine_files else 0,
+        stable_inputs=of_steps if step.stable_splits else (),
     )
     run.check_sizes(subjob.step, splits)
-    splits = splits[: spec.steps[subjob.step].max_splits or None]
+    splits = splits[: step.max_splits or None]
     partitions = _partitions(run, subjob, splits)
     if subjob.sampling:  # one partition has no split points, so nothing is read for them
         splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)

@@ -193,6 +193,9 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         TASKS, "Read only so many splits, from the beginning of the input.", (0, 10**9),
         default_text="0, all",
     )] = 0
+    stable_splits: Annotated[bool, Option(
+        TASKS, "Cut the outputs of earlier steps at places that don't depend on their sizes.",
+    )] = False
 
     cpus: Annotated[int, Option(
         NEEDS, "CPUs that are reserved for each task, and the threads of its libraries.",

@@ -78,6 +78,22 @@ def _halved(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[in
         yield from _halved(name, middle, stop, sizes)
 
 
+def cut_stably(number: int, size_bytes: int, split_bytes: int) -> Iterator[tuple[int, int]]:
+    """The ranges of an input's file with this number. They begin at the same places if the input
+    ends earlier. They grow, so that a small input has several and a large one not too many.
+
+    >>> [start >> 10 for start, _ in cut_stably(0, 1 << 20, MOST_BYTES)]
+    [0, 128, 256, 384, 512, 640, 800, 1000]
+    >>> [start >> 10 for start, _ in cut_stably(2, 1 << 20, MOST_BYTES)]
+    [0, 512]
+    """
+    start, first_bytes = 0, SMALL_BYTES << number
+    while start < size_bytes:
+        stop = start + min(split_bytes, max(first_bytes, start // 4))
+        yield start, min(stop, size_bytes)
+        start = stop
+
+
 def combine(size_bytes: Sequence[int], ranks: Sequence[float], sizes: Sizes) -> list[range]:
     """Group adjacent slices into splits. `ranks` are those of the places where the slices begin.
 

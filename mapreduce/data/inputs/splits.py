@@ -7,7 +7,7 @@ this order. Only the names and sizes of files decide; the nodes of a slice are l
 
 import itertools
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from dynamo.store import Store
@@ -16,7 +16,15 @@ from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import hive
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import SPLITS_LIMIT, InputFile
-from mapreduce.data.inputs.split_sizes import MOST_BYTES, SMALL_BYTES, Sizes, combine, cut, rank_of
+from mapreduce.data.inputs.split_sizes import (
+    MOST_BYTES,
+    SMALL_BYTES,
+    Sizes,
+    combine,
+    cut,
+    cut_stably,
+    rank_of,
+)
 from mapreduce.data.locations import Files, file_name, source_of
 from mapreduce.data.slices import InputSpec, Slice, Source, Split
 from mapreduce.errors import JobError
@@ -33,6 +41,8 @@ class _Found(NamedTuple):
     splittable: bool
     has_index: bool
     """True if the file's own index divides it between tasks."""
+    number: int
+    """Its place among the files of its input."""
 
 
 def plan(
@@ -45,6 +55,7 @@ def plan(
     task_per_file: bool = False,
     combine_files: bool = True,
     least_numbers: int = 0,
+    stable_inputs: Collection[int] = (),
 ) -> list[Split]:
     """The splits of all `inputs`, at least one. Raises `InputMissing` before anything is read.
 
@@ -54,6 +65,9 @@ def plan(
     each file is one split, even an empty one. Small files are combined unless `combine_files` is
     False; then an empty file is a split, too. A split of a range has at least `least_numbers`, if
     so many are left.
+
+    The inputs with the indexes `stable_inputs` may end anywhere without a change to the splits
+    before that place: their files are not combined, and their sizes don't count.
     """
     sizes = _checked(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
@@ -63,20 +77,26 @@ def plan(
     if len(files) == 1 and not files[0].file.name:  # so a copy may have any name, or be a pipe
         files = [files[0]._replace(name="")]
     if split_bytes is None:
-        total = sum(found.file.size_bytes for found in files if found.source != "range")
-        sizes = sizes._replace(input_bytes=total)
+        counted = (one for one in files if one.source != "range" and one.input not in stable_inputs)
+        sizes = sizes._replace(input_bytes=sum(found.file.size_bytes for found in counted))
     keeps_apart = task_per_file or not combine_files
     named = [
         (found.name, _slice(found, start, stop))
         for found in files
-        for start, stop in _ranges(found, None if task_per_file else sizes, keeps_apart)
+        for start, stop in _ranges(
+            found, None if task_per_file else sizes, keeps_apart, found.input in stable_inputs
+        )
     ]
     slices = hive.with_columns((part for _, part in named), inputs)
     groups = itertools.groupby(
         zip((name for name, _ in named), slices, strict=True),
         lambda one: one[0] if keeps_apart else one[1].input,
     )
-    splits = [split for _, group in groups for split in _splits(group, sizes, least_numbers)]
+    splits = [
+        split
+        for _, group in groups
+        for split in _splits(group, sizes, least_numbers, stable_inputs)
+    ]
     if len(splits) > SPLITS_LIMIT:
         option = "task_per_file" if task_per_file else "combine_files=False"
         raise _too_many_files(len(splits), option) if keeps_apart else _too_many(len(splits), sizes)
@@ -127,7 +147,7 @@ def _files(
     for index, spec in enumerate(inputs):
         source = source_of(kind, spec.path)
         input_format = formats.reading(spec.format)
-        for file in sources[source].find(spec.path, uncut_bytes):
+        for number, file in enumerate(sources[source].find(spec.path, uncut_bytes)):
             read_format = input_format.of_file(file.path)
             has_index = getattr(read_format, "has_index", False)
             identity = (file.real_path or file.path, source, spec.format, spec.mapper)
@@ -141,10 +161,12 @@ def _files(
             name = f"{name} {names[name]}"
             in_ranges = file.in_ranges and not codec_of(plain) and not archive_of(plain)
             splittable = source == "range" or (read_format.splittable and in_ranges)
-            yield _Found(file, name, source, index, splittable, has_index and in_ranges)
+            yield _Found(file, name, source, index, splittable, has_index and in_ranges, number)
 
 
-def _ranges(found: _Found, sizes: Sizes | None, keeps_empty: bool) -> Iterable[tuple[int, int]]:
+def _ranges(
+    found: _Found, sizes: Sizes | None, keeps_empty: bool, is_stable: bool
+) -> Iterable[tuple[int, int]]:
     """The start and stop of each slice of a file. Without `sizes` it is not cut."""
     size_bytes = found.file.size_bytes
     if found.source == "range" and size_bytes:
@@ -155,6 +177,8 @@ def _ranges(found: _Found, sizes: Sizes | None, keeps_empty: bool) -> Iterable[t
         return [(0, size_bytes)]
     if size_bytes // sizes.split_bytes > SPLITS_LIMIT:
         raise _too_many(size_bytes // sizes.split_bytes, sizes)
+    if is_stable:
+        return cut_stably(found.number, size_bytes, sizes.split_bytes)
     return cut(found.name, size_bytes, sizes)
 
 
@@ -176,13 +200,18 @@ def _slice(found: _Found, start: int, stop: int) -> Slice:
 
 
 def _splits(
-    named: Iterable[tuple[str, Slice]], sizes: Sizes, least_numbers: int
+    named: Iterable[tuple[str, Slice]],
+    sizes: Sizes,
+    least_numbers: int,
+    stable_inputs: Collection[int],
 ) -> Iterator[Split]:
     """The splits of adjacent slices, each with its file's name."""
     names, slices = zip(*named, strict=True)
     if slices[0].source == "range":
         count = max(1, -(-least_numbers // max(1, slices[0].stop - slices[0].start)))
         groups = [range(at, at + count) for at in range(0, len(slices), count)]
+    elif slices[0].input in stable_inputs:
+        groups = [range(at, at + 1) for at in range(len(slices))]
     else:
         ranks = [rank_of(name, part.start) for name, part in zip(names, slices)]
         groups = combine([part.size_bytes for part in slices], ranks, sizes)

@@ -86,8 +86,8 @@ class Cluster:
 
         Inputs that begin with / are paths in the store. Relative paths are local files, folders or
         globs: new and changed files are uploaded first, with a bar if `progress` is true. With
-        `first_bytes`, only about so much is uploaded of each one that just the last step reads,
-        and its mapper gets `NotUploaded` if it reads on. `Dataset.take` uses this.
+        `first_bytes`, only about so much is uploaded for each step with `max_splits`, and its
+        mapper gets `NotUploaded` if it reads on. `Dataset.take` uses this.
 
         The default for `name` is a new name that begins with `job.name`. Without an `output`, the
         pairs are stored as objects in the folder /tmp/mapreduce/NAME. Raises `JobError` if the job

@@ -1,7 +1,7 @@
 """Excerpts of local inputs, for jobs that read only a beginning.
 
-The excerpt of an input has its first files, the beginning and the end of the next one, and nothing
-of the others. It needs the end because formats such as Parquet have their index there.
+The excerpt of a step's inputs has their first files, the beginning and the end of the next one, and
+nothing of the others. It needs the end because Parquet files and zip archives have an index there.
 """
 
 import io

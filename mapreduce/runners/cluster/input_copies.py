@@ -57,26 +57,37 @@ class Inputs(NamedTuple):
     """The contents, by path."""
 
 
+class Reading(NamedTuple):
+    """Inputs that are read one after the other, up to about `first_bytes` of all; 0: to the end."""
+
+    inputs: Sequence[str]
+    first_bytes: int = 0
+
+
 def of_job(
     store: Store, spec: JobSpec, local: Collection[str], shown: bool = True, first_bytes: int = 0
 ) -> tuple[JobSpec, Inputs]:
     """The job over copies of its inputs whose paths are `local`, and those copies. With
-    `first_bytes`, inputs that only its last step reads are excerpts. Uploads nothing."""
+    `first_bytes`, inputs that only steps with `max_splits` read are excerpts. Uploads nothing."""
     given = list(dict.fromkeys(one.path for one in spec.inputs if one.path in local))
-    earlier = {one.path for step in range(len(spec.steps) - 1) for one in Plan(spec).files(step)}
-    found = find(store, given, shown, {path: first_bytes for path in given if path not in earlier})
+    readings = [
+        Reading([one.path for one in Plan(spec).files(index)], step.max_splits and first_bytes)
+        for index, step in enumerate(spec.steps)
+    ]
+    found = find(store, given, shown, readings)
     paths = dict(zip(given, found.paths, strict=True))
     inputs = tuple(replace(one, path=paths.get(one.path, one.path)) for one in spec.inputs)
     return replace(spec, inputs=inputs), found
 
 
 def find(
-    store: Store, given: Sequence[str], shown: bool = True, first_bytes: Mapping[str, int] = {}
+    store: Store, given: Sequence[str], shown: bool = True, readings: Sequence[Reading] = ()
 ) -> Inputs:
     """Find the inputs, and read the local ones to name their copies, with a progress bar if
-    `shown`. There is one path for each input. Those with `first_bytes` above 0 are excerpts."""
+    `shown`. There is one path for each input. The copies have what the `readings` need, by
+    default everything."""
     groups = {text: local_inputs.group(text) for text in local_inputs.among(store, given)}
-    unnamed = _unnamed_copies(groups, first_bytes)
+    unnamed = _unnamed_copies(groups, readings or [Reading(given)])
     digests = _digests([one for one in unnamed.values() if uploads.is_stored(one.missing)], shown)
     paths: dict[str, str] = {}
     copies: dict[str, Copy] = {}
@@ -102,15 +113,15 @@ def find(
 
 
 def _unnamed_copies(
-    groups: Mapping[str, local_inputs.Group], first_bytes: Mapping[str, int]
+    groups: Mapping[str, local_inputs.Group], readings: Iterable[Reading]
 ) -> dict[str, Copy]:
-    """The copy of each file, by its real path. If several inputs have the file, it is the largest
-    that one of them needs."""
+    """The copy of each file, by its real path. If the file is read several times, it is the
+    largest that is needed."""
     copies: dict[str, Copy] = {}
-    for text, group in groups.items():
-        versions = {file: _version(file) for file in group.files.values()}
-        sizes = [size for size, *_ in versions.values()]
-        ranges = excerpts.missing_ranges(sizes, first_bytes.get(text, 0))
+    for inputs, first_bytes in readings:
+        local = (groups[text] for text in inputs if text in groups)
+        versions = {file: _version(file) for group in local for file in group.files.values()}
+        ranges = excerpts.missing_ranges((size for size, *_ in versions.values()), first_bytes)
         for (file, version), (start, stop) in zip(versions.items(), ranges, strict=True):
             copy = Copy(file, "", version[0] - (stop - start), version, (start, stop))
             real = real_path(file)

@@ -127,6 +127,7 @@ class _Job:
         if "sys.argv" in reach.attributes:  # the runner inline lets tasks see them
             ingredients["`sys.argv`"] = ascii(sys.argv[1:])
         sees_task = bool(_TASK & reach.attributes or _TASK_PROPERTY.search(text))
+        sees_task |= self._spec.steps[step].max_splits > 0  # `take` marks the last task's output
         local = (file.path for file in self._spec.files if file.path and not file.digest)
         return CodePrint(ingredients, sees_task=sees_task, files=(*reach.paths, *local))
 

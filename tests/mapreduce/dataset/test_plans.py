@@ -43,6 +43,11 @@ def test_a_function_with_needs_does_not_make_a_shuffle_reserve_them() -> None:
     ]
 
 
+def test_inputs_with_equal_needs_share_a_step() -> None:
+    lines = Dataset.read("a", "b", "c").map(str.lower, cpus=1).map(len, gpus=1)
+    assert [len(step.inputs) for step in lines.to_job().steps] == [3, 1]
+
+
 def test_a_dataset_that_is_used_twice_is_computed_once() -> None:
     function = Mock(side_effect=lambda n: (n, n))
     pairs = Dataset.range(5).map(function)

@@ -163,16 +163,17 @@ def persist(_: random.Random, one: Both, __: Both) -> Both:
     return one._replace(dataset=one.dataset.persist(runner="inline"))
 
 
-OPERATIONS: list[Callable[[random.Random, Both, Both], Both]] = [
+Operations = list[Callable[[random.Random, Both, Both], Both]]
+OPERATIONS: Operations = [
     *(item_by_item, item_by_item, union, group, reduce, count_by, distinct, sort),
     *(join, join, persist),
 ]
 
 
-def pipeline(draw: random.Random, folder: Path) -> Both:
+def pipeline(draw: random.Random, folder: Path, operations: Operations) -> Both:
     made = [source(draw, folder), source(draw, folder)]
     for _ in range(draw.randint(1, 7)):
-        result = draw.choice(OPERATIONS)(draw, made[-1], draw.choice(made))
+        result = draw.choice(operations)(draw, made[-1], draw.choice(made))
         if len(result.numbers) <= MOST_ITEMS:
             made.append(result)
     return made[-1]
@@ -181,7 +182,7 @@ def pipeline(draw: random.Random, folder: Path) -> Both:
 @pytest.mark.parametrize("seed", range(90))
 def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
-    dataset, numbers, is_ordered = pipeline(draw, tmp_path)
+    dataset, numbers, is_ordered = pipeline(draw, tmp_path, OPERATIONS)
     dataset.explain()  # shown if the test fails
     options: dict[str, Any] = {"runner": "inline", "split_bytes": draw.choice([None, 60])}
     arranged = functools.partial(sorted, key=(lambda _: 0) if is_ordered else None)
@@ -189,6 +190,29 @@ def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Pat
     assert arranged(collected) == arranged(numbers)
     if seed % 3 == 0:
         assert dataset.count(**options) == len(numbers)
-    if seed % 3 == 1:
+    else:
         count = draw.randint(0, 50)
+        assert dataset.take(count, **options) == collected[:count]
+
+
+def by_borders(draw: random.Random, one: Both, _: Both) -> Both:
+    """Operations that no list can predict, as their results depend on where tasks begin and end."""
+    size, needs = draw.randint(2, 9), draw.choice([{}, {"cpus": 1}, {"memory": 1 << 20}])
+
+    def summed(numbers):
+        return [number + sum(numbers) for number in numbers]
+
+    batches = one.dataset.map_batches(summed, size=size, **needs)
+    return one._replace(dataset=draw.choice([batches, batches, one.dataset.sample(0.7)]))
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_take_is_the_beginning_of_collect(seed: int, tmp_path: Path) -> None:
+    draw = random.Random(seed)
+    operations = [*[by_borders] * 6, *[item_by_item, union] * 2, sort, join]
+    dataset = pipeline(draw, tmp_path, operations).dataset
+    dataset.explain()
+    options: dict[str, Any] = {"runner": "inline", "split_bytes": draw.choice([None, 60, 200])}
+    collected = dataset.collect(**options)
+    for count in draw.randint(0, 5), draw.randint(0, len(collected) + 1):
         assert dataset.take(count, **options) == collected[:count]

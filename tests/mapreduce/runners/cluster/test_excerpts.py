@@ -42,6 +42,12 @@ def zipped(path: Path) -> None:
         archive.writestr("words", TEXT)
 
 
+def members(path: Path) -> None:
+    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as archive:
+        for start in range(0, len(TEXT), 33_000):
+            archive.writestr(str(start), TEXT[start : start + 33_000])
+
+
 def folder(path: Path) -> None:
     path.mkdir()
     for number in range(10):
@@ -64,12 +70,12 @@ CASES = {
     "a.parquet": ("auto", parquet),
     "a.tar": ("auto", tar),
     "a.zip": ("auto", zipped),
+    "members.zip": ("whole", members),
     "folder": ("auto", folder),
     "fixed": ("fixed:size=33", TEXT),
     "pickled": ("pickle", pickled),
     "whole": ("whole", TEXT),
 }
-READ_AT_ONCE = "a.zip", "whole"
 
 
 @pytest.fixture(autouse=True)
@@ -98,7 +104,8 @@ def read(kind, paths, format, store):
 
 
 def uploaded(store, first_bytes):
-    found = input_copies.find(store, list(first_bytes), first_bytes=first_bytes)
+    readings = [input_copies.Reading([path], size) for path, size in first_bytes.items()]
+    found = input_copies.find(store, list(first_bytes), readings=readings)
     input_copies.upload(store, found)
     return found
 
@@ -113,7 +120,7 @@ def test_an_excerpt_has_the_first_records_and_then_says_that_it_ends(name):
     splits, (*first, end) = read("store", found.paths, format, store)
     all_splits, every = read("local", [name], format, store)
     assert (splits, first, end) == (all_splits, every[: len(first)], NotUploaded)
-    assert first or name in READ_AT_ONCE
+    assert first or name == "whole"
 
 
 def test_a_file_that_another_input_needs_is_complete():

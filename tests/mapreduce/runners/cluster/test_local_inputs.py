@@ -1,8 +1,12 @@
 """Python programs upload the inputs that have relative paths: on a real cluster."""
 
+import datetime
+import random
+import zipfile
 from collections import Counter
 from pathlib import Path
 
+import pyarrow.parquet
 import pytest
 from click.testing import CliRunner
 
@@ -95,6 +99,45 @@ def test_take_hashes_and_uploads_only_what_it_needs(cluster, there, monkeypatch)
     assert files.stat(cluster.store, copy).size_bytes == sum(hashed) == 112_500
     assert lines.take(1000, **there, split_bytes=50_000) == every[:1000]
     assert {Path(path).name for path in copies(cluster) - before} == {"a.txt"}
+
+
+_DRAW = random.Random(1).getrandbits
+TEXTS = [f"{_DRAW(500_000):x}" for _ in range(40)]
+"""5 MB."""
+
+
+def in_zip() -> Dataset[str]:
+    with zipfile.ZipFile("texts.zip", "w") as archive:
+        for number, text in enumerate(TEXTS):
+            archive.writestr(str(number), text)
+    return Dataset.read("texts.zip")
+
+
+def in_parquet() -> Dataset[str]:
+    times = [datetime.datetime.now(datetime.UTC)] * len(TEXTS)
+    table = pyarrow.table({"text": TEXTS, "time": times})
+    pyarrow.parquet.write_table(table, "texts", row_group_size=4)
+    return Dataset.read("texts", format="parquet").map(lambda row: row["text"])
+
+
+def in_whole_files() -> Dataset[str]:
+    """Each is an input of its own."""
+    for number, text in enumerate(TEXTS):
+        Path(str(number)).write_text(text)
+    whole = Dataset.read(*map(str, range(len(TEXTS))), format="whole")
+    return whole.map(lambda pair: pair[1])
+
+
+@pytest.mark.parametrize("written", [in_zip, in_parquet, in_whole_files])
+def test_take_uploads_a_beginning_for_an_earlier_step(written, cluster, there, monkeypatch):
+    monkeypatch.setattr(taking, "FIRST_BYTES", 1_500_000)
+    large = written().map(lambda text: ("key", text), cpus=1)
+    small = Dataset.read("books/b.txt").map(lambda line: ("key", line))
+    texts = large.join(small, broadcast=True).map(lambda pair: pair[1][0], memory=1 << 20)
+    before = set(files.paths_under(cluster.store, "/uploads"))
+    assert texts.take(1, **there) == TEXTS[:1]
+    new = set(files.paths_under(cluster.store, "/uploads")) - before
+    assert sum(files.stat(cluster.store, path).size_bytes for path in new) < 2_000_000
 
 
 def test_take_uploads_more_until_the_input_ends(there, monkeypatch):

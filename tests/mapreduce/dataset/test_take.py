@@ -1,0 +1,128 @@
+"""`take` returns the beginning of `collect`, and reads little more input than that needs."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.inputs import split_sizes
+
+INLINE: Any = {"runner": "inline"}
+LINES = 10_000
+Texts = Dataset[str]
+
+
+def sized(batch: list[str]) -> list[tuple[str, int]]:
+    return [(text, len(batch)) for text in batch]
+
+
+async def sized_later(batch: list[str]) -> list[tuple[str, int]]:
+    return sized(batch)
+
+
+def sized_table(table: Any) -> Any:
+    return table.append_column("size", [[len(table)] * len(table)])
+
+
+def apart(texts: Texts) -> Texts:
+    """The texts after a step of their own, in a step that can take more operations."""
+    return texts.map(str.lower, cpus=1).map(str.upper, memory=1 << 20)
+
+
+def joined(texts: Texts) -> Dataset[Any]:
+    pairs = texts.map(lambda text: (len(text), text), cpus=1)
+    return pairs.join(Dataset.from_items([(99, "usual")])).map(str, memory=1 << 20)
+
+
+def twice(texts: Texts) -> Dataset[Any]:
+    shared = texts.map(str.upper)
+    return shared.sample(0.5).union(shared)
+
+
+TAILS: dict[str, Callable[[Texts], Dataset[Any]]] = {
+    "steps": lambda texts: apart(apart(texts)),
+    "filter": lambda texts: apart(texts).filter(lambda text: int(text) % 7 == 0),
+    "sample": lambda texts: apart(texts).sample(0.3),
+    "lists": lambda texts: apart(texts).map_batches(sized, size=30),
+    "tables": lambda texts: apart(texts).map_batches(sized_table, size=30, format="arrow"),
+    "async": lambda texts: apart(texts).map_batches(sized_later, size=9, concurrency=1),
+    "union": lambda texts: apart(texts).union(Dataset.from_items(["end"])).sample(0.5),
+    "file first": lambda texts: texts.sample(0.5).union(apart(texts)),
+    "used twice": twice,
+    "large side": joined,
+}
+
+
+@pytest.fixture(scope="module")
+def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    path = tmp_path_factory.mktemp("take") / "lines"
+    path.write_text("".join(f"{number:099}\n" for number in range(LINES)))
+    return path
+
+
+@pytest.mark.parametrize("name", TAILS)
+def test_take_is_the_beginning_of_collect(name: str, path: Path, monkeypatch: Any) -> None:
+    # As in a large input, the size of splits depends on that of all files.
+    monkeypatch.setattr(split_sizes, "FREE_BYTES", 0)
+    dataset = TAILS[name](Dataset.read(path))
+    every = dataset.collect(**INLINE)
+    for count in 3, 1000:
+        assert dataset.take(count, **INLINE) == every[:count]
+
+
+@pytest.mark.parametrize("name", TAILS)
+def test_no_step_reads_far_beyond_the_items(name: str, path: Path) -> None:
+    read = Mock(side_effect=str)
+    texts = Dataset.read(path).map(read)
+    assert len(TAILS[name](texts).take(3, **INLINE)) == 3
+    assert read.call_count < 100
+
+
+def test_the_local_runner_stops_too(path: Path) -> None:
+    def checked(text: str) -> str:
+        assert int(text) < 100
+        return text
+
+    batches = TAILS["lists"](Dataset.read(path).map(checked))
+    assert batches.take(2, processes=2) == [(f"{number:099}", 30) for number in range(2)]
+
+
+def test_a_step_stops_within_a_split() -> None:
+    numbers = Dataset.range(10**15).map(abs, cpus=1).map(float, memory=1 << 20)
+    assert numbers.filter(lambda n: n > 50).take(2, **INLINE) == [51, 52]
+
+
+def test_a_union_goes_on_with_the_second_dataset_only_at_the_end_of_the_first() -> None:
+    first = Dataset.range(20, per_task=1).filter(lambda n: n in (0, 19)).map(str, cpus=1)
+    assert first.union(Dataset.range(9)).take(3, **INLINE) == ["0", "19", 0]
+
+
+def test_operations_after_a_shuffle_stop_too() -> None:
+    in_reducer, in_mapper = Mock(side_effect=abs), Mock(side_effect=str)
+    ordered = Dataset.range(5000).sort(reverse=True).map(in_reducer).map(in_mapper, cpus=1)
+    assert ordered.take(2, **INLINE) == ["4999", "4998"]
+    assert in_reducer.call_count == in_mapper.call_count == 2
+
+
+@pytest.mark.parametrize("broadcast", [False, True])
+def test_a_dataset_is_complete_if_a_join_needs_it_too(broadcast: bool) -> None:
+    pairs = Dataset.range(100).map(lambda n: (n, n))
+    mirrored = pairs.map(lambda pair: (99 - pair[0], None), cpus=1)
+    matches = mirrored.join(pairs, broadcast=broadcast).union(pairs)
+    assert matches.take(100, **INLINE) == matches.collect(**INLINE)[:100]
+
+
+def test_take_with_reuse_after_a_file_was_added(tmp_path: Path) -> None:
+    def first_lines() -> list[str]:
+        lines = Dataset.read(tmp_path / "in").filter(bool)
+        return lines.take(1, **INLINE, reuse=True, task_per_file=True)
+
+    (tmp_path / "in").mkdir()
+    for name in "bcdefghi":
+        (tmp_path / "in" / name).write_text("last\n" if name == "i" else "\n")
+    assert first_lines() == ["last"]
+    (tmp_path / "in" / "a").write_text("\n")
+    assert first_lines() == ["last"]
