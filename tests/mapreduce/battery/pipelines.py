@@ -75,8 +75,6 @@ def check_actions(path: str, **options: Any) -> None:
     lines, options["split_bytes"] = Dataset.read(path), SPLIT_BYTES
     assert lines.filter(LINES[150:].__contains__).take(2, **options) == LINES[150:152]
     batches = lines.map(str.split, cpus=1).union(lines).map_batches(lambda batch: [batch], size=7)
-    assert (
-        batches.take(6, **options) == batches.collect(runner="inline", split_bytes=SPLIT_BYTES)[:6]
-    )
+    assert batches.take(6, **options) == batches.collect(**options)[:6]
     sample = Dataset.range(100, per_task=50).sample(0.2)
     assert sample.collect(**options) == sample.collect(runner="inline")

@@ -1,5 +1,6 @@
 """`take` returns the beginning of `collect`, and reads little more input than that needs."""
 
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -7,8 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from dynamo.store import MemoryStore
 from mapreduce import Dataset
-from mapreduce.data.inputs import split_sizes
+from mapreduce.data import inputs
+from mapreduce.data.inputs import InputSpec, split_sizes
 
 INLINE: Any = {"runner": "inline"}
 LINES = 10_000
@@ -79,6 +82,31 @@ def test_no_step_reads_far_beyond_the_items(name: str, path: Path) -> None:
     texts = Dataset.read(path).map(read)
     assert len(TAILS[name](texts).take(3, **INLINE)) == 3
     assert read.call_count < 100
+
+
+@pytest.mark.parametrize("name", TAILS)
+def test_only_samples_and_batches_get_stable_splits(name: str) -> None:
+    steps = TAILS[name](Dataset.read("lines")).to_job().steps
+    expected = name not in ("steps", "filter", "large side")
+    assert any(step.stable_splits for step in steps) == expected
+
+
+def test_no_split_moves_if_a_stable_input_ends_earlier(tmp_path: Path) -> None:
+    def starts(*part_bytes: int) -> list[str]:
+        for number, size in enumerate(part_bytes):
+            os.truncate(tmp_path / "parts" / str(number), size)
+        given = [InputSpec(f"{tmp_path}/file"), InputSpec(f"{tmp_path}/parts")]
+        splits = inputs.plan("local", given, MemoryStore(), split_bytes=None, stable_inputs=[1])
+        return [split.name for split in splits]
+
+    (tmp_path / "file").write_bytes(bytes(1 << 20))
+    (tmp_path / "parts").mkdir()
+    for number in range(3):
+        (tmp_path / "parts" / str(number)).touch()
+    every = starts(3 << 20, 10, 50 << 20)
+    for sizes in (3 << 20, 10, 0), (700_000, 0, 0):
+        first = starts(*sizes)
+        assert first == every[: len(first)]
 
 
 def test_the_local_runner_stops_too(path: Path) -> None:
