@@ -65,6 +65,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     """The name and type of each partition column in the path (`mapreduce.data.formats.hive`)."""
     missing: Missing = COMPLETE
     """Positions are those of the whole file, also after these bytes."""
+    in_ranges: bool = False
+    """True if its source can begin to read it at any place."""
 
     @property
     def size_bytes(self) -> int:

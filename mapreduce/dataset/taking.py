@@ -7,13 +7,12 @@ are those of `collect`, and the gap names the limit to raise.
 
 import itertools
 import math
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context, Input, Pair, Step, inputs_in
-from mapreduce.dataset import actions, records
+from mapreduce.dataset import actions, records, sources
 from mapreduce.dataset.chains import Chain
 from mapreduce.dataset.nodes import Node
 from mapreduce.dataset.operations import Items, Operation
@@ -65,8 +64,9 @@ def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> Ru
 
 def _limited(steps: Sequence[Step], count: int, limits: Limits) -> list[Step]:
     """The steps, with limits on those of whose output only a beginning is needed."""
-    needed = _needed_items(steps, count)
+    needed = _needed_items(steps, count, limits.splits)
     limited: dict[int, Step] = {}
+    steps = [step for step in steps if id(step) in needed]
     for step in steps:
         if (items := needed[id(step)]) < math.inf:
             surplus = 1 if step is steps[-1] else limits.surplus
@@ -74,21 +74,30 @@ def _limited(steps: Sequence[Step], count: int, limits: Limits) -> list[Step]:
     return [limited.get(id(step), step) for step in steps]
 
 
-def _needed_items(steps: Sequence[Step], count: int) -> Mapping[int, float]:
-    """By the `id` of each step, how many of its items are needed if no later step drops any. A
-    shuffle and the small side of a join need all: infinity."""
-    needed: dict[int, float] = defaultdict(int, {id(steps[-1]): count})
-    for step in reversed(steps):
+def _needed_items(steps: Sequence[Step], count: int, splits: int) -> Mapping[int, float]:
+    """By the `id` of each step that has to run, how many of its items are needed if no later step
+    drops any. A shuffle and the small side of a join need all: infinity."""
+    needed: dict[int, float] = {id(steps[-1]): count}
+    for step in (step for step in reversed(steps) if id(step) in needed):
         for side in step.broadcast:
             needed[id(side)] = math.inf
         own = needed[id(step)] if step.reducer is None else math.inf
-        for given in inputs_in(step.inputs):
+        for given in inputs_in(step.inputs) if own == math.inf else _first_inputs(step, splits):
             if isinstance(given.path, Step):
-                ahead = sum(
-                    one.reads_ahead for one in _chain(given.mapper or step.mapper).operations
-                )
-                needed[id(given.path)] = max(needed[id(given.path)], own + ahead)
+                operations = _chain(given.mapper or step.mapper).operations
+                ahead = sum(one.reads_ahead for one in operations)
+                needed[id(given.path)] = max(needed.get(id(given.path), 0), own + ahead)
     return needed
+
+
+def _first_inputs(step: Step, splits: int) -> list[Input]:
+    """The inputs of a step, with a gap in the place of each step that comes after the first
+    `splits` inputs. So the later parts of a union don't run before they are needed."""
+    gap = Input(sources.range_input(1, None), mapper=Chain("map_all", [_Postponed()]))
+    return [
+        gap if place >= splits and isinstance(given.path, Step) else given
+        for place, given in enumerate(inputs_in(step.inputs))
+    ]
 
 
 def _with_limits(step: Step, items: int, splits: int, earlier: Mapping[int, Step]) -> Step:
@@ -103,7 +112,7 @@ def _with_limits(step: Step, items: int, splits: int, earlier: Mapping[int, Step
 
     inputs = [
         replace(given, path=earlier.get(id(given.path), given.path), mapper=mapper_for(given))
-        for given in inputs_in(step.inputs)
+        for given in _first_inputs(step, splits)
     ]
     return replace(step, inputs=inputs, max_splits=splits)
 
@@ -129,6 +138,11 @@ def _up_to_gap(pairs: Iterator[Pair]) -> Iterator[Pair]:
         if type(pair[0]) is bytes and pair[0] == GAP:
             raise _Gap(pair[1])
         yield pair
+
+
+class _Postponed(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return _up_to_gap(iter([(GAP, "splits")]))
 
 
 class _StopAtGap(Operation):

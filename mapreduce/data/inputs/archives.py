@@ -4,7 +4,7 @@
     .tar .tar.gz .tgz .tar.bz2 .tar.xz .tar.zst     POSIX pax, ustar and GNU's format
 
 A tar archive is read as a stream. A zip archive has its index at the end, so it is first copied to
-a temporary file, unless it is a local file or in the store.
+a temporary file, unless its source can read ranges.
 """
 
 import contextlib

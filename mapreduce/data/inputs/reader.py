@@ -45,7 +45,7 @@ def files_of(
         return iter([(part, reader)])
     if kind == "zip" and part.source == "local":
         return _files_in(kind, part, open_unchanged(part, folder))
-    if kind == "zip" and part.source == "store":
+    if kind == "zip" and part.in_ranges:
         return _files_in(kind, part, SeekableFile(part, reader))
     return _files_in(kind, part, reader.read(part, 0, part.stop))
 

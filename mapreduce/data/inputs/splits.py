@@ -196,6 +196,7 @@ def _slice(found: _Found, start: int, stop: int) -> Slice:
         splittable=found.splittable,
         file_bytes=file.size_bytes if found.has_index else 0,
         missing=file.missing,
+        in_ranges=file.in_ranges,
     )
 
 

@@ -200,13 +200,14 @@ class TaskPrints:
         read_whole = [self._between[step] for step in broadcast]
         self._shared = digest(layout.partitions, split_points, read_whole)
         self._is_sampling = subjob.sampling
+        self._reads_some = subjob.sampling or run.spec.steps[subjob.step].max_splits > 0
 
     def matches_files(self) -> bool:
         """True if the splits were planned from the same files that the recipe names."""
         slices = (part for split in self._layout.splits for part in split.slices)
         own = {part.path: part.version for part in slices if self._writers[part.input] is None}
         listed = {path: file.planned for path, file in self._files.items()}
-        return own.items() <= listed.items() if self._is_sampling else own == listed
+        return own.items() <= listed.items() if self._reads_some else own == listed
 
     def maps(self, code: StepPrints) -> list[str]:
         common = digest("map", self._recipe.of_maps.digest, self._shared)
@@ -247,5 +248,5 @@ class TaskPrints:
 
 def _extent(part: Slice) -> tuple[object, ...]:
     """All of a slice but its file, and where that is stored."""
-    unnamed = replace(part, path="", version="", nodes=(), input=0)
+    unnamed = replace(part, path="", version="", nodes=(), input=0, in_ranges=False)
     return astuple(unnamed)

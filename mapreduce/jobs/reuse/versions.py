@@ -46,7 +46,9 @@ def of_step(store: Store, run: Run, step: int, began_ns: int | None) -> dict[str
     own = [one for one, writer in read if writer is None]
     if not own:
         return {}
-    splits = () if run.plan.needs(step) else run.of_step(step).layout.splits
+    # Files that a step with `max_splits` does not read count too: they can move its borders.
+    is_in_layout = not (run.plan.needs(step) or run.spec.steps[step].max_splits)
+    splits = run.of_step(step).layout.splits if is_in_layout else ()
     if not any(split.slices for split in splits):  # it is not planned yet, or no longer
         keeps_empty = run.spec.task_per_file or not run.spec.combine_files
         splits = inputs.plan(

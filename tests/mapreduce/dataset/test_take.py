@@ -1,12 +1,16 @@
 """`take` returns the beginning of `collect`, and reads little more input than that needs."""
 
+import io
 import os
+import zipfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import fsspec
 import pytest
+from fsspec.implementations.memory import MemoryFile
 
 from dynamo.store import MemoryStore
 from mapreduce import Dataset
@@ -154,3 +158,44 @@ def test_take_with_reuse_after_a_file_was_added(tmp_path: Path) -> None:
     assert first_lines() == ["last"]
     (tmp_path / "in" / "a").write_text("\n")
     assert first_lines() == ["last"]
+
+
+def test_take_with_reuse_after_a_later_file_has_moved_the_splits(tmp_path: Path) -> None:
+    def batches() -> Dataset[Any]:
+        return Dataset.read(tmp_path / "in").map_batches(sized, size=LINES)
+
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in" / "a").write_text("".join(f"{number:099}\n" for number in range(LINES)))
+    before = batches().take(1, **INLINE, reuse=True)
+    (tmp_path / "in" / "b").touch()
+    os.truncate(tmp_path / "in" / "b", 1 << 30)
+    assert batches().take(1, **INLINE, reuse=True) == batches().take(1, **INLINE) != before
+
+
+def test_a_later_part_of_a_union_is_shuffled_only_if_it_is_needed() -> None:
+    shuffled = Mock(side_effect=abs)
+    both = Dataset.range(3, per_task=3).union(Dataset.range(50).map(shuffled).sort(reverse=True))
+    assert both.take(3, **INLINE) == [0, 1, 2]
+    assert not shuffled.called
+    assert both.take(5, **INLINE) == [0, 1, 2, 49, 48]
+
+
+def test_of_a_zip_archive_at_a_url_only_the_index_and_the_beginning_are_read(
+    monkeypatch: Any,
+) -> None:
+    files, read_bytes = fsspec.filesystem("memory"), []
+    with files.open("/taken.zip", "wb") as file, zipfile.ZipFile(file, "w") as archive:
+        for number in range(40):
+            archive.writestr(f"{number:02}.txt", f"{number:01023}\n" * 1024)
+
+    def read(file: Any, size: int = -1) -> bytes:
+        data = io.BytesIO.read(file, size)
+        read_bytes.append(len(data))
+        return data
+
+    monkeypatch.setattr(MemoryFile, "read", read, raising=False)
+    try:
+        assert Dataset.read("memory:///taken.zip").map(int).take(2, **INLINE) == [0, 0]
+    finally:
+        files.rm("/taken.zip")
+    assert 0 < sum(read_bytes) < 20 << 20
