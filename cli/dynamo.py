@@ -295,10 +295,10 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
     if sources == ["-"]:
         with open_store(config) as store:
             files.read_target(store, target)  # refuse before the input is used up
-            with files.Writer(store) as writer:
+            with files.Writer(store, keep_small=True) as writer:
                 shutil.copyfileobj(sys.stdin.buffer, writer, files.CHUNK_BYTES)
             with ending.held_back():
-                files.publish_upload(store, target, writer.manifest)
+                writer.publish(target)
         return
     if len(sources) == 1 and not recursive and not Path(sources[0]).exists():
         raise RequestError(

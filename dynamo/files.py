@@ -87,12 +87,17 @@ class Writer(AbstractContextManager["Writer"]):
         durable: bool = True,
         progress: Progress | None = None,
         owner: str = "",
+        keep_small: bool = False,
     ) -> None:
         """`chunks_of(store, owner)` finds the chunks of all files that are written for `owner`,
-        the run of a job. They need no lease: they stay while it runs."""
+        the run of a job. They need no lease: they stay while it runs. With `keep_small`, a file of
+        less than a chunk stays in memory: `publish` can repeat its upload, so that need not wait
+        until its lease is safe from a stop."""
         self._store = store
         self._durable = durable
         self._progress = progress
+        self._keep_small = keep_small
+        self._kept = b""
         self._lease = "" if owner else keys.new_lease()
         self._upload = f"{owner}/{uuid4().hex}" if owner else keys.upload_name(self._lease)
         self._when_dropped = weakref.finalize(self, leases.abandon, [self._lease])
@@ -129,12 +134,33 @@ class Writer(AbstractContextManager["Writer"]):
         self._when_dropped.detach()  # the manifest outlives its writer
         return self.manifest
 
+    def publish(self, path: str, expected: Reading | None = None) -> None:
+        """`publish_upload` for a writer that is closed."""
+        try:
+            publish_upload(self._store, path, self.manifest, expected)
+        except naming.LeaseEnded:
+            if not self._kept:
+                raise
+            self._note(-len(self._kept))
+            with Writer(self._store, durable=self._durable, progress=self._progress) as again:
+                again.write(self._kept)
+            self.manifest = again.manifest
+            again.publish(path, expected)
+        finally:
+            self._kept = b""
+
+    @property
+    def _has_chunks(self) -> bool:
+        return bool(self._extents or self._open.chunks)
+
     def _complete(self) -> None:
-        if len(self._buffer) <= SMALL_BYTES and not (self._extents or self._open.chunks):
+        if len(self._buffer) <= SMALL_BYTES and not self._has_chunks:
             self.manifest = of_small_file(bytes(self._buffer))
             if self._buffer and self._progress:
                 self._progress(len(self._buffer))
             return
+        if self._keep_small and not self._has_chunks:
+            self._kept = bytes(self._buffer)
         if self._buffer:
             self._cut(len(self._buffer))
         if self._window and not self._under_way:
@@ -167,8 +193,8 @@ class Writer(AbstractContextManager["Writer"]):
 
     def _cut(self, size_bytes: int) -> None:
         """Move the first `size_bytes` of the buffer into a chunk of the open extent."""
-        if self._lease and not (self._extents or self._open.chunks):
-            leases.take(self._store, self._lease)
+        if self._lease and not self._has_chunks:
+            leases.take(self._store, self._lease, wait=not self._kept)
         data = bytes(memoryview(self._buffer)[:size_bytes])
         del self._buffer[:size_bytes]
         if self._open.chunks and self._open.size_bytes + size_bytes > EXTENT_BYTES:
@@ -237,8 +263,8 @@ def write(
 ) -> Manifest:
     """Store all that `source` gives under `path`, in constant memory; replaces an older file.
 
-    If the process was paused until its lease ended, a source that can seek is uploaded again, and
-    `progress` goes back. For other sources that raises `Unreachable`.
+    If the machine slept or was cut off until the lease ended, a source that can seek is uploaded
+    again, and `progress` goes back. For other sources that raises `Unreachable`.
     """
     check_path(path)
     can_seek = isinstance(source, io.IOBase) and source.seekable()
@@ -255,10 +281,10 @@ def write(
 
 
 def _write_once(store: Store, path: str, source: BinaryIO, progress: Progress | None) -> Manifest:
-    with Writer(store, progress=progress) as writer:
+    with Writer(store, progress=progress, keep_small=True) as writer:
         while block := source.read(CHUNK_BYTES):
             writer.write(block)
-    publish_upload(store, path, writer.manifest)
+    writer.publish(path)
     return writer.manifest
 
 

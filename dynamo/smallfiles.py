@@ -127,7 +127,7 @@ def _store_chunks(
     paths = {key: path for path, manifest in manifests.items() for key in manifest.chunk_keys}
     chunks = {key: contents[path] for key, path in paths.items()}
     if chunks:
-        leases.take(store, lease)
+        leases.take(store, lease, wait=False)  # `write_many` can repeat the upload
     _, failed = attempt(partial(store.multi_put, chunks), chunks)
     if failed:
         with suppress(DynamoError):  # the first error is the one to tell

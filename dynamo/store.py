@@ -221,6 +221,17 @@ class Store:
         """The names of the nodes on `key`'s preference list, the owner of its partition first."""
         raise NotImplementedError
 
+    def stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
+        """Let the nodes see that this process exists, for as long as `is_needed`, which must not
+        block. With `wait` they do before it returns. Returns the id that `stopped_clients` then has
+        while the process is stopped; "" if the store has no connections."""
+        return ""
+
+    def stopped_clients(self) -> set[str]:
+        """The clients that `stay_connected` but don't run, as after Ctrl-Z. Raises `Unreachable`
+        unless all nodes answer that this store was given."""
+        return set()
+
     def _read(self, key: str, options: ReadOptions) -> Reading:
         raise NotImplementedError
 

@@ -142,15 +142,14 @@ class FileWriter(io.BufferedIOBase):
         before = files.read_target(store, path)
         if before.values and mode == "xb":
             raise FileExistsError(f"{path!r} exists already; mode 'wb' replaces it")
-        self._store = store
         self._path = path
         self._expected = None if mode == "wb" else before
         self._autocommit = autocommit
         self._published = published
-        self._upload = files.Writer(store)
+        self._upload = files.Writer(store, keep_small=autocommit)
         self._size_bytes = 0
-        self._manifest: Manifest | None = None
-        """The complete upload, until it is published or discarded."""
+        self._is_pending = False
+        """True for a complete upload, until it is published or discarded."""
         self._error_before = sys.exception()
         self._is_open = True
         if before.values and mode == "ab":
@@ -212,7 +211,8 @@ class FileWriter(io.BufferedIOBase):
             self.discard()
         else:
             self._is_open = False
-            self._manifest = self._upload.close()
+            self._upload.close()
+            self._is_pending = True
             if self._autocommit:
                 self.commit()
 
@@ -220,15 +220,15 @@ class FileWriter(io.BufferedIOBase):
         """Close the file and publish it, if no error has ended it."""
         self._end(None)
         # A put that raises may have been stored, so `discard` must not delete its chunks.
-        manifest, self._manifest = self._manifest, None
-        if manifest:
-            files.publish_upload(self._store, self._path, manifest, self._expected)
+        if self._is_pending:
+            self._is_pending = False
+            self._upload.publish(self._path, self._expected)
             self._published()
 
     def discard(self) -> None:
         """Close the file and delete what was uploaded, unless it is published."""
-        if self._is_open or self._manifest:
-            self._is_open, self._manifest = False, None
+        if self._is_open or self._is_pending:
+            self._is_open = self._is_pending = False
             with suppress(DynamoError):  # it would hide the error that has brought us here
                 self._upload.abort()
 

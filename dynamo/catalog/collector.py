@@ -5,15 +5,12 @@ it wait, so it may die at any moment, and several may run at once.
 """
 
 import time
-from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
-
-import msgspec
 
 from dynamo.catalog import calls, keys, leases, trash
 from dynamo.catalog.scan import Findings, Scan
-from dynamo.errors import UNDECODABLE, Unreachable
+from dynamo.errors import Unreachable
 from dynamo.store import Reading, Store
 
 
@@ -28,8 +25,8 @@ class Round(NamedTuple):
 
 
 class Collector:
-    """Collects in `store`. A lease ends after `lease_s` without a heartbeat, unless its holder
-    `is_stopped`, as after Ctrl-Z. A deleted file is kept for `keep_deleted_s`.
+    """Collects in `store`. A lease ends after `lease_s` without a heartbeat, unless its
+    process is stopped, as after Ctrl-Z. A deleted file is kept for `keep_deleted_s`.
 
     >>> import io
     >>> from dynamo import files, store
@@ -39,17 +36,10 @@ class Collector:
     (Round(leases=0, deleted_files=1, chunks=0, waiting=0), [])
     """
 
-    def __init__(
-        self,
-        store: Store,
-        lease_s: float,
-        keep_deleted_s: float,
-        is_stopped: Callable[[leases.Holder], bool] = lambda holder: False,
-    ) -> None:
+    def __init__(self, store: Store, lease_s: float, keep_deleted_s: float) -> None:
         self._store = store
         self._lease_s = max(lease_s, leases.SHORTEST_S)
         self._keep_deleted_s = keep_deleted_s
-        self._is_stopped = is_stopped
         self._silent: dict[str, tuple[tuple[bytes, ...], float]] = {}
         """The last heartbeat of each lease, and for how many seconds it has been the same."""
         self._looked_at = time.monotonic()
@@ -98,14 +88,15 @@ class Collector:
 
     def _end_silent_leases(self) -> int:
         beats, held = self._records(keys.BEATS), self._records(keys.LEASES)
+        stopped = self._of_stopped_clients(held)
         now = time.monotonic()
         # In a long gap the cluster may have been down, and no heartbeat could arrive.
         passed_s, self._looked_at = min(now - self._looked_at, self._lease_s / 2), now
         before, self._silent = self._silent, {}
-        for lease, reading in held.items():
+        for lease in held:
             beat = beats[lease].values if lease in beats else ()
             last, silent_s = before.get(lease, (None, 0.0))
-            is_silent = beat == last and not self._has_stopped_holder(reading)
+            is_silent = beat == last and lease not in stopped
             self._silent[lease] = beat, silent_s + passed_s if is_silent else 0.0
         ended = {lease for lease, (_, for_s) in self._silent.items() if for_s >= self._lease_s}
         self._end_leases(ended)
@@ -113,10 +104,9 @@ class Collector:
             self._store.multi_delete(keys.BEATS + lease for lease in unneeded)
         return len(ended)
 
-    def _has_stopped_holder(self, lease: Reading) -> bool:
-        with suppress(*UNDECODABLE):
-            return self._is_stopped(msgspec.json.decode(lease.values[0], type=leases.Holder))
-        return False
+    def _of_stopped_clients(self, held: Mapping[str, Reading]) -> set[str]:
+        stopped = self._store.stopped_clients() if held else set()
+        return {lease for lease, reading in held.items() if leases.client_of(reading) in stopped}
 
     def _end_leases(self, ended: Collection[str]) -> None:
         """Delete leases on all their owners, so that no uploader finds them afterwards."""

@@ -3,6 +3,9 @@
 The uploader writes its lease once, before the first chunk, and then a heartbeat under another key.
 The collector deletes a lease whose heartbeat has stopped. A late heartbeat can't bring the lease
 back, so an uploader that finds its lease knows that it has had it all the time.
+
+A stopped process sends no heartbeat, but its connections stay open. The lease names its client, and
+the collector asks the nodes which clients are stopped.
 """
 
 import os
@@ -14,13 +17,14 @@ import weakref
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from time import sleep
 
 import msgspec
 
 from dynamo.catalog import calls, keys
-from dynamo.errors import DynamoError
-from dynamo.store import Store
+from dynamo.errors import UNDECODABLE, DynamoError
+from dynamo.store import Reading, Store
 
 BEAT_S = 2.0
 SHORTEST_S = 10.0
@@ -32,6 +36,8 @@ class Holder(msgspec.Struct, frozen=True):
 
     host: str
     pid: int
+    client: str = ""
+    """See `Store.stay_connected`."""
 
 
 @dataclass
@@ -78,12 +84,32 @@ _process = _Process()
 os.register_at_fork(after_in_child=_process.reset)
 
 
-def take(store: Store, lease: str) -> None:
-    """Store a new lease, and keep it alive until `release` or `abandon`."""
-    taken_at = time.monotonic(), time.time()
-    store.put(keys.LEASES + lease, msgspec.json.encode(Holder(socket.gethostname(), os.getpid())))
-    _process.held[lease] = _Held(weakref.ref(store), taken_at)
+def take(store: Store, lease: str, *, wait: bool = True) -> None:
+    """Store a new lease, and keep it alive until `release` or `abandon`.
+
+    A small upload that can be repeated need not `wait` for the connections that protect the lease
+    during a stop: they would take as long as the upload itself.
+    """
+    held = _process.held[lease] = _Held(weakref.ref(store), (time.monotonic(), time.time()))
+    try:
+        client = store.stay_connected(partial(_has_leases, held.store), wait=wait)
+        holder = Holder(socket.gethostname(), os.getpid(), client)
+        store.put(keys.LEASES + lease, msgspec.json.encode(holder))
+    except BaseException:
+        abandon([lease])
+        raise
     _process.start_beating()
+
+
+def _has_leases(store: "weakref.ref[Store]") -> bool:
+    return any(held.store == store for held in _process.held.copy().values())
+
+
+def client_of(lease: Reading) -> str:
+    """The client that holds a lease; "" if it names none."""
+    with suppress(*UNDECODABLE):
+        return msgspec.json.decode(lease.values[0], type=Holder).client
+    return ""
 
 
 def is_held(lease: str) -> bool:

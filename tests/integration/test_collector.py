@@ -4,14 +4,16 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import contextmanager, suppress
 
 import fsspec
 import pytest
 
 from dynamo import files, keyfiles
 from dynamo.catalog import keys
+from dynamo.errors import DynamoError
 from dynamo.net.client import Client
-from mapreduce.cluster.launch.cluster_processes import servers
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
@@ -22,8 +24,23 @@ DATA = os.urandom(6 << 20)
 SETTINGS = "keys = keys\ntimeout_s = 9\nreap_after_s = 10\nkeep_deleted_s = 1"
 
 
+IMPATIENT_NODE = """
+import runpy
+from dynamo.net.transport import rpc
+
+rpc.PING_S, rpc.SILENCE_S = 1.0, 8.0
+runpy.run_module("dynamo.cli.dynamo", run_name="__main__")
+"""
+"""ZeroMQ gives up the connections of a stopped process before a lease is over, as by default."""
+
+
 @pytest.fixture
-def cluster(tmp_path):
+def cluster(tmp_path, monkeypatch):
+    def command(self, node):
+        serve = ["serve", node.name, "--config", str(config.path)]
+        return [sys.executable, "-P", "-c", IMPATIENT_NODE, *serve]
+
+    monkeypatch.setattr(ClusterProcesses, "command", command)
     config = write_config(tmp_path, masters=0, workers=0, settings=SETTINGS)
     key = config.keys / keyfiles.SERVER_KEY
     with running(config) as processes, Client(config.node_addresses.values(), key=key) as store:
@@ -39,57 +56,129 @@ def uploads(store):
     return set(map(keys.upload_of, store.list(keys.CHUNKS)))
 
 
-def test_a_killed_upload_goes_and_a_slow_and_a_stopped_one_stay(cluster):
-    config, _, store = cluster
-    with (
-        dynamo(config, "put", "-", "/slow") as slow,
-        dynamo(config, "put", "-", "/stopped") as stopped,
-        dynamo(config, "put", "-", "/killed") as killed,
-    ):
-        try:
-            for upload in (slow, stopped, killed):
-                upload.stdin.write(DATA)
-                upload.stdin.flush()
-            wait_until(lambda: len(uploads(store)) == 3, "the first chunks of all")
-            stopped.send_signal(signal.SIGSTOP)
-            killed.kill()
-            wait_until(lambda: len(uploads(store)) < 3, "the end of the killed upload")
-        finally:
-            stopped.send_signal(signal.SIGCONT)
-    assert (slow.returncode, stopped.returncode) == (0, 0)
-    assert [b"".join(files.read(store, path)) for path in store.list("/")] == [DATA, DATA]
-
-
-ELSEWHERE = """
-import os, signal, socket, sys
+OPEN_FILE = """
+import os, select, shutil, sys
+import fsspec
 from dynamo import files
-from dynamo.net.client import Client
 
-socket.gethostname = lambda: "another machine"
-moved = []
-
-def pause_once(size_bytes):
-    moved.append(size_bytes)
-    if len(moved) == 1:  # the next put is under way
-        os.kill(os.getpid(), signal.SIGSTOP)
-
-with Client(sys.argv[1], key=sys.argv[2]) as store, open(sys.argv[3], "rb") as source:
-    files.write(store, "/a", source, progress=pause_once)
+fs = fsspec.filesystem("dynamo", config=sys.argv[1], key=sys.argv[2])
+with fs.open(sys.argv[3], "wb") as file:
+    file.write(sys.stdin.buffer.read(5 << 20))
+    if "fork" in sys.argv and not os.fork():
+        print(flush=True)
+        select.select([sys.stdout], [], [])  # until the test closes the other end
+        os._exit(0)
+    if "drop" in sys.argv:
+        writer = files.Writer(fs.store)
+        writer.write(bytes(5 << 20))
+        del writer
+    shutil.copyfileobj(sys.stdin.buffer, file)
 """
 
 
-def test_an_upload_that_is_stopped_on_another_machine_ends_whole(cluster, tmp_path):
+def python(config, program, *arguments):
+    key = config.keys / keyfiles.SERVER_KEY
+    command = [sys.executable, "-c", program, config.path, key, *arguments]
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+
+def send(upload, data):
+    upload.stdin.write(data)
+    upload.stdin.flush()
+
+
+@contextmanager
+def stopped(*processes):
+    try:
+        for process in processes:
+            process.send_signal(signal.SIGSTOP)
+            os.waitpid(process.pid, os.WUNTRACED)
+        yield
+    finally:
+        for process in processes:
+            process.send_signal(signal.SIGCONT)
+
+
+def restart(processes, nodes):
+    processes.down(lambda line: None, only=[node.label for node in nodes])
+    processes.up(lambda line: None)
+
+
+def wait_for_uploads(store, is_expected, what):
+    def look():
+        with suppress(DynamoError):  # nodes have just started
+            return is_expected(uploads(store))
+
+    wait_until(look, what)
+
+
+def test_slow_and_stopped_uploads_stay_while_a_node_restarts_and_a_killed_one_goes(cluster):
+    config, processes, store = cluster
+    with (
+        dynamo(config, "put", "-", "/slow") as slow,
+        dynamo(config, "put", "-", "/piped") as piped,
+        python(config, OPEN_FILE, "/open") as opened,
+        dynamo(config, "put", "-", "/killed") as killed,
+    ):
+        for upload in (slow, piped, opened):
+            send(upload, DATA)
+        wait_until(lambda: len(uploads(store)) == 3, "the first chunks")
+        staying = uploads(store)
+        send(killed, DATA)
+        wait_until(lambda: len(uploads(store)) == 4, "the chunks of the upload to kill")
+        with stopped(piped, opened, killed):
+            wait_until(lambda: len(store.stopped_clients()) >= 3, "the nodes to notice")
+            restart(processes, servers(config)[:1])
+            killed.kill()
+            wait_for_uploads(store, lambda left: left <= staying, "the end of the killed upload")
+            assert len(list(store.list(keys.LEASES))) == 3
+        for upload in (slow, piped, opened):
+            send(upload, DATA)
+    assert [upload.returncode for upload in (slow, piped, opened)] == [0, 0, 0]
+    assert [b"".join(files.read(store, path)) for path in store.list("/")] == [2 * DATA] * 3
+
+
+def test_neither_a_forked_child_nor_another_upload_keeps_chunks(cluster):
     config, _, store = cluster
-    (tmp_path / "a").write_bytes(DATA)
-    arguments = *config.node_addresses.values(), config.keys / keyfiles.SERVER_KEY, tmp_path / "a"
-    with subprocess.Popen([sys.executable, "-c", ELSEWHERE, *arguments[-3:]]) as upload:
-        try:
-            wait_until(lambda: uploads(store), "the first chunks")
-            wait_until(lambda: not uploads(store), "the collector to give the upload up")
-        finally:
-            upload.send_signal(signal.SIGCONT)
-    assert upload.returncode == 0
+    with (
+        python(config, OPEN_FILE, "/killed", "fork") as forking,
+        python(config, OPEN_FILE, "/a", "drop") as dropping,
+    ):
+        for upload in (forking, dropping):
+            send(upload, DATA)
+        forking.stdout.readline()
+        wait_until(lambda: len(uploads(store)) == 3, "the first chunks")
+        forking.kill()
+        wait_until(lambda: len(uploads(store)) == 1, "the end of the killed and the dropped upload")
     assert b"".join(files.read(store, "/a")) == DATA
+
+
+FILE = """
+import sys
+import fsspec
+from dynamo import files
+
+store = fsspec.filesystem("dynamo", config=sys.argv[1], key=sys.argv[2]).store
+with open(sys.argv[3], "rb") as source:
+    files.write(store, "/file", source, progress=lambda size_bytes: sys.stdin.read())
+"""
+
+
+def test_without_any_connection_a_file_is_uploaded_again_and_a_pipe_fails(cluster, tmp_path, capfd):
+    config, processes, store = cluster
+    (tmp_path / "file").write_bytes(DATA)
+    with (
+        python(config, FILE, tmp_path / "file") as file,
+        dynamo(config, "put", "-", "/piped") as piped,
+    ):
+        send(piped, DATA)
+        wait_until(lambda: len(uploads(store)) == 2, "the first chunks")
+        with stopped(file, piped):
+            restart(processes, servers(config))
+            wait_for_uploads(store, lambda left: not left, "the collector to give the uploads up")
+    assert (file.returncode, bool(piped.returncode)) == (0, True)
+    assert "'/piped' was not written: its upload was silent" in capfd.readouterr().err
+    assert [b"".join(files.read(store, path)) for path in store.list("/")] == [DATA]
 
 
 def test_a_recursive_delete_through_fsspec_is_logged(cluster):

@@ -94,6 +94,14 @@ def ann(cluster: Keyed) -> str:
 # What each role may do ---------------------------------------------------------------------------
 
 
+def test_a_reader_has_no_connection_watched(cluster: Keyed) -> None:
+    with cluster.client(cluster.add("watched", Role.READER)) as store:
+        store.get("colour")
+        store.stay_connected(lambda: True, wait=True)
+        wait_until(lambda: store._router.presence._first_tries, "an answer")
+        assert not any(store._router.presence._first_tries)
+
+
 def test_a_reader_reads_and_writes_nothing(cluster: Keyed, ann: str) -> None:
     reader = cluster.add("reader", Role.READER)
     with cluster.client(ann) as store:

@@ -18,7 +18,7 @@ from uuid import uuid4
 
 import dynamo.keyfiles as keyfiles
 from dynamo.addresses import check_all
-from dynamo.errors import BatchFailed, DynamoError
+from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
@@ -89,9 +89,9 @@ class Client(Store):
         self._ids = count(1)
         self._context = SocketContext(keyfiles.chosen(key), Identity(cluster))
         self._hub = HubThread("dynamo-client")
-        client_id = f"client-{uuid4().hex}"
+        self._id = f"client-{uuid4().hex}"
         self._router = self._hub.call(  # where it starts its greenlets
-            lambda: Router(client_id, self._addresses, prefer, self._context, relay)
+            lambda: Router(self._id, self._addresses, prefer, self._context, relay)
         )
         self._hub.at_end = self._router.close
 
@@ -130,6 +130,22 @@ class Client(Store):
         """True if a node has logged that this user is about to delete the folder `path`."""
         arguments = self._addresses, self._context, path, files, size_bytes, purge
         return self._hub.call(lambda: tell_nodes(*arguments))
+
+    def stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
+        presence = self._router.presence
+        self._hub.post(partial(presence.keep, is_needed))
+        if wait:
+            self._known_ring("connection", self._id, None)  # raises if no node answers
+            self._hub.call(presence.wait)
+        return self._id
+
+    def stopped_clients(self) -> set[str]:
+        arguments = self._addresses, self._timeout_s, self._context, "stopped_clients"
+        answers = self._hub.call(lambda: statuses_of(*arguments))
+        for address, answer in answers.items():
+            if isinstance(answer, str):
+                raise Unreachable(f"the node at {address} may know a stopped client: {answer}")
+        return set().union(*answers.values())
 
     def put_async(
         self,

@@ -15,6 +15,7 @@ import msgspec
 from dynamo.errors import DynamoError, NotPermitted, Overloaded, Unreachable
 from dynamo.net.client.batches import CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation, Outcome
+from dynamo.net.client.presence import Presence
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.sockets import SocketContext
@@ -72,6 +73,7 @@ class Router:
             context,
             relay,
         )
+        self.presence = Presence(client_id, self._ring_refresh, context, relay)
         self._open: dict[int, Operation] = {}
         """All unfinished operations, by request id."""
         self._open_bytes = 0
@@ -118,6 +120,7 @@ class Router:
             greenlet.kill()
         for id in list(self._open):
             self._settle(id, Unreachable(reason))
+        self.presence.close()
         self._ring_refresh.close()
 
     def _run(self) -> None:

@@ -1,17 +1,14 @@
 """Runs the collector of chunks in a thread of one node, the first member by name that is up."""
 
 import logging
-import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-import psutil
-
 from dynamo.catalog.collector import Collector
-from dynamo.catalog.leases import SHORTEST_S, Holder
+from dynamo.catalog.leases import SHORTEST_S
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
@@ -27,6 +24,10 @@ SECOND_SCAN_S = 30.0
 """The time between the scan that finds chunks unnamed and the one that deletes them, at most."""
 REST = 4
 """After a round the collector rests at least so many times as long as the round took."""
+
+
+def lease_s(config: ClusterConfig) -> float:
+    return max(config.reap_after_s or DEFAULT_S, SHORTEST_S)
 
 
 def keep_deleted_s(config: ClusterConfig) -> float:
@@ -49,7 +50,7 @@ class _Service:
     def __init__(self, config: ClusterConfig, node: Callable[[], Node]) -> None:
         self._config = config
         self._node = node
-        self._lease_s = max(config.reap_after_s or DEFAULT_S, SHORTEST_S)
+        self._lease_s = lease_s(config)
         self._keep_s = keep_deleted_s(config)
         self._interval_s = max(min(self._lease_s, self._keep_s or self._lease_s), SHORTEST_S) / 4
         self._due_at = time.monotonic() + min(self._interval_s, 10 * SECOND_SCAN_S)
@@ -112,7 +113,7 @@ class _Service:
             config = self._config
             client = Client(addresses, timeout_s=config.timeout_s, cluster=config.required_name)
             self._addresses = addresses
-            self._parts = client, Collector(client, self._lease_s, self._keep_s, is_stopped)
+            self._parts = client, Collector(client, self._lease_s, self._keep_s)
         return self._parts
 
     def _disconnect(self) -> None:
@@ -122,15 +123,3 @@ class _Service:
 
 def _is_short(status: Mapping[str, Any]) -> bool:
     return status.get("disk", {}).get("space", "ok") != "ok"  # type: ignore[no-any-return]
-
-
-def is_stopped(holder: Holder) -> bool:
-    """True if the holder of a lease is a stopped process of this machine: it sends no heartbeat,
-    but may continue."""
-    try:
-        return holder.host == socket.gethostname() and psutil.Process(holder.pid).status() in (
-            psutil.STATUS_STOPPED,
-            psutil.STATUS_TRACING_STOP,
-        )
-    except (psutil.Error, ValueError, OverflowError):
-        return False

@@ -22,10 +22,11 @@ from dynamo.keyfiles import Role
 from dynamo.net import layout, wire
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
-from dynamo.net.server.collecting import collecting
+from dynamo.net.server.collecting import collecting, lease_s
 from dynamo.net.server.loop import OWN, NodeLoop
 from dynamo.net.server.permissions import refusal_for
-from dynamo.net.transport.access import access_control, caller
+from dynamo.net.server.witness import Witness
+from dynamo.net.transport.access import access_control, caller, connection
 from dynamo.net.transport.rpc import Server, allow_connections
 from dynamo.net.transport.sockets import shared
 from dynamo.options import PutOptions
@@ -55,18 +56,29 @@ Result = TypeVar("Result")
 class NodeService:
     """The calls of a node. zerorpc publishes every public method of this class.
 
-    `exchange` is for dynamo's own clients and nodes. The other calls are for zerorpc clients in any
-    language. Values are bytes; strings are stored as UTF-8. An invalid argument raises an error
-    with the reason.
+    `exchange`, `witness` and `stopped_clients` are for dynamo's own clients and nodes. The other
+    calls are for zerorpc clients in any language. Values are bytes; strings are stored as UTF-8. An
+    invalid argument raises an error with the reason.
     """
 
-    def __init__(self, loop: NodeLoop, timeout_s: float) -> None:
+    def __init__(self, loop: NodeLoop, witness: Witness, timeout_s: float) -> None:
         self._loop = loop
+        self._witness = witness
         self._timeout_s = timeout_s
 
     def exchange(self, frame: bytes) -> bytearray:
         """Accept a frame of requests, return a frame of replies; see `dynamo.net.wire`."""
         return self._loop.exchange(frame, caller.get())
+
+    def witness(self, client: str, number: int) -> None:
+        """Watch this connection of an uploading client; see `dynamo.net.server.witness`."""
+        caller.get().require(Role.USER, "upload files")
+        check_key(client)
+        self._witness.heard(client, int(number), connection.get())
+
+    def stopped_clients(self) -> list[str]:
+        """The watched clients whose process is stopped."""
+        return self._witness.stopped()
 
     def put(self, key: str, value: bytes | str, ttl_s: float | None = None) -> dict[str, Any]:
         """Store `value` under `key`, replacing older values. It expires after `ttl_s`, if given."""
@@ -170,7 +182,8 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         f"node {name}", node.metrics, node_metrics.METRICS, lambda: node_metrics.figures(loop)
     )
     access = access_control(shared(), lambda: _people(loop, config.timeout_s))
-    service = NodeService(loop, config.timeout_s)
+    witness = Witness(lease_s(config))
+    service = NodeService(loop, witness, config.timeout_s)
     rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
     _with_retries(lambda: _listen(rpc, name, node.listen or node.address))
     _set_identity(config, loop)
@@ -190,6 +203,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         calls.kill()
         loop.close()
         rpc.close()
+        witness.close()
         disk.close()
 
 

@@ -23,6 +23,7 @@ from zmq.utils import z85
 import dynamo.people as people
 from dynamo.errors import DynamoError, NotPermitted
 from dynamo.keyfiles import KeyFile, Role
+from dynamo.net.transport import tcp
 from dynamo.net.transport.sockets import SocketContext
 
 log = logging.getLogger("dynamo.access")
@@ -106,7 +107,7 @@ class AccessControl:
         if known is not None:
             return known
         _refused["calls with a revoked key"] += 1
-        with suppress(OSError), socket.socket(fileno=os.dup(frame.get(SRCFD))) as connection:
+        with suppress(OSError), tcp.duplicate(frame.get(SRCFD)) as connection:
             connection.shutdown(socket.SHUT_RDWR)  # ZeroMQ has no call for that
         return None
 

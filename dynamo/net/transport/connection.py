@@ -104,6 +104,11 @@ class Connection:
         """The server's cluster, once it has answered."""
         return self._rpc.cluster
 
+    @property
+    def fd(self) -> int:
+        """The number of its file, once the server has answered."""
+        return self._rpc.fd
+
     def __call__(self, method: str, *args: object, timeout_s: float | None = None) -> Any:
         """Call a method of the server.
 

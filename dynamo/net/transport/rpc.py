@@ -14,7 +14,7 @@ import logging
 import resource
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import gevent
@@ -124,6 +124,8 @@ class Client:
         self._has_answered = False
         self.cluster = ANY_CLUSTER
         """The server's cluster, as in its last answer."""
+        self.fd = -1
+        """The file of the connection on which the first answer came."""
         self._reader = gevent.spawn(self._read)
 
     def connect(self, address: str, relay: str = "") -> None:
@@ -160,6 +162,8 @@ class Client:
         if not self._has_answered:
             self._has_answered = True
             self._context.learn_servers(route[0])
+            with suppress(ZMQError):  # some systems tell none for a Unix socket
+                self.fd = route[0].get(SRCFD)
         if event.name in ("OK", "ERR"):
             answer = self._answers.get(bytes(event.header.response_to))
             if answer is not None:  # else the call has timed out

@@ -13,6 +13,7 @@ from dynamo.catalog import collector, keys, leases, moves, naming, trash
 from dynamo.catalog.collector import Collector
 from dynamo.errors import QuorumFailed, ReadOnly, Unreachable
 from dynamo.store import MemoryStore
+from dynamo.streams import FileWriter
 from mapreduce.cluster import records
 from mapreduce.data.outputs.store import StoreOutput, sweep
 from mapreduce.jobs import store_keys
@@ -86,7 +87,8 @@ def test_an_upload_that_was_silent_too_long_fails_and_replaces_nothing(store, la
     assert contents(store) == {"/a": ONE}
 
 
-def test_a_file_whose_upload_was_paused_too_long_is_uploaded_again(store, later):
+@pytest.mark.parametrize("data", [ONE, bytes(files.CHUNK_BYTES + 1)], ids=["small", "large"])
+def test_a_file_whose_upload_was_paused_too_long_is_uploaded_again(store, later, data):
     moved = []
 
     def pause_once(size_bytes):
@@ -95,12 +97,30 @@ def test_a_file_whose_upload_was_paused_too_long_is_uploaded_again(store, later)
             assert not list(store.list(keys.CHUNKS))
         moved.append(size_bytes)
 
-    source = io.BytesIO(b"skipped" + ONE)
+    source = io.BytesIO(b"skipped" + data)
     source.seek(len(b"skipped"))
     files.write(store, "/a", source, progress=pause_once)
     later(2 * LEASE_S)
-    assert contents(store) == {"/a": ONE}
-    assert moved == [len(ONE), -len(ONE), len(ONE)]
+    assert contents(store) == {"/a": data}
+    assert moved == [len(data), -len(data), len(data)]
+
+
+def test_a_small_open_file_waits_for_its_connections_only_when_it_is_uploaded_again(
+    store, later, monkeypatch
+):
+    publish, waits = naming.publish, []
+
+    def pause_once(*arguments):
+        monkeypatch.setattr(naming, "publish", publish)
+        later(2 * LEASE_S, beating=False)
+        return publish(*arguments)
+
+    monkeypatch.setattr(naming, "publish", pause_once)
+    store.stay_connected = lambda is_needed, wait: waits.append(wait) or ""
+    with FileWriter(store, "/a") as file:
+        file.write(ONE)
+    later(2 * LEASE_S)
+    assert (contents(store), waits) == ({"/a": ONE}, [False, True])
 
 
 def test_small_files_whose_upload_was_paused_too_long_are_uploaded_again(store, later, monkeypatch):

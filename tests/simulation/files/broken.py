@@ -3,10 +3,12 @@
 from contextlib import ExitStack
 from unittest.mock import patch
 
+from dynamo import files
 from dynamo.catalog import leases, moves, sharing, trash
 from dynamo.catalog.collector import Collector
 from dynamo.catalog.scan import Scan
 from tests.simulation.files.run import Run
+from tests.simulation.files.stores import SimulatedStore
 
 
 class Hasty(Collector):
@@ -31,6 +33,18 @@ def scan_of_one_replica(self):
     return scan.run()
 
 
+def connect_later(store, is_needed, *, wait, connect=SimulatedStore.stay_connected):
+    return connect(store, is_needed, wait=False)
+
+
+def publish_once(writer, path):
+    files.publish_upload(writer._store, path, writer.manifest)
+
+
+def is_connected(store, process):
+    return process.witnesses and not process.is_killed
+
+
 def drop_and_free(store, records):
     store.multi_delete(records)
     sharing.free(store, (key for one in records.values() for key in one.manifest.chunk_keys))
@@ -46,7 +60,10 @@ BROKEN = {
     "the scan reads deleted files first": swapped("_read_files", "_read_deleted"),
     "the scan reads one replica": [(Collector, "_scan", scan_of_one_replica)],
     "no lease ever ends": [(Collector, "_end_silent_leases", nothing)],
-    "a stopped process loses its lease": [(Collector, "_has_stopped_holder", nothing)],
+    "a stopped process loses its lease": [(Collector, "_of_stopped_clients", nothing)],
+    "no upload waits for its connections": [(SimulatedStore, "stay_connected", connect_later)],
+    "a small upload is not repeated": [(files.Writer, "publish", publish_once)],
+    "a connection keeps all leases": [(SimulatedStore, "_seems_stopped", is_connected)],
     "an upload has no heartbeat": [(leases, "beat", nothing)],
     "an upload does not confirm its lease": [(leases, "ended", nothing)],
     "a copy does not confirm its source": [(moves, "_is_named", lambda *_: True)],

@@ -27,10 +27,12 @@ class Process:
         self.stopped_until = 0.0
         self.is_killed = self.has_ended = False
         self.was_disturbed = False
-        """True once it was stopped on another machine than the collector's, or a call failed."""
-        self.is_local = False
+        """True once it was stopped while no node could see that, or a call failed."""
+        self.stopped_at = 0.0
+        self.witnesses = set()
+        """The nodes that have a connection of it."""
         self._is_beating = False
-        self._spawn(work, is_main=True)
+        self.spawn(work, is_main=True)
 
     @property
     def is_stopped(self):
@@ -53,6 +55,11 @@ class Process:
             raise Killed
         return result
 
+    def stop(self, for_s):
+        if not self.is_stopped:
+            self.stopped_at = self.clock.now
+        self.stopped_until = self.clock.now + for_s
+
     def start_beating(self):
         def beat():
             while self.held and not self.has_ended:
@@ -62,9 +69,9 @@ class Process:
 
         if not self._is_beating:
             self._is_beating = True
-            self._spawn(beat)
+            self.spawn(beat)
 
-    def _spawn(self, work, is_main=False):
+    def spawn(self, work, is_main=False):
         def run():
             getcurrent().process = self
             try:

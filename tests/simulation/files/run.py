@@ -6,20 +6,22 @@ What must hold:
 - A file whose upload, copy, move or undelete has succeeded has all its chunks while it is there.
 - Contents that nobody has deleted or replaced are at some path in the end.
 - A deleted file keeps its chunks for `KEEP_S`.
-- An upload succeeds however slow it is, unless the store fails or its process is stopped on
-  another machine.
+- An upload succeeds however slow it is, and however long its process is stopped, unless the
+  store fails or its machine sleeps.
+- An upload that a running process has given up loses its lease.
 - In the end the store has nothing but the files, their chunks and their marks.
 """
 
 import json
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from itertools import count
 from random import Random
+from types import SimpleNamespace
 
 import msgspec
 
 from dynamo import files, smallfiles
-from dynamo.catalog import keys, moves, trash
+from dynamo.catalog import keys, leases, moves, trash
 from dynamo.catalog.collector import Collector
 from dynamo.errors import DynamoError
 from dynamo.manifest import among
@@ -55,6 +57,8 @@ class Run:
         self._pause_s = random.choice([0.1, 0.5, 2.0])
         self._is_calm = False
         self._actions = [self._upload, self._upload_many, self._delete, self._purge, self._undelete]
+        self._actions += [self._pipe] * random.choice([0, 1, 4])
+        self._actions += [self._drop_one_of_two] * random.choice([0, 0, 1])
         self._actions += [self._copy] * random.choice([0, 1, 4])
         self._actions += [self._move] * random.choice([0, 2, 20])
 
@@ -78,7 +82,6 @@ class Run:
     def _start(self, work):
         name = f"process-{next(self._numbers)}"
         process = self._processes[name] = Process(self.clock, name, work)
-        process.is_local = self.random.random() < 0.5
         return process
 
     def _command(self, work):
@@ -102,17 +105,15 @@ class Run:
         if random.random() < 0.3:
             process.is_killed = True
         else:
-            process.stopped_until = self.clock.now + random.choice([0.3, 1, 3, 3 * LEASE_S])
-            process.was_disturbed |= not process.is_local
+            process.stop(random.choice([0.3, 1, 3, 3 * LEASE_S]))
+            if random.random() < 0.5:  # the whole machine sleeps
+                process.witnesses.clear()
+                process.was_disturbed = True
         process.sleep(0)
 
     def _supervise_collector(self):
-        def is_stopped(holder):
-            process = self._processes[holder.host]
-            return process.is_local and process.is_stopped
-
         def collect():
-            collector = self._collector_type(self.store, LEASE_S, KEEP_S, is_stopped)
+            collector = self._collector_type(self.store, LEASE_S, KEEP_S)
             while True:
                 with suppress(DynamoError):
                     collector.collect()
@@ -146,13 +147,40 @@ class Run:
         current().sleep(self.random.choice([0, 0, 0, 0, 2 * LEASE_S]))
         before = files.read_target(self.store, path)
         self._give_up(path, before)
-        try:
+        with self._must_succeed():
             files.publish(self.store, path, writer.manifest, before)
+        self._promise(path, writer.manifest)
+
+    def _pipe(self):
+        size_bytes = self.random.choice([CHUNK_BYTES - 1, CHUNK_BYTES + 1])
+        path, blocks = self._new_path(), [b"", self.random.randbytes(size_bytes)]
+        source = SimpleNamespace(read=lambda size_bytes: blocks.pop())
+        with self._must_succeed():
+            manifest = files.write(self.store, path, source)
+        self._promise(path, manifest)
+
+    @contextmanager
+    def _must_succeed(self):
+        try:
+            yield
         except DynamoError as error:
             if not current().was_disturbed and isinstance(self.store, OneCopy):
                 self._violated(f"an upload has failed for no reason: {error}")
             raise
-        self._promise(path, writer.manifest)
+
+    def _drop_one_of_two(self):
+        """The other upload keeps the connections of the process open."""
+        dropped, other = keys.new_lease(), keys.new_lease()
+        leases.take(self.store, dropped)
+        leases.take(self.store, other)
+        leases.abandon([dropped])
+        give_up_at = self.clock.now + BUSY_S + 12 * LEASE_S
+        while self.store.truth(keys.LEASES + dropped):
+            if self.clock.now > give_up_at:
+                self._violated("a lease that was given up stays while its process runs")
+                break
+            current().sleep(LEASE_S / 2)
+        leases.release(self.store, [other])
 
     def _upload_many(self):
         contents = {self._new_path(): self.random.randbytes(550) for _ in range(2)}

@@ -7,6 +7,8 @@ import msgspec
 
 from dynamo.catalog.calls import attempt, raise_failed
 from dynamo.errors import OutcomeUnknown, Unreachable
+from dynamo.net.client.presence import CALL_S, WITNESSES
+from dynamo.net.server.witness import QUIET_S
 from dynamo.net.transport.failures import failure
 from dynamo.protocol.messages import Envelope, ErrorReply, Get, Item, ListKeys, Put
 from dynamo.protocol.overtaken import OvertakenPut
@@ -24,6 +26,48 @@ class SimulatedStore(Store):
     """`before_call` injects the faults of processes. `after_delete` gets each deleted key."""
 
     before_call = after_delete = None
+
+    def __init__(self, random):
+        self._random = random
+        self._connected = {}
+        """The processes with witnesses, by name."""
+
+    def stay_connected(self, is_needed, *, wait):
+        process = current()
+
+        def connect():
+            process.sleep(self._random.expovariate(2))
+            self._connect(process)
+
+        def keep():
+            if not wait:
+                connect()
+            process.sleep(CALL_S)
+            while is_needed() and not process.has_ended:
+                self._connect(process)
+                process.sleep(CALL_S)
+            process.witnesses.clear()
+
+        if wait:
+            self.before_call()
+            connect()
+        process.spawn(keep)
+        return process.name
+
+    def _connect(self, process):
+        up = self._nodes(up=True)
+        process.witnesses = set(self._random.sample(up, min(WITNESSES, len(up))))
+        self._connected[process.name] = process
+
+    def stopped_clients(self):
+        self.before_call()
+        if self._nodes(up=False):
+            raise Unreachable("a node is down")
+        return {name for name, one in self._connected.items() if self._seems_stopped(one)}
+
+    def _seems_stopped(self, process):
+        is_quiet = process.is_stopped and self.clock.now - process.stopped_at > QUIET_S
+        return is_quiet and process.witnesses
 
     def _read_many(self, keys, options):
         return {key: self._read(key, options) for key in keys}
@@ -49,8 +93,8 @@ class OneCopy(SimulatedStore):
     enough for many orders of events."""
 
     def __init__(self, random):
+        super().__init__(random)
         self.clock = Clock()
-        self._random = random
         self._memory = MemoryStore(lambda: EPOCH_S + self.clock.now)
         self._failing = random.choice([0.0, 0.0, 0.01])
 
@@ -62,6 +106,9 @@ class OneCopy(SimulatedStore):
 
     def locate(self, key, **options):
         return ("memory",)
+
+    def _nodes(self, up):
+        return ["memory"] if up else []
 
     def _call(self, effect):
         self.before_call()
@@ -96,20 +143,31 @@ class Nodes(SimulatedStore):
     was acknowledged can be on one owner alone."""
 
     def __init__(self, random, faults_s):
+        super().__init__(random)
         slow_repair = {"anti_entropy_s": 0.0, "gossip_s": 0.0, "hint_retry_s": 20.0}
         settings = type(Plan.settings)(**vars(Plan.settings) | slow_repair)
         self._world = World(Plan(random.getrandbits(30), nodes=5, settings=settings), partitions=8)
         self.clock = self._world.clock
-        self._random = random
         self._ids = count(1)
         self._waiting = {}
         self._world.network.receivers["client"] = self._receive
         for _ in range(4):
-            down = random.sample(list(self._world.machines.values()), random.choice([1, 2, 2]))
+            down = random.sample(list(self._world.machines), random.choice([1, 2, 2]))
             at, for_s = random.uniform(1, faults_s), random.uniform(2, 15)
-            for machine in down:
-                self.clock.after(at, machine.crash)
-                self.clock.after(at + for_s + random.uniform(0, 10), machine.start)
+            for name in down:
+                self.clock.after(at, self._crash, name)
+                start = self._world.machines[name].start
+                self.clock.after(at + for_s + random.uniform(0, 10), start)
+
+    def _crash(self, name):
+        self._world.machines[name].crash()
+        for process in self._connected.values():
+            if name in process.witnesses:
+                process.witnesses.remove(name)
+                process.was_disturbed |= not process.witnesses
+
+    def _nodes(self, up):
+        return [name for name, machine in self._world.machines.items() if machine.answers() == up]
 
     def calm(self):
         for machine in self._world.machines.values():
@@ -132,7 +190,7 @@ class Nodes(SimulatedStore):
     def _ask(self, key, request):
         self.before_call()
         request = msgspec.structs.replace(request, id=next(self._ids))
-        up = [name for name, machine in self._world.machines.items() if machine.answers()]
+        up = self._nodes(up=True)
         node = self._random.choice([one for one in self.locate(key) if one in up] or up or ["n1"])
 
         def send(wake):

@@ -6,10 +6,12 @@ from tests.simulation.files.broken import BROKEN, Hasty, broken_run
 from tests.simulation.files.run import Run
 
 CAUGHT_BY = {
-    "the scan reads no backups": 30,
-    "an upload does not confirm its lease": 49,
-    "an unsettled record frees chunks": 24,
-    "a stopped process loses its lease": 112,
+    "the scan reads no backups": 15,
+    "an upload does not confirm its lease": 70,
+    "an unsettled record frees chunks": 94,
+    "a stopped process loses its lease": 75,
+    "no upload waits for its connections": 71,
+    "a copy does not confirm its source": 96,
 }
 """Where the search for a seed begins, for the faults that few runs show."""
 

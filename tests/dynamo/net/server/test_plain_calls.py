@@ -69,6 +69,8 @@ def test_only_the_calls_meant_for_it_are_published(plain: zerorpc.Client) -> Non
         "log_delete",
         "put",
         "status",
+        "stopped_clients",
+        "witness",
     ]
 
 

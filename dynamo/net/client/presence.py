@@ -1,0 +1,161 @@
+"""Connections by which nodes see that a client's process exists, even while it is stopped.
+
+They carry nothing but a regular call (`dynamo.net.server.witness`). Links would not do: they close
+their connection after each timeout.
+"""
+
+import os
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
+from functools import partial
+from itertools import count
+
+import gevent
+import zerorpc
+from gevent.event import Event
+from gevent.pool import Group
+
+from dynamo.errors import Unreachable
+from dynamo.net.client.ring_refresh import RingRefresh
+from dynamo.net.transport import tcp
+from dynamo.net.transport.connection import Connection, HandshakeFailed
+from dynamo.net.transport.sockets import SocketContext
+
+WITNESSES = 3
+"""So many nodes get a connection. A stopped process can't connect again to one that restarts."""
+CALL_S = 2.0
+"""The time between two calls on a connection."""
+RETRY_S = 0.5
+TIMEOUT_S = 10.0
+
+_FAILURES = (Unreachable, zerorpc.TimeoutExpired, zerorpc.RemoteError)
+
+
+class _Forks:
+    """Closes the connections in a forked child, where they would outlive their process."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._ends: dict[int, object] = {}
+        os.register_at_fork(after_in_parent=self._note, after_in_child=self._close_all)
+
+    def close_in_children(self, fd: int) -> None:
+        if ends := tcp.ends_of(fd):
+            self._ends[fd] = ends
+
+    def _note(self) -> None:
+        self.count += 1
+
+    def _close_all(self) -> None:
+        while self._ends:
+            fd, ends = self._ends.popitem()
+            if tcp.ends_of(fd) == ends:  # else it was closed, and the number may be reused
+                os.close(fd)
+
+
+_forks = _Forks()
+
+
+class Presence:
+    """The connections of the client `me`, in its hub."""
+
+    def __init__(
+        self, me: str, ring_refresh: RingRefresh, context: SocketContext, relay: str
+    ) -> None:
+        self._me = me
+        self._ring_refresh = ring_refresh
+        self._context = context
+        self._relay = relay
+        self._numbers = count()
+        self._is_needed: Callable[[], bool] = bool
+        self._was_asked = Event()
+        self._is_ready = Event()
+        self._first_tries: list[bool] = []
+        """Whether the first try of each keeper has succeeded."""
+        self._in_use: set[str] = set()
+        self._failed_at: dict[str, float] = {}
+        """By address."""
+        self._keepers = Group()
+        """A greenlet for each connection."""
+        self._greenlet = gevent.spawn(self._run)
+
+    def keep(self, is_needed: Callable[[], bool]) -> None:
+        """Have the connections for as long as `is_needed`; never blocks."""
+        self._is_needed = is_needed
+        self._was_asked.set()
+
+    def wait(self) -> None:
+        """Wait until all connections but one are there, or each was tried."""
+        self._is_ready.wait(TIMEOUT_S)
+
+    def close(self) -> None:
+        self._greenlet.kill()
+        self._keepers.kill()
+
+    def _run(self) -> None:
+        while True:
+            self._was_asked.wait()
+            self._ring_refresh.is_known.wait()
+            self._first_tries.clear()
+            while True:
+                while len(self._keepers) < min(WITNESSES, len(self._ring_refresh.links)):
+                    self._keepers.spawn(self._keep_one)
+                gevent.sleep(CALL_S)  # a series of short uploads shares the connections
+                if not self._is_needed():
+                    break
+            self._was_asked.clear()
+            self._is_ready.clear()
+            self._keepers.kill()
+
+    def _keep_one(self) -> None:
+        """Stay connected to some node. A connection that has failed is closed only when the next
+        one is there: after a long stop the node answers no calls on it, but still watches it."""
+        with ExitStack() as kept:
+            is_first = True
+            while address := self._free_address():
+                self._in_use.add(address)
+                try:
+                    call = self._replace(kept, address)
+                    if is_first:
+                        self._note_first_try(call is not None)
+                    with suppress(*_FAILURES):
+                        while call:
+                            gevent.sleep(CALL_S)
+                            call()
+                finally:
+                    self._in_use.remove(address)
+                self._failed_at[address], is_first = time.monotonic(), False
+                gevent.sleep(RETRY_S)
+
+    def _free_address(self) -> str:
+        """That of a node without a connection, if possible one that is up and has never failed."""
+        links = map(self._ring_refresh.links.__getitem__, self._ring_refresh.favourites)
+        free = [link for link in links if link.address not in self._in_use]
+        free.sort(key=lambda link: (self._failed_at.get(link.address, 0.0), not link.up))
+        return free[0].address if free else ""
+
+    def _replace(self, kept: ExitStack, address: str) -> Callable[[], object] | None:
+        """Replace the connection in `kept` with one that the node at `address` watches. Returns the
+        call to repeat on it; None if that has failed."""
+        with suppress(*_FAILURES):
+            while True:
+                with suppress(HandshakeFailed), ExitStack() as new:  # then try the next key
+                    forks = _forks.count
+                    connection = Connection(address, TIMEOUT_S, self._context, self._relay)
+                    new.enter_context(closing(connection))
+                    call = partial(connection, "witness", self._me, next(self._numbers))
+                    call()
+                    _forks.close_in_children(connection.fd)
+                    if forks == _forks.count:  # else a child has it already
+                        call()  # only this one counts
+                        kept.close()
+                        kept.push(new.pop_all())
+                        return call
+        return None
+
+    def _note_first_try(self, has_succeeded: bool) -> None:
+        self._first_tries.append(has_succeeded)
+        keepers = len(self._keepers)
+        if sum(self._first_tries) >= max(keepers - 1, 1) or len(self._first_tries) >= keepers:
+            self._is_ready.set()
