@@ -43,12 +43,11 @@ class Verdict(Enum):
 class OvertakenPut:
     """The rounds of a put. Each round is one request, with an id of its own.
 
-    `began_at` is the monotonic clock just before the writer read `written_at` from its wall clock.
+    `began_at` is the monotonic clock just before the writer read the put's time from its wall clock.
     `chance` returns a random number from 0 to 1.
     """
 
-    def __init__(self, written_at: float, began_at: float, chance: Callable[[], float]) -> None:
-        self._written_at = written_at
+    def __init__(self, began_at: float, chance: Callable[[], float]) -> None:
         self._began_at = began_at
         self.sent_at = began_at
         """The current round was not sent before this time. A writer whose requests wait in a queue

@@ -115,7 +115,7 @@ class VirtualClient:
         self._world.history.begin(operation, self._world.clock.now, self._clock_ahead_s)
         self._operation = operation
         self._put = self._first_try(operation) if operation.kind in ("put", "delete") else None
-        self._rounds = OvertakenPut(operation.written_at, operation.began_at, self._random.random)
+        self._rounds = OvertakenPut(operation.began_at, self._random.random)
         running = self._world.running
         nodes = self._random.sample(running, min(3, len(running)))
         self._nodes = [operation.at_node] if operation.at_node else nodes

@@ -40,9 +40,11 @@ class Recorder:
 
         class RecordedRounds(OvertakenPut):
             def next_round(self, put, reply, now, wall):
+                if not self.rounds:  # later rounds may have other times
+                    self.written_at = put.written_at
                 following = super().next_round(put, reply, now, wall)
                 with recorder._lock:
-                    operation = recorder._writes.get(self._written_at)
+                    operation = recorder._writes.get(self.written_at)
                     if operation is None:  # of a client that is not recorded
                         return following
                     return recorder.history.next_round(operation, reply, following)

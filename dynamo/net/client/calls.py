@@ -1,5 +1,6 @@
 """A call that a thread waits for. It has one or more operations, each with one request."""
 
+import math
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -65,9 +66,9 @@ class Operation:
         self.key = key
         self.request = request
         self.timeout_s = timeout_s
-        now = time.monotonic()
-        self.deadline = now + timeout_s
-        self.began_at = began_at or now
+        self.deadline = math.inf
+        """The time runs from when the router takes it: a pause before that does not count."""
+        self.began_at = began_at or time.monotonic()
         """For a put, the monotonic clock just before it got its time."""
         self.sent_at = 0.0
         """When the request was first sent; 0.0 while no node can have it."""
@@ -100,7 +101,7 @@ class Operation:
         """Take a reply to an overtaken put. True if there is another request, which has `id`."""
         put: Put = self.request  # type: ignore[assignment]
         if self.overtaken is None:
-            self.overtaken = OvertakenPut(put.written_at, self.began_at, random.random), reply
+            self.overtaken = OvertakenPut(self.began_at, random.random), reply
         rounds, _ = self.overtaken
         rounds.sent_at = self.sent_at
         following = rounds.next_round(put, reply, time.monotonic(), time.time())

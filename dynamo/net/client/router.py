@@ -108,7 +108,7 @@ class Router:
         self._open_bytes += weight
         now = time.monotonic()
         for operation in call.operations:
-            operation.deadline = now + operation.timeout_s  # a pause may lie behind its creation
+            operation.deadline = now + operation.timeout_s
             self._open[operation.request.id] = operation
         self._arrived += call.operations
         self._work.set()

@@ -131,7 +131,7 @@ class NodeService:
     ) -> dict[str, Any]:
         began_at, now = time.monotonic(), time.time()
         put = Put(0, (Item(key, value),), now, expires_at=options.expires_at(now), first_try=True)
-        rounds = OvertakenPut(now, began_at, random.random)
+        rounds = OvertakenPut(began_at, random.random)
         reply = self._put(operation, put)
         while following := rounds.next_round(put, reply, time.monotonic(), time.time()):
             put, reply = following, self._put(operation, following)

@@ -38,7 +38,7 @@ def reply_to(bench, put):
 
 
 def rounds():
-    return OvertakenPut(PUT.written_at, began_at=0.0, chance=lambda: 0.5)
+    return OvertakenPut(began_at=0.0, chance=lambda: 0.5)
 
 
 @pytest.mark.parametrize("context", [None, NOTHING_SEEN])
@@ -71,7 +71,7 @@ def test_a_third_write_does_not_hide_the_one_that_came_before_a_put(began_at, un
     bench.hears(store_copies(2, (("door", third),)), sender="n3")
     [store, _] = Bench("n1").hears(PUT)
     [reply] = bench.hears(store.message, sender="n1")
-    writer = OvertakenPut(PUT.written_at, began_at, chance=lambda: 0.5)
+    writer = OvertakenPut(began_at, chance=lambda: 0.5)
     writer.sent_at = 2.95
     assert writer.next_round(PUT, PutReply(1, (), reply.message.overtakers), 3.1, 100.2) is None
     assert bool(writer.unknown) == unknown

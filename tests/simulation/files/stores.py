@@ -211,7 +211,7 @@ class Nodes(SimulatedStore):
     def _put(self, key, value, options):
         now, items = self._world.wall, (Item(key, value, options.context),)
         put = Put(0, items, now, w=options.w or 0, durable=options.fsync, first_try=True)
-        rounds = OvertakenPut(now, self.clock.now, self._random.random)
+        rounds = OvertakenPut(self.clock.now, self._random.random)
         reply = self._ask(key, put)
         while put := rounds.next_round(put, reply, self.clock.now, self._world.wall):
             reply = self._ask(key, put)

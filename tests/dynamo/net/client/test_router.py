@@ -11,6 +11,7 @@ from dynamo.values.ring import Ring
 
 def test_the_attempt_that_most_replicas_answered_is_told_and_none_are_added_up() -> None:
     operation = Operation("get", "colour", Get(1, ("colour",)), timeout_s=10.0)
+    operation.deadline = 100.0
     attempts = [(("n1",), ("n2", "n3")), (("n2", "n4"), ("n5",)), (("n3",), ("n1", "n2"))]
     for answered, silent in attempts:
         failed = ErrorReply(1, ErrorReason.QUORUM, "", 3, answered, silent, after_s=1.0)
