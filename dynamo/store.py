@@ -223,8 +223,8 @@ class Store:
 
     def stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
         """Let the nodes see that this process exists, for as long as `is_needed`, which must not
-        block. With `wait` they do before it returns. Returns the id that `stopped_clients` then has
-        while the process is stopped; "" if the store has no connections."""
+        block. With `wait` they do before it returns, else in a few seconds. Returns the id that
+        `stopped_clients` has while the process is stopped; "" if the store has no connections."""
         return ""
 
     def stopped_clients(self) -> set[str]:

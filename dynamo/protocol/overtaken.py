@@ -43,7 +43,7 @@ class Verdict(Enum):
 class OvertakenPut:
     """The rounds of a put. Each round is one request, with an id of its own.
 
-    `began_at` is the monotonic clock just before the writer read the put's time from its wall clock.
+    `began_at` is the monotonic clock just before the writer read its wall clock for the put.
     `chance` returns a random number from 0 to 1.
     """
 

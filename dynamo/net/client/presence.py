@@ -70,6 +70,7 @@ class Presence:
         self._numbers = count()
         self._is_needed: Callable[[], bool] = bool
         self._was_asked = Event()
+        self._is_awaited = Event()
         self._is_ready = Event()
         self._first_tries: list[bool] = []
         """Whether the first try of each keeper has succeeded."""
@@ -81,12 +82,14 @@ class Presence:
         self._greenlet = gevent.spawn(self._run)
 
     def keep(self, is_needed: Callable[[], bool]) -> None:
-        """Have the connections for as long as `is_needed`; never blocks."""
+        """Connect soon, and stay connected for as long as `is_needed`; never blocks."""
         self._is_needed = is_needed
         self._was_asked.set()
 
     def wait(self) -> None:
-        """Wait until all connections but one are there, or each was tried."""
+        """Connect now, and wait until all connections but one are there, or each was tried. Call it
+        after `keep`, when the ring is known."""
+        self._is_awaited.set()
         self._is_ready.wait(TIMEOUT_S)
 
     def close(self) -> None:
@@ -96,16 +99,14 @@ class Presence:
     def _run(self) -> None:
         while True:
             self._was_asked.wait()
-            self._ring_refresh.is_known.wait()
+            self._is_awaited.wait(CALL_S)  # most small uploads end sooner, and need no connection
             self._first_tries.clear()
-            while True:
+            while self._is_needed():
                 while len(self._keepers) < min(WITNESSES, len(self._ring_refresh.links)):
                     self._keepers.spawn(self._keep_one)
-                gevent.sleep(CALL_S)  # a series of short uploads shares the connections
-                if not self._is_needed():
-                    break
-            self._was_asked.clear()
-            self._is_ready.clear()
+                gevent.sleep(CALL_S)  # a series of uploads shares the connections
+            for event in (self._was_asked, self._is_awaited, self._is_ready):
+                event.clear()
             self._keepers.kill()
 
     def _keep_one(self) -> None:

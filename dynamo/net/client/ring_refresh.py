@@ -60,7 +60,6 @@ class RingRefresh:
         self._context = context
         self.known: tuple[Ring, int] | None = None
         """The ring and the number of replicas (N); None until the first node has answered."""
-        self.is_known = gevent.event.Event()
         self.refused: KeyRefused | Incompatible | None = None
         """Set while no node answers, and one does not accept this client."""
         self.links: dict[str, Link] = {}
@@ -139,7 +138,6 @@ class RingRefresh:
             return
         changed = self._relink(reply.addresses) or self.known != (ring, reply.n)
         self.known = ring, reply.n
-        self.is_known.set()
         if changed:
             self._on_ring_change()
 

@@ -35,13 +35,7 @@ class SimulatedStore(Store):
     def stay_connected(self, is_needed, *, wait):
         process = current()
 
-        def connect():
-            process.sleep(self._random.expovariate(2))
-            self._connect(process)
-
         def keep():
-            if not wait:
-                connect()
             process.sleep(CALL_S)
             while is_needed() and not process.has_ended:
                 self._connect(process)
@@ -50,7 +44,8 @@ class SimulatedStore(Store):
 
         if wait:
             self.before_call()
-            connect()
+            process.sleep(self._random.expovariate(30))
+            self._connect(process)
         process.spawn(keep)
         return process.name
 

@@ -6,12 +6,11 @@ from tests.simulation.files.broken import BROKEN, Hasty, broken_run
 from tests.simulation.files.run import Run
 
 CAUGHT_BY = {
-    "the scan reads no backups": 15,
-    "an upload does not confirm its lease": 70,
-    "an unsettled record frees chunks": 94,
-    "a stopped process loses its lease": 75,
-    "no upload waits for its connections": 71,
-    "a copy does not confirm its source": 96,
+    "an upload does not confirm its lease": 16,
+    "an unsettled record frees chunks": 20,
+    "a stopped process loses its lease": 86,
+    "no upload waits for its connections": 38,
+    "a small upload is not repeated": 106,
 }
 """Where the search for a seed begins, for the faults that few runs show."""
 

@@ -99,9 +99,11 @@ def test_a_machine_that_answers_no_probes_is_dead(clock):
 @pytest.mark.slow
 def test_a_client_is_connected_only_while_it_needs_to_be(client):
     keepers, needs = client._router.presence._keepers, []
-    for _ in range(2):
+    for wait in (True, False, True):
         needs.append(True)
-        client.stay_connected(lambda: bool(needs), wait=True)
+        client.stay_connected(lambda: bool(needs), wait=wait)
+        if not wait:
+            wait_until(lambda: len(keepers) == 3, "the connections")
         assert len(keepers) == 3
         needs.clear()
         wait_until(lambda: not len(keepers), "the end of the connections")
