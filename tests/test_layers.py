@@ -32,6 +32,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "dynamo.update": ("dynamo.errors", "dynamo.store"),
     "dynamo.people": ("dynamo.errors", "dynamo.keyfiles", "dynamo.store", "dynamo.update"),
     "dynamo.manifest": ("dynamo.errors", "dynamo.store"),
+    "dynamo.chunks": ("dynamo.errors", "dynamo.interrupts", "dynamo.store", "dynamo.manifest"),
     "dynamo.catalog": ("dynamo.errors", "dynamo.store", "dynamo.paths", "dynamo.manifest"),
     "dynamo.paths": ("dynamo.errors", "dynamo.store"),
     "dynamo.files": (
@@ -41,6 +42,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.store",
         "dynamo.paths",
         "dynamo.manifest",
+        "dynamo.chunks",
     ),
     "dynamo.smallfiles": (
         "dynamo.catalog",
