@@ -102,7 +102,7 @@ def virtual(clock, random):
         token_bytes=random.randbytes, token_hex=lambda size: random.randbytes(size).hex()
     )
     replaced = [
-        *((module, "time", time) for module in (files, manifest, collector, leases, moves, trash)),
+        *((module, "time", time) for module in (manifest, collector, leases, moves, trash)),
         *((module, "secrets", secrets) for module in (keys, leases, sharing)),
         (files, "uuid4", lambda: SimpleNamespace(hex=secrets.token_hex(16))),
         (files, "CHUNK_BYTES", CHUNK_BYTES),
