@@ -107,7 +107,7 @@ FAULTS = {
     "the collector ignores the cache": (jobs, "cached", lambda store, r: set()),
     "uses are not stored": (StoreCache, "_use", lambda self, found: dict(found)),
     "eviction ignores running jobs": (eviction, "_running", lambda store, runs: set()),
-    "parts are not checked": (StoreCache, "_is_intact", lambda self, part: True),
+    "parts are not checked": (StoreCache, "_are_intact", lambda self, part: True),
     "a failed run deletes saved pieces": (runs, "has_cached", lambda store, run: False),
 }
 
