@@ -48,6 +48,15 @@ class Written(msgspec.Struct, frozen=True):
     nodes: tuple[str, ...]
 
 
+class Sightings(msgspec.Struct, frozen=True):
+    """What the witnesses of uploading clients see."""
+
+    witnesses: set[str]
+    """Their ids. A node has a new one after each start, as it has lost its connections."""
+    stopped: set[str]
+    """The clients that are connected but don't call, as after Ctrl-Z or while a machine sleeps."""
+
+
 class Store:
     """A replicated key-value store. All methods are thread-safe.
 
@@ -222,15 +231,19 @@ class Store:
         raise NotImplementedError
 
     def stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
-        """Let the nodes see that this process exists, for as long as `is_needed`, which must not
+        """Let some nodes see that this process exists, for as long as `is_needed`, which must not
         block. With `wait` they do before it returns, else in a few seconds. Returns the id that
-        `stopped_clients` has while the process is stopped; "" if the store has no connections."""
+        `Sightings` has while the process is stopped; "" if the store has no connections."""
         return ""
 
-    def stopped_clients(self) -> set[str]:
-        """The clients that `stay_connected` but don't run, as after Ctrl-Z. Raises `Unreachable`
-        unless all nodes answer that this store was given."""
-        return set()
+    def witnesses(self) -> tuple[str, ...]:
+        """The ids of the node processes to which `stay_connected` has connected last."""
+        return ()
+
+    def sightings(self) -> Sightings:
+        """What the nodes know of the clients that `stay_connected`. Raises `Unreachable` unless all
+        nodes answer that this store was given."""
+        return Sightings(set(), set())
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
         raise NotImplementedError

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from dynamo.catalog import calls, keys, leases, trash
 from dynamo.catalog.scan import Findings, Scan
 from dynamo.errors import Unreachable
-from dynamo.store import Reading, Store
+from dynamo.store import Reading, Sightings, Store
 
 
 class Round(NamedTuple):
@@ -26,7 +26,7 @@ class Round(NamedTuple):
 
 class Collector:
     """Collects in `store`. A lease ends after `lease_s` without a heartbeat, unless its
-    process is stopped, as after Ctrl-Z. A deleted file is kept for `keep_deleted_s`.
+    process is or may be stopped, as after Ctrl-Z. A deleted file is kept for `keep_deleted_s`.
 
     >>> import io
     >>> from dynamo import files, store
@@ -88,25 +88,33 @@ class Collector:
 
     def _end_silent_leases(self) -> int:
         beats, held = self._records(keys.BEATS), self._records(keys.LEASES)
-        stopped = self._of_stopped_clients(held)
+        seen = self._store.sightings() if held else Sightings(set(), set())
         now = time.monotonic()
         # In a long gap the cluster may have been down, and no heartbeat could arrive.
         passed_s, self._looked_at = min(now - self._looked_at, self._lease_s / 2), now
         before, self._silent = self._silent, {}
-        for lease in held:
-            beat = beats[lease].values if lease in beats else ()
-            last, silent_s = before.get(lease, (None, 0.0))
-            is_silent = beat == last and lease not in stopped
-            self._silent[lease] = beat, silent_s + passed_s if is_silent else 0.0
-        ended = {lease for lease, (_, for_s) in self._silent.items() if for_s >= self._lease_s}
+        ended = set()
+        for lease, record in held.items():
+            beat = beats.get(lease, record)
+            holder, (last, silent_s) = leases.holder_of(beat), before.get(lease, (None, 0.0))
+            is_silent = beat.values == last and not self._is_stopped(holder, seen)
+            silent_s = silent_s + passed_s if is_silent else 0.0
+            self._silent[lease] = beat.values, silent_s
+            if silent_s >= self._longest_silence_s(holder, seen):
+                ended.add(lease)
         self._end_leases(ended)
         if unneeded := sorted(beats.keys() - (held.keys() - ended)):
             self._store.multi_delete(keys.BEATS + lease for lease in unneeded)
         return len(ended)
 
-    def _of_stopped_clients(self, held: Mapping[str, Reading]) -> set[str]:
-        stopped = self._store.stopped_clients() if held else set()
-        return {lease for lease, reading in held.items() if leases.client_of(reading) in stopped}
+    def _is_stopped(self, holder: leases.Holder, seen: Sightings) -> bool:
+        return holder.client in seen.stopped
+
+    def _longest_silence_s(self, holder: leases.Holder, seen: Sightings) -> float:
+        """Only a witness that has not restarted since the last heartbeat knows that the process is
+        not merely stopped. An upload without witnesses is small, and can be repeated."""
+        is_unknown = holder.witnesses and seen.witnesses.isdisjoint(holder.witnesses)
+        return self._lease_s * (leases.PATIENCE if is_unknown else 1)
 
     def _end_leases(self, ended: Collection[str]) -> None:
         """Delete leases on all their owners, so that no uploader finds them afterwards."""

@@ -4,8 +4,8 @@ The uploader writes its lease once, before the first chunk, and then a heartbeat
 The collector deletes a lease whose heartbeat has stopped. A late heartbeat can't bring the lease
 back, so an uploader that finds its lease knows that it has had it all the time.
 
-A stopped process sends no heartbeat, but its connections stay open. The lease names its client, and
-the collector asks the nodes which clients are stopped.
+A stopped process sends no heartbeat, but its connections stay open. Leases and heartbeats name
+their client and its witnesses, and the collector asks the nodes which clients are stopped.
 """
 
 import os
@@ -29,21 +29,28 @@ from dynamo.store import Reading, Store
 BEAT_S = 2.0
 SHORTEST_S = 10.0
 """No collector ends a lease sooner, whatever cluster.ini says."""
+PATIENCE = 24
+"""A lease lasts so many times as long if no node can tell whether its process has ended: its
+machine is silent, or all its witnesses have restarted."""
 
 
 class Holder(msgspec.Struct, frozen=True):
-    """The value of a lease: the process that uploads."""
+    """The value of a lease and of its heartbeats: the process that uploads."""
 
-    host: str
-    pid: int
+    host: str = ""
+    pid: int = 0
     client: str = ""
     """See `Store.stay_connected`."""
+    witnesses: tuple[str, ...] = ()
+    nonce: str = ""
+    """Makes each heartbeat differ from the last."""
 
 
 @dataclass
 class _Held:
     store: "weakref.ref[Store]"
     taken_at: tuple[float, float]
+    client: str = ""
     has_beat: bool = False
 
     @property
@@ -92,9 +99,8 @@ def take(store: Store, lease: str, *, wait: bool = True) -> None:
     """
     held = _process.held[lease] = _Held(weakref.ref(store), (time.monotonic(), time.time()))
     try:
-        client = store.stay_connected(partial(_has_leases, held.store), wait=wait)
-        holder = Holder(socket.gethostname(), os.getpid(), client)
-        store.put(keys.LEASES + lease, msgspec.json.encode(holder))
+        held.client = store.stay_connected(partial(_has_leases, held.store), wait=wait)
+        store.put(keys.LEASES + lease, _sign_of_life(store, held.client))
     except BaseException:
         abandon([lease])
         raise
@@ -105,11 +111,16 @@ def _has_leases(store: "weakref.ref[Store]") -> bool:
     return any(held.store == store for held in _process.held.copy().values())
 
 
-def client_of(lease: Reading) -> str:
-    """The client that holds a lease; "" if it names none."""
+def _sign_of_life(store: Store, client: str) -> bytes:
+    me = Holder(socket.gethostname(), os.getpid(), client, store.witnesses(), secrets.token_hex(8))
+    return msgspec.json.encode(me)
+
+
+def holder_of(record: Reading) -> Holder:
+    """The process that has written a lease or a heartbeat; an empty one if that is unreadable."""
     with suppress(*UNDECODABLE):
-        return msgspec.json.decode(lease.values[0], type=Holder).client
-    return ""
+        return msgspec.json.decode(record.values[0], type=Holder)
+    return Holder()
 
 
 def is_held(lease: str) -> bool:
@@ -124,7 +135,7 @@ def beat(leases: Iterable[str]) -> None:
         held = _process.held.get(lease)
         if held and held.age_s >= BEAT_S and (store := held.store()):
             held.has_beat = True
-            beats.setdefault(store, {})[keys.BEATS + lease] = secrets.token_bytes(8)
+            beats.setdefault(store, {})[keys.BEATS + lease] = _sign_of_life(store, held.client)
     for store, items in beats.items():
         with suppress(DynamoError):  # the next one may arrive
             store.multi_put(items, durable=False)

@@ -25,9 +25,11 @@ SETTINGS = "keys = keys\ntimeout_s = 9\nreap_after_s = 10\nkeep_deleted_s = 1"
 
 
 IMPATIENT_NODE = """
-import runpy
+import os, runpy
+from dynamo.catalog import leases
 from dynamo.net.transport import rpc
 
+leases.PATIENCE = int(os.environ.get("TEST_PATIENCE", leases.PATIENCE))
 rpc.PING_S, rpc.SILENCE_S = 1.0, 8.0
 runpy.run_module("dynamo.cli.dynamo", run_name="__main__")
 """
@@ -127,7 +129,7 @@ def test_slow_and_stopped_uploads_stay_while_a_node_restarts_and_a_killed_one_go
         send(killed, DATA)
         wait_until(lambda: len(uploads(store)) == 4, "the chunks of the upload to kill")
         with stopped(piped, opened, killed):
-            wait_until(lambda: len(store.stopped_clients()) >= 3, "the nodes to notice")
+            wait_until(lambda: len(store.sightings().stopped) >= 3, "the nodes to notice")
             restart(processes, servers(config)[:1])
             killed.kill()
             wait_for_uploads(store, lambda left: left <= staying, "the end of the killed upload")
@@ -153,6 +155,24 @@ def test_neither_a_forked_child_nor_another_upload_keeps_chunks(cluster):
     assert b"".join(files.read(store, "/a")) == DATA
 
 
+def test_a_stopped_upload_stays_while_all_nodes_restart(cluster):
+    config, processes, store = cluster
+    with dynamo(config, "put", "-", "/piped") as piped:
+        send(piped, DATA)
+        wait_until(lambda: uploads(store), "the first chunks")
+        staying = uploads(store)
+        with stopped(piped):
+            restart(processes, servers(config))
+            with dynamo(config, "put", "-", "/killed") as killed:
+                send(killed, DATA)
+                wait_for_uploads(store, lambda left: left > staying, "the upload to kill")
+                killed.kill()
+            wait_for_uploads(store, lambda left: left <= staying, "the end of the killed upload")
+        send(piped, DATA)
+    assert piped.returncode == 0
+    assert b"".join(files.read(store, "/piped")) == 2 * DATA
+
+
 FILE = """
 import sys
 import fsspec
@@ -164,8 +184,11 @@ with open(sys.argv[3], "rb") as source:
 """
 
 
-def test_without_any_connection_a_file_is_uploaded_again_and_a_pipe_fails(cluster, tmp_path, capfd):
+def test_when_the_patience_ends_a_file_is_uploaded_again_and_a_pipe_fails(
+    cluster, tmp_path, capfd, monkeypatch
+):
     config, processes, store = cluster
+    monkeypatch.setenv("TEST_PATIENCE", "1")
     (tmp_path / "file").write_bytes(DATA)
     with (
         python(config, FILE, tmp_path / "file") as file,

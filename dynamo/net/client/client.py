@@ -48,7 +48,7 @@ from dynamo.protocol.messages import (
     PutReply,
     repeated,
 )
-from dynamo.store import Reading, Store, Written, check_key, check_value
+from dynamo.store import Reading, Sightings, Store, Written, check_key, check_value
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
 
@@ -139,13 +139,18 @@ class Client(Store):
             self._hub.call(presence.wait)
         return self._id
 
-    def stopped_clients(self) -> set[str]:
-        arguments = self._addresses, self._timeout_s, self._context, "stopped_clients"
-        answers = self._hub.call(lambda: statuses_of(*arguments))
-        for address, answer in answers.items():
+    def witnesses(self) -> tuple[str, ...]:
+        return tuple(self._router.presence.witnesses)
+
+    def sightings(self) -> Sightings:
+        arguments = self._addresses, self._timeout_s, self._context, "sightings"
+        found = Sightings(set(), set())
+        for address, answer in self._hub.call(lambda: statuses_of(*arguments)).items():
             if isinstance(answer, str):
                 raise Unreachable(f"the node at {address} may know a stopped client: {answer}")
-        return set().union(*answers.values())
+            found.witnesses.add(answer["witness"])
+            found.stopped.update(answer["stopped"])
+        return found
 
     def put_async(
         self,

@@ -63,6 +63,9 @@ class Presence:
     def __init__(
         self, me: str, ring_refresh: RingRefresh, context: SocketContext, relay: str
     ) -> None:
+        self.witnesses: list[str] = []
+        """The id of the node's process for each connection, also for one that has failed and is not
+        replaced yet. Any thread may copy the list."""
         self._me = me
         self._ring_refresh = ring_refresh
         self._context = context
@@ -149,7 +152,9 @@ class Presence:
                     call()
                     _forks.close_in_children(connection.fd)
                     if forks == _forks.count:  # else a child has it already
-                        call()  # only this one counts
+                        witness = call()  # only this one counts
+                        self.witnesses.append(witness)
+                        new.callback(self.witnesses.remove, witness)
                         kept.close()
                         kept.push(new.pop_all())
                         return call

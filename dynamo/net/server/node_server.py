@@ -14,6 +14,7 @@ import msgspec
 from zmq.error import ZMQError
 
 import dynamo.people as people
+from dynamo.catalog.leases import PATIENCE
 from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.disk.local import LocalDisk
@@ -56,8 +57,8 @@ Result = TypeVar("Result")
 class NodeService:
     """The calls of a node. zerorpc publishes every public method of this class.
 
-    `exchange`, `witness` and `stopped_clients` are for dynamo's own clients and nodes. The other
-    calls are for zerorpc clients in any language. Values are bytes; strings are stored as UTF-8. An
+    `exchange`, `witness` and `sightings` are for dynamo's own clients and nodes. The other calls
+    are for zerorpc clients in any language. Values are bytes; strings are stored as UTF-8. An
     invalid argument raises an error with the reason.
     """
 
@@ -70,15 +71,17 @@ class NodeService:
         """Accept a frame of requests, return a frame of replies; see `dynamo.net.wire`."""
         return self._loop.exchange(frame, caller.get())
 
-    def witness(self, client: str, number: int) -> None:
-        """Watch this connection of an uploading client; see `dynamo.net.server.witness`."""
+    def witness(self, client: str, number: int) -> str:
+        """Watch this connection of an uploading client, and return the id of the witness; see
+        `dynamo.net.server.witness`."""
         caller.get().require(Role.USER, "upload files")
         check_key(client)
         self._witness.heard(client, int(number), connection.get())
+        return self._witness.id
 
-    def stopped_clients(self) -> list[str]:
-        """The watched clients whose process is stopped."""
-        return self._witness.stopped()
+    def sightings(self) -> dict[str, Any]:
+        """The id of the witness, and the watched clients that don't call."""
+        return {"witness": self._witness.id, "stopped": self._witness.stopped()}
 
     def put(self, key: str, value: bytes | str, ttl_s: float | None = None) -> dict[str, Any]:
         """Store `value` under `key`, replacing older values. It expires after `ttl_s`, if given."""
@@ -182,7 +185,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         f"node {name}", node.metrics, node_metrics.METRICS, lambda: node_metrics.figures(loop)
     )
     access = access_control(shared(), lambda: _people(loop, config.timeout_s))
-    witness = Witness(lease_s(config))
+    witness = Witness(PATIENCE * lease_s(config))
     service = NodeService(loop, witness, config.timeout_s)
     rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
     _with_retries(lambda: _listen(rpc, name, node.listen or node.address))

@@ -1,13 +1,15 @@
 """Tells stopped clients from dead ones, by their connections.
 
 A client with an upload calls a few nodes regularly (`dynamo.net.client.presence`). If the calls end
-and the connection stays open, its process is stopped: the kernel closes the connections of a
-process that ends, and a dead machine answers no keepalive probes.
+and the connection stays open, its process is stopped, or its machine sleeps or is dead: the kernel
+closes the connections of a process that ends. Keepalive probes end those of a machine that has
+restarted, or that stays silent for very long.
 
 ZeroMQ closes its handle of a connection that answers no pings, which a stopped process can't. So
 the witness has a handle of its own.
 """
 
+import secrets
 import socket
 import time
 from dataclasses import dataclass
@@ -41,6 +43,7 @@ class Witness:
     has not answered for `timeout_s`."""
 
     def __init__(self, timeout_s: float) -> None:
+        self.id = secrets.token_hex(8)
         self._timeout_s = timeout_s
         self._watched: dict[object, _Watched] = {}
         """By the addresses of the connection."""

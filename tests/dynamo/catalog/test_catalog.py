@@ -12,7 +12,7 @@ from dynamo import files, smallfiles
 from dynamo.catalog import collector, keys, leases, moves, naming, trash
 from dynamo.catalog.collector import Collector
 from dynamo.errors import QuorumFailed, ReadOnly, Unreachable
-from dynamo.store import MemoryStore
+from dynamo.store import MemoryStore, Sightings
 from dynamo.streams import FileWriter
 from mapreduce.cluster import records
 from mapreduce.data.outputs.store import StoreOutput, sweep
@@ -85,6 +85,19 @@ def test_an_upload_that_was_silent_too_long_fails_and_replaces_nothing(store, la
         with pytest.raises(Unreachable, match="'/a' was not written"):
             files.publish(store, "/a", manifest)
     assert contents(store) == {"/a": ONE}
+
+
+@pytest.mark.parametrize(("live", "leases_long"), [({"a", "c"}, 1), ({"c"}, leases.PATIENCE)])
+def test_a_lease_lasts_longer_if_all_its_witnesses_have_restarted(store, later, live, leases_long):
+    store.witnesses = lambda: ("replaced",)
+    manifest = uploaded(store, ONE)
+    store.witnesses = lambda: ("a", "b")
+    later(10)
+    store.sightings = lambda: Sightings(live, stopped=set())
+    later(leases_long * LEASE_S - 10, beating=False)
+    assert set(store.list(keys.LEASES))
+    later(30, beating=False)
+    assert not store.get(manifest.chunk_keys[0]).values
 
 
 @pytest.mark.parametrize("data", [ONE, bytes(files.CHUNK_BYTES + 1)], ids=["small", "large"])

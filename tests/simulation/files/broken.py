@@ -42,7 +42,7 @@ def publish_once(writer, path):
 
 
 def is_connected(store, process):
-    return process.witnesses and not process.is_killed
+    return not process.is_killed
 
 
 def drop_and_free(store, records):
@@ -60,7 +60,8 @@ BROKEN = {
     "the scan reads deleted files first": swapped("_read_files", "_read_deleted"),
     "the scan reads one replica": [(Collector, "_scan", scan_of_one_replica)],
     "no lease ever ends": [(Collector, "_end_silent_leases", nothing)],
-    "a stopped process loses its lease": [(Collector, "_of_stopped_clients", nothing)],
+    "a stopped process loses its lease": [(Collector, "_is_stopped", nothing)],
+    "a witness that has restarted is believed": [(SimulatedStore, "witnesses", lambda _: ())],
     "no upload waits for its connections": [(SimulatedStore, "stay_connected", connect_later)],
     "a small upload is not repeated": [(files.Writer, "publish", publish_once)],
     "a connection keeps all leases": [(SimulatedStore, "_seems_stopped", is_connected)],

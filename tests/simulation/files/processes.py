@@ -27,10 +27,12 @@ class Process:
         self.stopped_until = 0.0
         self.is_killed = self.has_ended = False
         self.was_disturbed = False
-        """True once it was stopped while no node could see that, or a call failed."""
+        """True once it was given up, or a call failed."""
         self.stopped_at = 0.0
         self.witnesses = set()
-        """The nodes that have a connection of it."""
+        """The processes of nodes to which it has connected last."""
+        self.is_given_up = False
+        """True if these have closed its connections, as its machine was silent for too long."""
         self._is_beating = False
         self.spawn(work, is_main=True)
 

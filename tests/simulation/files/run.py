@@ -6,8 +6,8 @@ What must hold:
 - A file whose upload, copy, move or undelete has succeeded has all its chunks while it is there.
 - Contents that nobody has deleted or replaced are at some path in the end.
 - A deleted file keeps its chunks for `KEEP_S`.
-- An upload succeeds however slow it is, and however long its process is stopped, unless the
-  store fails or its machine sleeps.
+- An upload succeeds however slow it is, and however long its process is stopped, also while its
+  witnesses restart, unless the store fails or the nodes give its machine up.
 - An upload that a running process has given up loses its lease.
 - In the end the store has nothing but the files, their chunks and their marks.
 """
@@ -32,6 +32,7 @@ from tests.simulation.files.stores import Nodes, OneCopy
 
 LEASE_S, KEEP_S = 10.0, 4.0
 BUSY_S = 30.0
+COLLECTED_S = (leases.PATIENCE + 12) * LEASE_S
 
 
 class Run:
@@ -106,9 +107,10 @@ class Run:
             process.is_killed = True
         else:
             process.stop(random.choice([0.3, 1, 3, 3 * LEASE_S]))
-            if random.random() < 0.5:  # the whole machine sleeps
-                process.witnesses.clear()
-                process.was_disturbed = True
+            if (draw := random.random()) < 0.5:
+                process.is_given_up = process.was_disturbed = True
+            elif draw < 0.65:
+                self.clock.after(1.0, self.store.restart_witnesses)
         process.sleep(0)
 
     def _supervise_collector(self):
@@ -174,7 +176,7 @@ class Run:
         leases.take(self.store, dropped)
         leases.take(self.store, other)
         leases.abandon([dropped])
-        give_up_at = self.clock.now + BUSY_S + 12 * LEASE_S
+        give_up_at = self.clock.now + BUSY_S + COLLECTED_S
         while self.store.truth(keys.LEASES + dropped):
             if self.clock.now > give_up_at:
                 self._violated("a lease that was given up stays while its process runs")
@@ -299,7 +301,7 @@ class Run:
                 self._violated(f"a deleted file has lost the chunk {key} too early")
 
     def _check_the_end(self):
-        give_up_at, left = self.clock.now + 12 * LEASE_S, None
+        give_up_at, left = self.clock.now + COLLECTED_S, None
         while left != set() and self.clock.now < give_up_at:
             current().sleep(LEASE_S / 2)
             with suppress(DynamoError):

@@ -1,6 +1,7 @@
 """Two stores for simulated processes. In both, the keys of a call are written one by one, and a
 listing comes in small pages, so that others can act in between."""
 
+from collections import Counter
 from itertools import count
 
 import msgspec
@@ -15,7 +16,7 @@ from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.simulation.network import Clock
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.world import EPOCH_S, World
-from dynamo.store import MemoryStore, Reading, Store, Written
+from dynamo.store import MemoryStore, Reading, Sightings, Store, Written
 from dynamo.values.versions import reconcile
 from tests.simulation.files.processes import current
 
@@ -31,6 +32,7 @@ class SimulatedStore(Store):
         self._random = random
         self._connected = {}
         """The processes with witnesses, by name."""
+        self._restarts = Counter()
 
     def stay_connected(self, is_needed, *, wait):
         process = current()
@@ -50,19 +52,31 @@ class SimulatedStore(Store):
         return process.name
 
     def _connect(self, process):
-        up = self._nodes(up=True)
+        up = sorted(self._live_witnesses())
         process.witnesses = set(self._random.sample(up, min(WITNESSES, len(up))))
+        process.is_given_up = False
         self._connected[process.name] = process
 
-    def stopped_clients(self):
+    def _live_witnesses(self):
+        return {f"{name}.{self._restarts[name]}" for name in self._nodes(up=True)}
+
+    def restart_witnesses(self):
+        self._restarts.update(self._nodes(up=True))
+
+    def witnesses(self):
+        return tuple(sorted(current().witnesses))
+
+    def sightings(self):
         self.before_call()
         if self._nodes(up=False):
             raise Unreachable("a node is down")
-        return {name for name, one in self._connected.items() if self._seems_stopped(one)}
+        live = self._live_witnesses()
+        watched = [one for one in self._connected.values() if one.witnesses & live]
+        return Sightings(live, {one.name for one in watched if self._seems_stopped(one)})
 
     def _seems_stopped(self, process):
         is_quiet = process.is_stopped and self.clock.now - process.stopped_at > QUIET_S
-        return is_quiet and process.witnesses
+        return is_quiet and not process.is_given_up
 
     def _read_many(self, keys, options):
         return {key: self._read(key, options) for key in keys}
@@ -156,10 +170,7 @@ class Nodes(SimulatedStore):
 
     def _crash(self, name):
         self._world.machines[name].crash()
-        for process in self._connected.values():
-            if name in process.witnesses:
-                process.witnesses.remove(name)
-                process.was_disturbed |= not process.witnesses
+        self._restarts[name] += 1
 
     def _nodes(self, up):
         return [name for name, machine in self._world.machines.items() if machine.answers() == up]

@@ -68,8 +68,8 @@ def test_only_the_calls_meant_for_it_are_published(plain: zerorpc.Client) -> Non
         "locate",
         "log_delete",
         "put",
+        "sightings",
         "status",
-        "stopped_clients",
         "witness",
     ]
 

@@ -105,11 +105,13 @@ def test_a_client_is_connected_only_while_it_needs_to_be(client):
         if not wait:
             wait_until(lambda: len(keepers) == 3, "the connections")
         assert len(keepers) == 3
+        wait_until(lambda: set(client.witnesses()) == client.sightings().witnesses, "their ids")
         needs.clear()
         wait_until(lambda: not len(keepers), "the end of the connections")
+        assert client.witnesses() == ()
 
 
 def test_nobody_knows_who_is_stopped_while_a_node_does_not_answer(cluster):
     nodes = [*addresses(cluster), f"127.0.0.1:{free_ports(1)[0]}"]
     with Client(nodes) as client, pytest.raises(Unreachable, match="may know a stopped client"):
-        client.stopped_clients()
+        client.sightings()
