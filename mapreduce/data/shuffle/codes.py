@@ -4,14 +4,19 @@ The codes are those of pickle; pairs/core/values.pxi lists them. Each value is e
 decoded values share no parts, whichever of them were one object. A pickle of them would show that.
 """
 
-import contextlib
 import io
+import itertools
 import pickle
 import struct
+from collections.abc import Iterator
 from typing import Any
 
 _MAX_DEPTH = 32
 """Deeper tuples are pickled."""
+_SINGLETON_BYTES = 5
+"""The length of the code of -1."""
+_COPIED_BYTES = 16 << 10
+"""`copies` decodes about so many bytes at a time."""
 _SMALL_INTS = [pickle.BININT1 + bytes([number]) for number in range(256)]
 _SHORT_TEXTS = [pickle.SHORT_BINUNICODE + bytes([size]) for size in range(256)]
 _CONSTANTS = {None: pickle.NONE, True: pickle.NEWTRUE, False: pickle.NEWFALSE}
@@ -66,10 +71,34 @@ def decoded(codes: bytes) -> list[Any]:
     [2.5, {'to'}]
     """
     body = pickle.MARK + codes + pickle.LIST + pickle.STOP
-    with contextlib.suppress(pickle.UnpicklingError):  # at the first pickled object
+    try:
         return pickle.loads(body)  # type: ignore[no-any-return]
-    head = pickle.PROTO + b"\5" + pickle.FRAME + len(body).to_bytes(8, "little")
+    except pickle.UnpicklingError:  # at the first pickled object
+        head = pickle.PROTO + b"\5" + pickle.FRAME + len(body).to_bytes(8, "little")
     return _Unpickler(io.BytesIO(head + body)).load()  # type: ignore[no-any-return]
+
+
+def singleton_of(code: bytes, default: Any) -> Any:
+    """The object for a code, if Python has only one such: None, a small integer, a letter.
+
+    >>> singleton_of(plain_code(1), "many"), singleton_of(plain_code(1.0), "many")
+    (1, 'many')
+    """
+    if len(code) > _SINGLETON_BYTES:
+        return default
+    one, other = decoded(code * 2)
+    return one if one is other else default
+
+
+def copies(code: bytes, count: int) -> Iterator[Any]:
+    """Decode one code `count` times, in parts while they are read.
+
+    >>> list(copies(plain_code("to"), 2))
+    ['to', 'to']
+    """
+    step = _COPIED_BYTES // len(code) or 1
+    parts = (decoded(code * min(step, left)) for left in range(count, 0, -step))
+    return itertools.chain.from_iterable(parts)
 
 
 class _Unpickler(pickle.Unpickler):

@@ -42,7 +42,8 @@ class ByteBuffer(_core.Buffer):
     def pairs(self) -> Iterator[Pair]:
         """All pairs. Those with equal keys are in order of emission."""
         for index in range(len(self)):
-            yield from zip(itertools.repeat(self.key(index)), self.values(index))
+            values = self.values(index, shares_first=True)
+            yield from zip(itertools.repeat(self.key(index)), values)
 
     def groups(self) -> Iterator[Group]:
         self.sort()

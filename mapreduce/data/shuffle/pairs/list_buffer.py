@@ -1,7 +1,8 @@
 """The buffer of a map task in plain Python, if it keeps all values."""
 
 import itertools
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import Any
 
 import mapreduce.data.shuffle.pairs.charges as charges
@@ -10,7 +11,14 @@ from mapreduce.canonical import CANONICAL
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.pieces import Group
 from mapreduce.data.shuffle.blocks import BLOCK_BYTES, CUT_VALUES, unpicklable
-from mapreduce.data.shuffle.codes import code_of, decoded, pickled_code, plain_code
+from mapreduce.data.shuffle.codes import (
+    code_of,
+    copies,
+    decoded,
+    pickled_code,
+    plain_code,
+    singleton_of,
+)
 from mapreduce.data.shuffle.combining import KeyValues
 from mapreduce.data.shuffle.pairs.buffer import CombineKey
 from mapreduce.data.shuffle.pairs.object_buffer import BATCH_PAIRS, NOTHING, ObjectBuffer, refusal
@@ -23,7 +31,11 @@ from mapreduce.snapshots import snapshot
 
 class ListBuffer(ObjectBuffer):
     """Stores a list for each key: its code, how often it had the buffer's first value while that
-    was the only one, and the codes of its later values."""
+    was the only one, and the codes of its later values.
+
+    A combiner gets decoded objects, never those of the mapper. So its results can't show which
+    values were counted, or whether the core has had them.
+    """
 
     def __init__(
         self, ordering: Ordering, partitioning: Partitioning, *, stops_if_distinct: bool
@@ -32,6 +44,8 @@ class ListBuffer(ObjectBuffer):
         self.stops_if_distinct = stops_if_distinct
         self.is_uniform = True
         self._first, self._first_code = NOTHING, b""
+        self._singleton = NOTHING
+        """What the first code decodes to, if that is always one object."""
 
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
         lists, get = self._groups, self._groups.get
@@ -52,7 +66,8 @@ class ListBuffer(ObjectBuffer):
                 charge = charges.VALUE + charges.VALUE_BYTE * len(code)
                 if is_uniform and not lists and type(code) is bytes and snapshot(value) is value:
                     last, self._first, self._first_code = value, value, code
-                elif is_uniform:
+                    self._singleton = singleton_of(code, NOTHING)
+                elif is_uniform and (self._singleton is NOTHING or code != self._first_code):
                     is_uniform = False
                     room -= self._charge_for_values()
             if held is None:
@@ -97,9 +112,11 @@ class ListBuffer(ObjectBuffer):
 
     def _values(self, held: list[Any]) -> KeyValues:
         _, repeats, *codes = held
+        if repeats and self._singleton is NOTHING:
+            return _ManyValues(partial(copies, self._first_code), repeats, codes)
         if repeats + len(codes) > BATCH_PAIRS:
-            return _ManyValues(self._first, repeats, codes)
-        return [self._first] * repeats + _objects(codes)
+            return _ManyValues(partial(itertools.repeat, self._singleton), repeats, codes)
+        return [self._singleton] * repeats + _objects(codes)
 
     def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
         for key, held in stored:
@@ -142,8 +159,10 @@ class _Unpicklable:
 class _ManyValues:
     """The values of a key, decoded in parts while they are read."""
 
-    def __init__(self, first: Any, repeats: int, codes: list[Any]) -> None:
-        self._first, self._repeats, self._codes = first, repeats, codes
+    def __init__(
+        self, counted: Callable[[int], Iterator[Any]], repeats: int, codes: list[Any]
+    ) -> None:
+        self._counted, self._repeats, self._codes = counted, repeats, codes
 
     def __len__(self) -> int:
         return self._repeats + len(self._codes)
@@ -151,8 +170,7 @@ class _ManyValues:
     def __iter__(self) -> Iterator[Any]:
         codes = self._codes
         parts = (_objects(codes[at : at + CUT_VALUES]) for at in range(0, len(codes), CUT_VALUES))
-        rest = itertools.chain.from_iterable(parts)
-        return itertools.chain(itertools.repeat(self._first, self._repeats), rest)
+        return itertools.chain(self._counted(self._repeats), itertools.chain.from_iterable(parts))
 
 
 def _objects(codes: list[Any]) -> list[Any]:
@@ -164,5 +182,5 @@ def _objects(codes: list[Any]) -> list[Any]:
 
 
 def _decoded_key(key: Any, code: bytes) -> Any:
-    """The key for a combiner. As with the core, the parts of a tuple are objects of their own."""
-    return decoded(code)[0] if type(key) is tuple and code else key
+    """The key for a combiner. Keys of the types that the core takes are decoded, as there."""
+    return decoded(code)[0] if type(key) in (str, tuple, bytes) and code else key

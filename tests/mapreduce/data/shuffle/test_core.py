@@ -22,7 +22,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from mapreduce.api import Count, Sum
@@ -270,23 +270,38 @@ def test_sums_of_floats_are_equal_to_the_last_digit_after_spills(combine, ones):
     assert counters["spills"] > 0
 
 
-WORD, MOMENT = "one text", date(2020, 1, 2)
+WORD, MOMENT, BYTE = "one text", date(2020, 1, 2), b"x"
+SHARED_KEYS = st.sampled_from([WORD, (WORD, WORD), MOMENT, BYTE])
 SHARED = st.sampled_from(
-    [WORD, MOMENT, (WORD, WORD), [WORD, WORD], (WORD, MOMENT), (WORD, SimpleNamespace(a=WORD))]
+    [
+        *(WORD, MOMENT, BYTE, "y", "Y".lower(), math.nan, (WORD, WORD), [WORD, WORD]),
+        *((WORD, MOMENT), (WORD, SimpleNamespace(a=WORD))),
+    ]
+)
+"""Objects that occur several times. Python keeps one object for "y", but `lower` makes another."""
+SHARING_MAPS = st.lists(SHARED, min_size=1, max_size=3).flatmap(
+    lambda some: maps_of(SHARED_KEYS, st.sampled_from(some))
 )
 
 
-@given(
-    PATHS, maps_of(st.sampled_from([WORD, (WORD, 1), MOMENT]), SHARED), st.tuples(MEMORY, MEMORY)
-)
+@given(PATHS, SHARING_MAPS, st.tuples(MEMORY, MEMORY))
+@example(["bytes"], [[(WORD, BYTE), (WORD, BYTE)]], (LARGE, LARGE))
 def test_pickles_of_groups_do_not_show_the_path_or_the_memory(paths, maps, memory):
     found, _ = shuffled(paths, maps, memory=memory, shown=pickle.dumps)
     assert found == shuffled(["objects"], maps, shown=pickle.dumps)[0]
 
 
-@given(
-    maps_of(st.sampled_from([WORD, (WORD, WORD)]), SHARED), st.sampled_from(TELLING[1:3]), MEMORY
-)
+def with_constants(key, values):
+    """A combiner whose result shows which of the objects that it got are one."""
+    values = list(values)
+    yield key, [key, WORD, BYTE, *values, len(set(map(id, values)))]
+
+
+@given(SHARING_MAPS, st.sampled_from([with_constants, CombineAll(listed_all)]), MEMORY)
+@example([[(WORD, 1)]], with_constants, LARGE)
+@example([[*zip("abbab", [WORD, WORD, WORD, "other", WORD]), (MOMENT, WORD)]], listed, LARGE)
+@example([[("a", "y"), ("b", "Y".lower()), (MOMENT, "y")]], listed, LARGE)
+@example([[*[("a", WORD)] * 5000, ("b", 1), ("a", WORD), (MOMENT, 1)]], listed, LARGE)
 def test_neither_do_those_of_a_combiners_results(maps, combine, memory_bytes):
     options = {"combine": combine, "memory": (memory_bytes, LARGE), "shown": pickle.dumps}
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
@@ -401,6 +416,28 @@ def test_the_budget_counts_real_bytes(keys):
         tracemalloc.stop()
     assert 0.9 < allocated / (4 << 20) < 1.3  # an array grows by a quarter
     assert left < 10_000
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+@pytest.mark.parametrize("keys", [10, 50_000])
+@pytest.mark.parametrize("size", [1, 3000])
+@pytest.mark.parametrize("combine", [total, Fold(max)])
+def test_with_a_combiner_neither_path_needs_more_than_its_budget(path, keys, size, combine):
+    def value(n):
+        return n + 0.5 if isinstance(combine, Fold) else f"{n:{size}}"
+
+    pairs = ((f"key {n % keys:{size}}", value(n)) for n in range(100_000))
+    with on_path(path):
+        buffer = Collector(None, Partitioning(1), combine)._held
+    tracemalloc.start()
+    try:
+        buffer.gather(pairs, 2 << 20)
+        traces = tracemalloc.take_snapshot().traces
+    finally:
+        tracemalloc.stop()
+    ours = __file__, str(Path(shuffle.__file__).parent)
+    allocated = sum(one.size for one in traces if one.traceback[0].filename.startswith(ours))
+    assert 0 < allocated < buffer.held_bytes + 10_000
 
 
 def test_other_threads_run_and_ctrl_c_works_during_a_long_sort():

@@ -44,7 +44,10 @@ class Buffer:
         """Take the entries of a block, until it refuses a key. Values are not decoded."""
 
     def key(self, index: int) -> Any: ...
-    def values(self, index: int) -> KeyValues: ...
+    def values(self, index: int, shares_first: bool = False) -> KeyValues:
+        """The decoded values of a key. With `shares_first`, those that were only counted are the
+        object that was taken, so another buffer can count them too."""
+
     def combine(
         self, function: Callable[[Any, KeyValues], KeyValues], least: int
     ) -> tuple[int, int]:

@@ -16,6 +16,7 @@ from libc.math cimport fabs, isnan
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
+from functools import partial
 from itertools import chain, repeat, starmap
 from pickle import dumps, loads
 
@@ -23,6 +24,7 @@ from mapreduce.data.ordering import PLAIN as PLAIN_ORDER
 from mapreduce.data.ordering import asked
 from mapreduce.data.portable_hash import written
 from mapreduce.data.shuffle.blocks import CorruptBlock, unpicklable
+from mapreduce.data.shuffle.codes import copies, singleton_of
 from mapreduce.data.shuffle.combining import fold_failed
 from mapreduce.data.shuffle.pairs import charges
 from mapreduce.errors import is_pair

@@ -19,6 +19,7 @@ cdef class Buffer:
     cdef Queue queue
     cdef Bytes chunks
     cdef object first, last  # immutable values, or NOTHING
+    cdef object singleton  # what `encoded_first` decodes to, if that is always one object
     cdef Bytes encoded_first, encoded_last
     cdef object fold
     cdef bint is_sum, is_charged
@@ -28,7 +29,7 @@ cdef class Buffer:
     def __cinit__(self):
         self.table, self.chunks, self.folded = KeyTable(PLAIN_ORDER, 1), no_chunks(), []
         self.queue = Queue()
-        self.first = self.last = NOTHING
+        self.first = self.last = self.singleton = NOTHING
         self.encoded_first, self.encoded_last = Bytes(), Bytes()
 
     def __init__(self, ordering, size_t partitions=1, fold=None, is_sum=False, is_charged=False):
@@ -39,7 +40,7 @@ cdef class Buffer:
     def clear(self):
         self.table.clear()
         self.chunks, self.folded = no_chunks(), []
-        self.first = self.last = NOTHING
+        self.first = self.last = self.singleton = NOTHING
         self.records, self.values_charge, self.is_uniform = 0, 0, self.fold is None
 
     def __len__(self):
@@ -131,7 +132,11 @@ cdef class Buffer:
             self.first = self.last
             self.encoded_first.size = 0
             self.encoded_first.add(self.encoded_last.data, self.encoded_last.size)
-        self.is_uniform = self.is_uniform and value is self.first
+            self.singleton = singleton_of(copy_of(self.encoded_first.span()), NOTHING)
+        if self.is_uniform and value is not self.first:
+            self.is_uniform = self.singleton is not NOTHING and are_equal(
+                self.encoded_last.span(), self.encoded_first.span()
+            )
         return True
 
     cdef list flush(self):
@@ -194,27 +199,33 @@ cdef class Buffer:
     def key(self, size_t index):
         return self.key_of(index)
 
-    def values(self, size_t index):
-        return self.values_of(index)
+    def values(self, size_t index, bint shares_first=False):
+        return self.values_of(index, self.first if shares_first else self.singleton)
 
     cdef key_of(self, size_t index):
         cdef Span encoded = encoding_of(self.checked_key(index))
         return decode(&encoded, 0)
 
-    cdef values_of(self, size_t index):
+    cdef values_of(self, size_t index, shared):
+        """The values that were counted are all `shared`, or decoded if that is NOTHING."""
         cdef Key* key = self.checked_key(index)
         if self.fold is not None:
             return [self.folded[key.repeats - 1]]
         cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
         cdef uint64_t count = self.count(key)
-        cdef list parts = [] if count > LIST_VALUES else [self.first] * <Py_ssize_t>key.repeats
+        cdef bint has_copies = key.repeats and shared is NOTHING
+        cdef bint is_lazy = has_copies or count > LIST_VALUES
+        cdef list parts = [] if is_lazy else [shared] * <Py_ssize_t>key.repeats
         while chunk != NULL:
-            if count > LIST_VALUES:
+            if is_lazy:
                 parts.append((copy_of(values_in(chunk)), chunk.count))
             else:
                 decode_into(parts, values_in(chunk), chunk.count)
             chunk = chunk_at(self.chunks, chunk.next)
-        return ManyValues(self.first, key.repeats, parts, count) if count > LIST_VALUES else parts
+        if has_copies:
+            code = copy_of(self.encoded_first.span())
+            return ManyValues(partial(copies, code, key.repeats), parts, count)
+        return ManyValues(partial(repeat, shared, key.repeats), parts, count) if is_lazy else parts
 
     cdef uint64_t count(self, const Key* key) noexcept:
         cdef uint64_t count = key.repeats
@@ -233,7 +244,7 @@ cdef class Buffer:
             key = self.table.key(index)
             count = self.count(key)
             if count >= least:
-                original, values = self.key_of(index), self.values_of(index)
+                original, values = self.key_of(index), self.values_of(index, self.singleton)
                 results = function(original, values)
                 if results is not values:
                     before += count
@@ -332,14 +343,13 @@ cdef inline bint is_small_number(value) except -1:
 cdef class ManyValues:
     """The values of a key, decoded in parts while they are read."""
 
-    cdef object first, repeats, chunks, count
+    cdef object counted, chunks, count
 
-    def __cinit__(self, first, repeats, chunks, count):
-        self.first, self.repeats, self.chunks, self.count = first, repeats, chunks, count
+    def __cinit__(self, counted, chunks, count):
+        self.counted, self.chunks, self.count = counted, chunks, count
 
     def __len__(self):
         return self.count
 
     def __iter__(self):
-        rest = chain.from_iterable(starmap(decoded, self.chunks))
-        return chain(repeat(self.first, self.repeats), rest)
+        return chain(self.counted(), chain.from_iterable(starmap(decoded, self.chunks)))

@@ -76,7 +76,11 @@ cdef inline Span span_of(bytes data) noexcept:
 
 
 cdef inline bytes copy_of(Span span):
-    return PyBytes_FromStringAndSize(<const char*>span.data, span.size)
+    """As in pickle, a single byte becomes a new object too, not the one that Python shares."""
+    cdef bytes copy = PyBytes_FromStringAndSize(NULL, span.size)
+    if span.size:
+        memcpy(PyBytes_AS_STRING(copy), span.data, span.size)
+    return copy
 
 
 cdef inline bint are_equal(Span one, Span other) noexcept:
