@@ -50,7 +50,8 @@ class Holder(msgspec.Struct, frozen=True):
 class _Held:
     store: "weakref.ref[Store]"
     taken_at: tuple[float, float]
-    client: str = ""
+    client: str | None = None
+    """None while it connects."""
     has_beat: bool = False
 
     @property
@@ -133,7 +134,7 @@ def beat(leases: Iterable[str]) -> None:
     beats: dict[Store, dict[str, bytes]] = {}
     for lease in leases:
         held = _process.held.get(lease)
-        if held and held.age_s >= BEAT_S and (store := held.store()):
+        if held and held.client is not None and held.age_s >= BEAT_S and (store := held.store()):
             held.has_beat = True
             beats.setdefault(store, {})[keys.BEATS + lease] = _sign_of_life(store, held.client)
     for store, items in beats.items():

@@ -225,6 +225,8 @@ class Run:
         key, record = self.random.choice(list(trash.under(self.store)) or [("", None)])
         if record and record.path in self._paths:
             self._give_up(record.path, self.store.get(record.path))
+            if not self.store.truth(record.path):  # an undelete that fails may fill it for a moment
+                self._promised.pop(record.path, None)
             moves.undelete(self.store, [(key, record)])
             if record.is_settled and not keys.uploads_in([record.manifest]) & self._purged:
                 self._promise(record.path, record.manifest)
