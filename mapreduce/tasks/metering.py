@@ -38,22 +38,26 @@ class Meter:
         self.notes: list[Note] = []
         self._memory = PeakMemory(resets=owns_process)
         self._cpu_before_s = process_cpu_s()
+        self._records: Callable[[], int] = lambda: 0
 
     @contextlib.contextmanager
     def measuring(self, task: AttemptContext) -> Iterator[None]:
         """Profile the `with` block if the job asks for it, and set `usage` at its end."""
+        self._records = task.input_records
         try:
             with self._profiling() if task.subjob.spec.profile else contextlib.nullcontext():
                 yield
         finally:
-            self.usage = self.so_far(task.input_records())
+            records = task.input_records()
+            self._records = lambda: records  # so that the task's memory is freed
+            self.usage = self.so_far()
 
-    def so_far(self, records: int) -> Usage:
-        """What the attempt has used until now."""
+    def so_far(self) -> Usage:
+        """What the attempt has used until now. Any thread may ask."""
         return Usage(
             cpu_seconds=round(process_cpu_s() - self._cpu_before_s, 4),
             peak_memory_bytes=self._memory.read_bytes(),
-            records=records,
+            records=self._records(),
         )
 
     def waiting(self, wait: Callable[[], T]) -> T:

@@ -21,7 +21,7 @@ import mapreduce.runners.spark.context as spark_context
 import mapreduce.runners.spark.tasks as spark_tasks
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
-from mapreduce.data.locations import TEMPORARY, is_url
+from mapreduce.data.locations import TEMPORARY, anchored, is_url
 from mapreduce.errors import JobFailed
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.notes import Note
@@ -33,13 +33,11 @@ from mapreduce.runners.spark.context import own_processes
 from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler, explained
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import Common, Ended, Record
+from mapreduce.runners.spark.usage_reports import UsageFolder
 from mapreduce.scheduling.events import AttemptId, AttemptWon, TaskId, Tick
 
 if TYPE_CHECKING:
     from pyspark import RDD, SparkContext
-
-_FAILURES_NOTED = 20
-"""Of a stage. Spark's own history has all failed attempts, each with its usage in its error."""
 
 
 def run(
@@ -106,7 +104,7 @@ class SparkDriver(Driver):
         """Ask an executor: it has the job's requirements, which this machine may lack."""
         name = f"{self._id}.mappers"
         subjob = SubjobSpec(name=name, run=self._id, spec=self._sent(spark), code=self._code)
-        ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd()), ""))
+        ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd())))
         task_spec = TaskSpec(attempt=AttemptId(TaskId(name, "map", 0), 1))
         try:
             return any(spark.parallelize([task_spec], 1).map(ask).collect())
@@ -118,6 +116,7 @@ class SparkDriver(Driver):
         self._scheduler.launch = partial(
             self._launch, spark, self._local_folder(), self._sent(spark)
         )
+        self._scheduler.note = self._note_retry
         try:
             self.begin()
             while not self.ended:
@@ -125,6 +124,10 @@ class SparkDriver(Driver):
                 self.handle(Tick())
         finally:
             self._scheduler.cancel()
+
+    def _note_retry(self, name: str, text: str) -> None:
+        step = self.run.subjobs[name].step + 1
+        self.run.driver_notes.append(Note(topic="retried", text=text, step=step))
 
     def _local_folder(self) -> str:
         """Create the run's folder if the output is local, so that tasks can check that they see it.
@@ -158,9 +161,12 @@ class SparkDriver(Driver):
         subjob = self.run.subjobs[name]
         maps = len(subjob.layout.splits)
         stages = SparkStages(spark, f"{self._id}.{name}", maps, subjob.reducers)
+        usage = UsageFolder(anchored(f"{self._folder}/usage/{name}", str(Path.cwd())))
         if reused:
-            done = [Ended(won.attempt.task, won.result, time.time(), {}) for won in reused]
-            return SparkJob(spark, stages, lambda: done)
+            now = time.time()
+            done = [Ended(AttemptId(won.attempt.task, 1), won.result, now, {}) for won in reused]
+            return SparkJob(spark, stages, usage, lambda: done)
+        usage.create()
         points_key = store_keys.split_points(self.run.id, subjob.step)
         points = self._store.get(points_key).values
         for_tasks = {store_keys.split_points(self._id, subjob.step): one for one in points}
@@ -171,7 +177,7 @@ class SparkDriver(Driver):
             code=self._code,
             compares_libraries=not spark_context.is_on_one_machine(spark),
         )
-        common = Common(subjob_spec, for_tasks, str(Path.cwd()), output)
+        common = Common(subjob_spec, for_tasks, str(Path.cwd()), output, usage.path)
         tasks = [
             self.run.task_spec(AttemptId(TaskId(name, "map", index), 1)) for index in range(maps)
         ]
@@ -189,15 +195,11 @@ class SparkDriver(Driver):
                 ended: list[Ended] = results.collect()
             finally:
                 shared.unpersist()
-            self.run.driver_notes += (
-                Note(topic="retried", text=text, step=subjob.step + 1)
-                for text in stages.failures(_FAILURES_NOTED)
-            )
             for computed in (one for task in ended for one in task.split_points.values()):
                 self._store.put(points_key, computed)
             return ended
 
-        return SparkJob(spark, stages, compute)
+        return SparkJob(spark, stages, usage, compute)
 
 
 def _add_file(spark: "SparkContext", path: Path) -> str:

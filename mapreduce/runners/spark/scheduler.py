@@ -12,6 +12,7 @@ import msgspec
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import MARK, Ended
+from mapreduce.runners.spark.usage_reports import UsageFolder, about_losers
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus, TaskStatus
@@ -30,10 +31,15 @@ class SparkJob:
     the progress and be interrupted."""
 
     def __init__(
-        self, spark: "SparkContext", stages: SparkStages, compute: Callable[[], list[Ended]]
+        self,
+        spark: "SparkContext",
+        stages: SparkStages,
+        usage: UsageFolder,
+        compute: Callable[[], list[Ended]],
     ) -> None:
         self._spark = spark
         self.stages = stages
+        self.usage = usage
         thread = ThreadPoolExecutor(1, thread_name_prefix="spark")
         self.future: Future[list[Ended]] = thread.submit(compute)
         thread.shutdown(wait=False)
@@ -55,10 +61,12 @@ class SparkJob:
 
 
 class SparkScheduler:
-    """A `mapreduce.jobs.tracker.TaskScheduler`. Set `launch` before use."""
+    """A `mapreduce.jobs.tracker.TaskScheduler`. Set `launch` and `note` before use."""
 
     launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob]
     """Starts the subjob of this name. Either all its tasks are done, or none."""
+    note: Callable[[str, str], None]
+    """Takes the name of a subjob, and a sentence about attempts of it that have not won."""
 
     def __init__(self) -> None:
         self._jobs: dict[str, SparkJob] = {}
@@ -86,8 +94,11 @@ class SparkScheduler:
         job.settle()
         del self._running[name]
         if error := job.future.exception():
-            return [events.JobEnded(name, JobState.FAILED, explained(error))]
-        job.ended = sorted(job.future.result(), key=lambda task: task.task)
+            text = explained(error) + _last_usage(error, job.usage)
+            return [events.JobEnded(name, JobState.FAILED, text)]
+        job.ended = sorted(job.future.result(), key=lambda task: task.attempt)
+        for text in about_losers(job.usage, {task.spark_id: task.attempt for task in job.ended}):
+            self.note(name, text)
         return [*map(_won, job.ended), events.CommitJob(name)]
 
     def wait(self) -> None:
@@ -110,7 +121,7 @@ class SparkScheduler:
         return []
 
     def map_results(self, job: str) -> list[Any]:
-        return [task.result for task in self._jobs[job].ended if task.task.kind == "map"]
+        return [task.result for task in self._jobs[job].ended if task.attempt.task.kind == "map"]
 
     def results(self, job: str) -> list[TaskResult]:
         return [task.result for task in self._jobs[job].ended]
@@ -119,15 +130,22 @@ class SparkScheduler:
 def _won(ended: Ended) -> events.AttemptWon:
     """Without its pieces, which only Spark has."""
     result = msgspec.structs.replace(ended.result, pieces=())
-    return events.AttemptWon(events.AttemptId(ended.task, 1), "spark", events.Locality.ANY, result)
+    attempt = events.AttemptId(ended.attempt.task, 1)
+    return events.AttemptWon(attempt, "spark", events.Locality.ANY, result)
+
+
+def _last_usage(error: BaseException, usage: UsageFolder) -> str:
+    """A line about the attempt that has failed the job, if the error names one."""
+    named = re.search(r"\(TID (\d+)\)", str(error))
+    report = usage.read(int(named[1])) if named else None
+    return f"\nIt {report.in_words()}." if report else ""
 
 
 def explained(error: BaseException) -> str:
     """The error of a task, without the frames of Spark; or Spark's own message."""
     text = str(error)
-    if text.count(MARK) >= 3:
-        _, told, usage, *_ = text.split(MARK)
-        return f"{told.rstrip()}\nIt {usage}."
+    if text.count(MARK) >= 2:
+        return text.split(MARK)[1].rstrip()
     if missing := re.search(r"No module named '(\w+)", text):
         return (
             f"Spark's Python has no module {missing[1]}: install dynamo-mapreduce on all machines, "

@@ -1,26 +1,21 @@
 """The progress of a subjob on Spark, in the form in which the scheduler tells it elsewhere."""
 
-import contextlib
-import itertools
 import time
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Literal
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
-from mapreduce.runners.spark.tasks import MARK, Ended
-from mapreduce.scheduling.events import AttemptId, JobState, TaskId
+from mapreduce.runners.spark.tasks import Ended
+from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus, StageStatus
 
 if TYPE_CHECKING:
     from pyspark import SparkContext, SparkStageInfo
-
-_KINDS: tuple[Literal["map", "reduce"], ...] = ("map", "reduce")
 
 
 class SparkStages:
     """The map and the reduce tasks of a subjob, which are Spark's job group `group`."""
 
     def __init__(self, spark: "SparkContext", group: str, maps: int, reduces: int) -> None:
-        self._spark = spark
         self._tracker = spark.statusTracker()
         self.group = group
         self._maps = maps
@@ -32,7 +27,8 @@ class SparkStages:
         maps, reduces = [*self._stages(), None, None][:2]
         times = {"map": self._started_at, "reduce": self._started_at}
         for task in ended:
-            times[task.task.kind] = max(times[task.task.kind], task.at)
+            kind = task.attempt.task.kind
+            times[kind] = max(times[kind], task.at)
         times["reduce"] = max(times.values())  # the clocks of machines may differ a little
         map_at, reduce_at = (times["map"], times["reduce"]) if ended else (None, None)
         return JobStatus(
@@ -50,38 +46,10 @@ class SparkStages:
         """True if no attempt is running, not even one that Spark has killed."""
         return not any(stage.numActiveTasks for stage in self._stages())
 
-    def failures(self, most: int) -> Iterator[str]:
-        """A sentence about each failed attempt, with what it has used; `most` for each stage."""
-        from py4j.protocol import Py4JError
-
-        with contextlib.suppress(Py4JError):  # a history that lags behind must not fail the job
-            self._spark._jsc.sc().listenerBus().waitUntilEmpty()
-            for kind, stage in zip(_KINDS, self._stages()):
-                for failed in itertools.islice(self._failed_in(stage, most), most):
-                    task = TaskId(self.group, kind, failed.partitionId())
-                    yield f"{AttemptId(task, failed.attempt() + 1)} {_ending(failed)}"
-
-    def _failed_in(self, stage: "SparkStageInfo", most: int) -> Iterator[Any]:
-        """From the history behind Spark's web pages, for which PySpark has no functions."""
-        java, history = self._spark._jvm, self._spark._jsc.sc().statusStore()
-        unsorted = java.scala.Option.empty()
-        failed = java.org.apache.spark.status.api.v1.TaskStatus.FAILED
-        for number in range(stage.currentAttemptId + 1):
-            found = history.taskList(stage.stageId, number, 0, most, unsorted, True, [failed])
-            yield from map(found.apply, range(found.size()))
-
     def _stages(self) -> "list[SparkStageInfo]":
         jobs = map(self._tracker.getJobInfo, self._tracker.getJobIdsForGroup(self.group))
         stages = sorted({stage for job in jobs if job for stage in job.stageIds})
         return [info for info in map(self._tracker.getStageInfo, stages) if info]
-
-
-def _ending(failed: Any) -> str:
-    """How an attempt of Spark's history has ended."""
-    error = failed.errorMessage()
-    if error.isDefined() and len(parts := error.get().split(MARK)) > 3:
-        return f"failed, and {parts[2]}"
-    return "ended before it could tell what it had used"
 
 
 def _stage(

@@ -19,14 +19,15 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dynamo.store import MemoryStore
+from mapreduce.data.locations import is_url
 from mapreduce.data.pieces import Piece
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import SideFile, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.processes.masked_output import masked_output
 from mapreduce.runners.local.packstore import PackStore
+from mapreduce.runners.spark.usage_reports import UsageFolder, UsageReporter
 from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.scheduling.usage import Usage
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import AttemptEnvironment
 from mapreduce.tasks.child import collect_seldom, describe
@@ -39,8 +40,7 @@ if TYPE_CHECKING:
     from pyspark import Broadcast
 
 MARK = "\x1e"
-"""Surrounds the text of an error and what its attempt has used, to find them between the traces of
-Spark. The error is all that Spark passes on from a failed attempt."""
+"""Surrounds the text of an error, to find it between the traces of Spark."""
 _BATCH_BYTES = 1 << 20
 """Blocks are shuffled and stored in batches of about this size."""
 
@@ -53,8 +53,10 @@ class Common(NamedTuple):
     """Store key -> the split points of a total order."""
     folder: str
     """The driver's working directory, for relative paths."""
-    output: str
+    output: str = ""
     """A folder that the driver has created in a local output; "" for an output at a URL."""
+    usage_folder: str = ""
+    """The path of the subjob's `UsageFolder`."""
 
 
 class Blocks(NamedTuple):
@@ -67,10 +69,12 @@ class Blocks(NamedTuple):
 class Ended(NamedTuple):
     """A task has succeeded, at the Unix time `at`."""
 
-    task: TaskId
+    attempt: AttemptId
     result: TaskResult
     at: float
     split_points: dict[str, bytes]
+    spark_id: int = -1
+    """Spark's own id of the attempt; -1 if the result is reused."""
 
 
 Record = Blocks | Ended
@@ -116,9 +120,16 @@ def run_reduce(
 
 @contextlib.contextmanager
 def _opened(common: Common, task: TaskId) -> Iterator["_Attempt"]:
-    """An attempt with a folder of its own."""
+    """An attempt with a folder of its own, which reports its usage."""
     with tempfile.TemporaryDirectory(dir=_process_folder(), ignore_cleanup_errors=True) as folder:
-        yield _Attempt(common, task, Path(folder))
+        attempt = _Attempt(common, task, Path(folder))
+        # The library for a URL may be among the requirements, which come with the job's code.
+        if not (common.subjob.spec.requirements and is_url(common.usage_folder)):
+            attempt.reporter.start()
+        try:
+            yield attempt
+        finally:
+            attempt.reporter.stop()
 
 
 class _Attempt:
@@ -130,6 +141,11 @@ class _Attempt:
         context = TaskContext.get()
         assert context is not None
         self.id = AttemptId(task, context.attemptNumber() + 1)
+        self._spark_id = context.taskAttemptId()
+        self._meter = Meter(owns_process=True)
+        self.reporter = UsageReporter(
+            UsageFolder(common.usage_folder), self._spark_id, self.id, self._meter
+        )
         self._common = common
         self._scratch = folder
         (folder / "pieces").mkdir()
@@ -157,30 +173,29 @@ class _Attempt:
             yield Blocks(piece, {key: reading.value or b"" for key, reading in found.items()})
 
     def run(self, task_spec: TaskSpec) -> Ended:
-        """Run the task. Its error has the text that users see and its usage, between `MARK`s."""
+        """Run the task. Its error has the text that users see, between `MARK`s."""
         self._flush()
-        meter = Meter(owns_process=True)
         try:
             # First, because Spark's paths are relative to the folder where it starts processes.
             subjob = _with_local_files(self._common.subjob)
             with working_in(self._common.folder), masked_output(subjob.spec.env):
                 check_paths(self._common.output, task_spec)
-                result = self._run(
-                    subjob, msgspec.structs.replace(task_spec, attempt=self.id), meter
-                )
+                result = self._run(subjob, msgspec.structs.replace(task_spec, attempt=self.id))
         except BaseException as error:  # also SystemExit of user code
+            self.reporter.report_failure()
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
             described = describe(error, self._common.subjob.spec.env)
             told = f"{self.id.task} failed in {times}; the last error:\n{described}"
-            used = _in_words(meter.usage or meter.so_far(records=0))
-            raise RuntimeError(MARK.join(["", told.replace(MARK, " "), used, ""])) from None
-        return Ended(self.id.task, result, time.time(), self._new_split_points())
+            named = f"(TID {self._spark_id})"  # as Spark names an attempt that has crashed
+            raise RuntimeError(MARK.join([named, told.replace(MARK, " "), ""])) from None
+        return Ended(self.id, result, time.time(), self._new_split_points(), self._spark_id)
 
-    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec, meter: Meter) -> TaskResult:
+    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
         for key, data in self._common.split_points.items():
             self._pieces.put(key, data)
         loaded = _code_loader().load(subjob, self._pieces)
+        self.reporter.start()
         environment = AttemptEnvironment(
             self._pieces,
             self._pieces,
@@ -190,7 +205,7 @@ class _Attempt:
             folder=current_folder(),
         )
         with loaded.code.task(subjob, task_spec) as program:
-            result = attempts.run(subjob, task_spec, program, environment, meter)
+            result = attempts.run(subjob, task_spec, program, environment, self._meter)
         return loaded.completed(result, subjob, socket.gethostname())
 
     def _new_split_points(self) -> dict[str, bytes]:
@@ -199,13 +214,6 @@ class _Attempt:
             return {}
         key = store_keys.split_points(self._common.subjob.run, self._common.subjob.step)
         return {key: self._pieces.get(key).value or b""}
-
-
-def _in_words(used: Usage) -> str:
-    return (
-        f"had used {used.cpu_seconds:.2f} s of processor time and {used.peak_memory_bytes >> 20:,} "
-        f"MiB of memory at its peak; records: {used.records:,}"
-    )
 
 
 def check_paths(output: str, task_spec: TaskSpec) -> None:

@@ -20,7 +20,7 @@ from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
 from tests.mapreduce.battery.test_lists import check_sales
 from tests.mapreduce.usercode.isolation import model_job
-from tests.spark import needs_spark, stop_java
+from tests.spark import needs_spark, stop_java, wait_for_usage_report
 
 pytestmark = [pytest.mark.slow, needs_spark]
 
@@ -85,17 +85,17 @@ def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:
     assert result.summary["steps"][0]["map"]["usage"]["records"] == TEXT.count(b"\n")
 
 
-USED = (
-    r"had used \d+\.\d\d s of processor time and [1-9][\d,]* MiB of memory at its peak; records: "
-)
+USED = r"\d+\.\d\d s of processor time and ([1-9][\d,]*) MiB of memory at its peak; records: "
 
 
-def test_attempts_that_were_retried_have_their_usage() -> None:
+def test_attempts_that_were_retried_have_their_usage(tmp_path: Path) -> None:
     class Fails(Mapper):
         def cleanup(self) -> None:
             if self.context.task.endswith(".1"):
                 raise ValueError("once \x1e")
             if self.context.task.endswith(".2"):
+                self.ballast = b"x" * (300 << 20)
+                wait_for_usage_report(tmp_path / "out", peak_bytes=len(self.ballast))
                 os.kill(os.getpid(), signal.SIGKILL)
 
     class FailsToo(Reducer):
@@ -103,17 +103,27 @@ def test_attempts_that_were_retried_have_their_usage() -> None:
             assert not self.context.task.endswith(".1")
 
     result = Job("retried", mapper=Fails, reducer=FailsToo, reducers=1).run(
-        "range:1", runner="spark"
+        "range:1", output=tmp_path / "out", runner="spark"
     )
     raised, killed, reduced = (note.text for note in result.notes if note.topic == "retried")
-    assert re.fullmatch(rf"map-00000\.1 failed, and {USED}1", raised)
-    assert killed == "map-00000.2 ended before it could tell what it had used"
-    assert re.fullmatch(rf"reduce-00000\.1 failed, and {USED}1", reduced)
+    assert re.fullmatch(rf"map-00000\.1 failed, and had used {USED}1", raised)
+    how = "was killed or lost to another attempt"
+    found = re.fullmatch(rf"map-00000\.2 {how}, and had used at least {USED}1", killed)
+    assert found and int(found[1].replace(",", "")) >= 300
+    assert re.fullmatch(rf"reduce-00000\.1 failed, and had used {USED}1", reduced)
+    assert {path.name for path in (tmp_path / "out").iterdir()} == {"_SUCCESS", "part-00000"}
+
+
+def test_a_job_whose_processes_are_killed_at_once_fails_with_a_usage(tmp_path: Path) -> None:
+    job = Job("killed", mapper=lambda key, value: os.kill(os.getpid(), signal.SIGKILL))
+    with pytest.raises(JobFailed, match=rf"(?s)crashed.*\nIt had used at least {USED}[01]\.$"):
+        job.run("range:1", output=tmp_path / "out", runner="spark")
+    assert not (tmp_path / "out").exists()
 
 
 def test_the_error_of_a_job_has_the_usage_and_no_short_value() -> None:
     job = Job("fails", mapper=lambda key, value: {}[value + 1], env={"DEBUG": "1"})
-    with pytest.raises(JobFailed, match=rf"(?s)KeyError: \*\*\*.*\nIt {USED}1\.$"):
+    with pytest.raises(JobFailed, match=rf"(?s)KeyError: \*\*\*.*\nIt had used {USED}1\.$"):
         job.run("range:1", runner="spark")
 
 

@@ -1,6 +1,8 @@
 """Jobs on Spark: what is refused, and whole runs of the commands that people use."""
 
+import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -120,6 +122,7 @@ FAULTY = '''
 import os, signal, time
 from pathlib import Path
 from mapreduce import Mapper, Reducer
+from pyspark import TaskContext
 
 def parent(pid):
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -139,6 +142,11 @@ class MyMapper(Mapper):
         self.context.emit(line, 1, to="lines")
 
     def is_first(self, line):
+        """Decides only when the attempt has reported the line, so that its figures are known."""
+        [folder] = Path("out").glob("_temporary/*/usage/*")
+        report = folder / str(TaskContext.get().taskAttemptId())
+        while not (report.exists() and '"records":1' in report.read_text()):
+            time.sleep(0.01)
         try:
             Path(self.context.params["marks"], line).touch(exist_ok=False)
         except FileExistsError:
@@ -172,7 +180,8 @@ def run_command(folder: Path, *words: str | Path) -> str:
 @pytest.mark.timeout(600)
 @spark.needs_spark
 def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: Path) -> None:
-    """The job has the output of an undisturbed run, and nothing else."""
+    """The job has the output of an undisturbed run, and nothing else. The task that hangs loses to
+    a backup. All three attempts have their usage in the summary."""
     (tmp_path / "faulty.py").write_text(FAULTY)
     lines = [f"line {number}" for number in range(12)]
     lines[2], lines[5], lines[8] = "!process", "!executor", "!hangs"
@@ -190,7 +199,10 @@ def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: 
         )  # fmt: skip
     words = Counter(word for line in lines for word in line.split())
     written = {path.name: path.read_text() for path in (tmp_path / "out").iterdir()}
-    assert written.pop("_SUCCESS")
+    notes = "\n".join(note["text"] for note in json.loads(written.pop("_SUCCESS"))["notes"])
+    for index in (2, 5, 8):
+        ending = "was killed or lost to another attempt, and had used at least .*; records: 1"
+        assert re.search(rf"^map-{index:05d}\.\d+ {ending}$", notes, re.MULTILINE), notes
     parts = written.pop("part-00000") + written.pop("part-00001")
     assert sorted(parts.splitlines()) == sorted(f"{word}\t{n}" for word, n in words.items())
     assert written == {f"lines-m-{n:05d}": f"{line}\t1\n" for n, line in enumerate(lines)}
