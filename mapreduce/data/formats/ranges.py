@@ -5,7 +5,6 @@ the first record that begins in it. A slice that ends inside a record reads on t
 Slices that cover a file therefore return each record exactly once, wherever the file is cut.
 """
 
-import io
 import sys
 from collections.abc import Iterator
 
@@ -54,48 +53,3 @@ class BlocksReader:
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         return self._blocks
-
-
-class SeekableFile:
-    """A slice that has all of a file, for a library that seeks. Only the blocks that it comes to
-    are fetched, and each of them once as long as it reads forwards."""
-
-    def __init__(self, part: Slice, reader: Reader) -> None:
-        self._part = part
-        self._reader = reader
-        self._at = 0
-        self._start, self._block = 0, b""
-        """The block that was fetched last, and its position."""
-        self._following = iter(self)
-
-    def __iter__(self) -> Iterator[bytes]:
-        """All blocks, from the beginning."""
-        return self._reader.read(self._part, 0, self._part.stop)
-
-    def seekable(self) -> bool:
-        return True
-
-    def tell(self) -> int:
-        return self._at
-
-    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        start = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: self._part.stop}[whence]
-        if start + offset < 0:
-            raise OSError("a position before the beginning of the file")
-        self._at = start + offset
-        return self._at
-
-    def read(self, size: int = -1) -> bytes:
-        stop = self._part.stop if size < 0 else min(self._part.stop, self._at + size)
-        pieces = []
-        while self._at < stop:
-            if not 0 <= self._at - self._start < len(self._block):
-                self._fetch()
-            pieces.append(self._block[self._at - self._start : stop - self._start])
-            self._at += len(pieces[-1])
-        return b"".join(pieces)
-
-    def _fetch(self) -> None:
-        if self._at != self._start + len(self._block):
-            self._following = self._reader.read(self._part, self._at, self._part.stop)
-        self._start, self._block = self._at, next(self._following)

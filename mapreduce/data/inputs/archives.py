@@ -4,32 +4,35 @@
     .tar .tar.gz .tgz .tar.bz2 .tar.xz .tar.zst     POSIX pax, ustar and GNU's format
 
 A tar archive is read as a stream. A zip archive has its index at the end, so it is first copied to
-a temporary file, unless its source can read ranges.
+a temporary file, unless its source can read ranges. A large one that is stored in another zip
+archive without compression is read in place.
 """
 
 import contextlib
 import functools
-import io
-import os
+import itertools
 import stat
 import tarfile
 import tempfile
 import zipfile
 import zlib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from lzma import LZMAError
 from pathlib import Path
 from typing import IO, Any, cast
 
-from mapreduce.data.codecs import SHORT_TARS, Archive, decompress
-from mapreduce.data.formats.ranges import SeekableFile
+from mapreduce.data.codecs import SHORT_TARS, Archive, archive_of, decompress
+from mapreduce.data.inputs import seekable
 from mapreduce.data.inputs.naming import is_hidden
+from mapreduce.data.inputs.seekable import SeekableFile, Window
 from mapreduce.errors import BadRecord
 
-Contents = Iterator[tuple[str, Iterator[bytes]]]
+Contents = Iterator[tuple[str, Iterable[bytes]]]
 """The path and the bytes of each file in an archive. Read the bytes before the next file."""
 
 BLOCK_BYTES = 1 << 20
+COPIED_BYTES = 4 << 20
+"""A zip archive of up to this size inside another is copied: a request for its index costs more."""
 errors: Any = tarfile
 """`tarfile` without its type hints, which lack some error classes."""
 _UNREADABLE = (
@@ -39,8 +42,8 @@ _UNREADABLE = (
 
 
 def unpacked(kind: Archive, path: str, content: Iterable[bytes]) -> Contents:
-    """The files in the archive at `path` that are not hidden. `content` is an open file or the
-    blocks of one. It is already decompressed, except for short suffixes such as .tgz.
+    """The files in the archive at `path` that are not hidden. `content` is a `SeekableFile` or
+    just blocks. It is already decompressed, except for short suffixes such as .tgz.
 
     Raises `BadRecord` if the archive is corrupt or cut off. An empty file counts as an archive
     without files.
@@ -54,7 +57,7 @@ def unpacked(kind: Archive, path: str, content: Iterable[bytes]) -> Contents:
                 hidden = inside
                 continue
             has_files = True
-            yield inside, _read(f"{path}/{inside}", opened)
+            yield inside, _read(f"{path}/{inside}", opened) if callable(opened) else opened
     if hidden and not has_files:
         raise BadRecord(
             f"everything in {path!r} is hidden, such as {hidden!r}: names that begin with . or _ "
@@ -87,43 +90,67 @@ def _normalized(name: str) -> str:
     return "/".join(part for part in name.split("/") if part not in ("", ".", ".."))
 
 
-Members = Iterator[tuple[str, Callable[[], IO[bytes]]]]
-"""The name of each file, and a function that opens it."""
+Members = Iterator[tuple[str, Callable[[], IO[bytes]] | Window]]
+"""The name of each file, and a function that opens it or the window in which it is read."""
 
 
 def _in_zip(content: Iterable[bytes]) -> Members:
     with _seekable(content) as file:
-        if not file.seek(0, os.SEEK_END):
+        if not file.size_bytes:
             return
-        with zipfile.ZipFile(file) as archive:
-            for member in archive.infolist():
+        with zipfile.ZipFile(cast(IO[bytes], file)) as archive:
+            members = archive.infolist()
+            for member, stop in zip(members, _stream_stops(members, file.size_bytes)):
+                file.read_ahead_to(stop)
                 if stat.S_ISLNK(member.external_attr >> 16):
                     yield member.filename, functools.partial(_refuse_link, member.filename)
+                elif _is_read_in_place(member):
+                    yield from _in_place(archive, member, file)
                 elif not member.is_dir():
                     yield member.filename, functools.partial(archive.open, member)
 
 
 @contextlib.contextmanager
-def _seekable(content: Iterable[bytes]) -> Iterator[IO[bytes]]:
-    if isinstance(content, io.BufferedReader):
-        with content:
-            yield content
-    elif isinstance(content, SeekableFile) and _is_in_order(cast(IO[bytes], content)):
-        yield cast(IO[bytes], content)
-    else:
-        with tempfile.TemporaryFile(prefix="archive-") as file:
-            for block in content:
-                file.write(block)
-            yield file
+def _seekable(content: Iterable[bytes]) -> Iterator[SeekableFile]:
+    if isinstance(content, SeekableFile):
+        yield content
+        return
+    with tempfile.TemporaryFile(prefix="archive-") as copy:
+        copy.writelines(content)
+        yield seekable.of_file(copy)
 
 
-def _is_in_order(file: IO[bytes]) -> bool:
-    """False if the index of a zip archive jumps between its members, as each jump costs a block."""
-    if not file.seek(0, os.SEEK_END):
-        return True
-    with zipfile.ZipFile(file) as archive:
-        positions = [member.header_offset for member in archive.infolist()]
-    return positions == sorted(positions)
+def _stream_stops(members: Sequence[zipfile.ZipInfo], size_bytes: int) -> list[int]:
+    """For each member of an index, how far the archive is read from there without a jump. Mostly
+    that is to its end, but an index may have any order."""
+    starts = sorted(member.header_offset for member in members)
+    ends = dict(itertools.pairwise([*starts, size_bytes]))
+    stops, next_start, stop = [], size_bytes, size_bytes
+    for member in reversed(members):
+        start = member.header_offset
+        if _is_read_in_place(member):
+            stop = start  # reading jumps to the member's own index
+        elif ends[start] != next_start:
+            stop = ends[start]
+        stops.append(stop)
+        next_start = start
+    return stops[::-1]
+
+
+def _is_read_in_place(member: zipfile.ZipInfo) -> bool:
+    if member.compress_type != zipfile.ZIP_STORED or member.compress_size <= COPIED_BYTES:
+        return False
+    return archive_of(member.filename) == "zip" and not is_hidden(_normalized(member.filename))
+
+
+def _in_place(archive: zipfile.ZipFile, member: zipfile.ZipInfo, file: SeekableFile) -> Members:
+    """A member as a window, as `zipfile` would seek in it by reading all before the position."""
+    with archive.open(member):  # it checks the header, and stops at the content
+        window = Window(file, member.compress_size)
+    yield member.filename, window
+    # The files in it have checksums of their own, but its index has only this one.
+    if window.crc32() != member.CRC:
+        raise zipfile.BadZipFile(f"Bad CRC-32 for file {member.filename!r}")
 
 
 def _in_tar(content: Iterable[bytes]) -> Members:

@@ -8,7 +8,8 @@ from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import Archive, archive_of, codec_of, decompress, decompressed
 from mapreduce.data.formats import ReadFormat, hive
-from mapreduce.data.formats.ranges import BlocksReader, SeekableFile
+from mapreduce.data.formats.ranges import BlocksReader
+from mapreduce.data.inputs import seekable
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
 from mapreduce.data.locations import file_name
@@ -42,12 +43,15 @@ def files_of(
     before the next. Their paths begin with that of the archive. `folder` is that of the reader."""
     kind = archive_of(file_name(part.path))
     if kind is None or getattr(read_format, "keeps_archives", False):
-        return iter([(part, reader)])
-    if kind == "zip" and part.source == "local":
-        return _files_in(kind, part, open_unchanged(part, folder))
-    if kind == "zip" and part.in_ranges:
-        return _files_in(kind, part, SeekableFile(part, reader))
-    return _files_in(kind, part, reader.read(part, 0, part.stop))
+        yield part, reader
+    elif kind == "zip" and part.source == "local":
+        with open_unchanged(part, folder) as local:
+            yield from _files_in(kind, part, seekable.of_file(local))
+    elif kind == "zip" and part.in_ranges:
+        with seekable.of_slice(part, reader) as file:
+            yield from _files_in(kind, part, file)
+    else:
+        yield from _files_in(kind, part, reader.read(part, 0, part.stop))
 
 
 def _files_in(
@@ -60,14 +64,16 @@ def _files_in(
             f"{part.path!r} is nested too deeply: the limit is {ARCHIVE_DEPTH} archives inside "
             "each other; unpack the outer ones"
         )
-    for name, blocks in unpacked(kind, part.path, content):
+    for name, stored in unpacked(kind, part.path, content):
         path = f"{part.path}/{name}"
         member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)
-        blocks = decompressed(name, blocks)
-        if inner := archive_of(name):
-            yield from _files_in(inner, member, blocks, depth + 1)
+        inner = archive_of(name)
+        if inner == "zip":  # it may be seekable
+            yield from _files_in(inner, member, stored, depth + 1)
+        elif inner:
+            yield from _files_in(inner, member, decompressed(name, stored), depth + 1)
         else:
-            yield member, BlocksReader(blocks)
+            yield member, BlocksReader(decompressed(name, stored))
 
 
 class Sources(dict[Source, InputSource]):

@@ -48,6 +48,12 @@ def members(path: Path) -> None:
             archive.writestr(str(start), TEXT[start : start + 33_000])
 
 
+def nested(path: Path) -> None:
+    zipped(Path("inner.zip"))
+    with zipfile.ZipFile(path, "w") as archive:
+        archive.write("inner.zip")
+
+
 def folder(path: Path) -> None:
     path.mkdir()
     for number in range(10):
@@ -71,6 +77,7 @@ CASES = {
     "a.tar": ("auto", tar),
     "a.zip": ("auto", zipped),
     "members.zip": ("whole", members),
+    "nested.zip": ("auto", nested),
     "folder": ("auto", folder),
     "fixed": ("fixed:size=33", TEXT),
     "pickled": ("pickle", pickled),
@@ -83,6 +90,7 @@ def here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for size in "inputs.reader.BLOCK_BYTES", "inputs.archives.BLOCK_BYTES", "codecs.OUTPUT_BYTES":
         monkeypatch.setattr(f"mapreduce.data.{size}", 4096)
+    monkeypatch.setattr("mapreduce.data.inputs.archives.COPIED_BYTES", 4096)
 
 
 def read(kind, paths, format, store):
