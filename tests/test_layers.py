@@ -314,6 +314,7 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data.formats.parquet_writing",
         "mapreduce.data.formats.parquet_schemas",
         "mapreduce.data.formats.parquet_reading",
+        "mapreduce.data.formats.parquet_times",
         "mapreduce.data.formats.columns",
         "mapreduce.data.formats.tables",
         "mapreduce.data.formats.column_building",

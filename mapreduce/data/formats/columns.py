@@ -32,13 +32,11 @@ def is_plain(kind: Any) -> bool:
 
 
 def is_exact(column: Any) -> bool:
-    """True if Python's types represent every time in a column exactly."""
+    """True if Python's types represent every time in a flat column of times exactly."""
     try:
-        if types.is_temporal(column.type):
-            plain = column.cast(_python_type(column.type))
-            ends = pyarrow.compute.min_max(plain.view(f"int{plain.type.bit_width}"))
-            column = pyarrow.array(ends.as_py().values(), ends.type[0].type).view(plain.type)
-        values(column)
+        plain = column.cast(_python_type(column.type))
+        ends = pyarrow.compute.min_max(plain.view(f"int{plain.type.bit_width}"))
+        values(pyarrow.array(ends.as_py().values(), ends.type[0].type).view(plain.type))
     except (pyarrow.ArrowInvalid, OverflowError, ValueError):
         return False
     return True

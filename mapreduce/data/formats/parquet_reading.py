@@ -15,9 +15,6 @@ from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
 BATCH_ROWS = 4096
-SCAN_ROWS = 1 << 16
-USUAL_YEARS = range(2, 9999)
-"""Python has the times of these years in every time zone."""
 TABLE_ROWS = 1 << 18
 TABLE_BYTES = 16 << 20
 """The limits of a table. Folding many smaller ones takes a third longer."""
@@ -59,25 +56,24 @@ class ReadParquet(ReadFormat):
 
         from mapreduce.data.formats.columns import has_times
 
-        source = _source(part, reader)
-        with _explained(part):
-            schema = _opened(source).schema_arrow
+        file, selection = self._opened(part, reader, as_tables=False)
+        schema = file.schema_arrow
         empty = pyarrow.record_batch(
             [pyarrow.nulls(0, kind) for kind in schema.types], schema.names
         )
         return pyarrow.struct(
             (field.name, "null" if self.times == "text" and has_times(field.type) else field.type)
-            for field in self._selection(part, schema.names, as_tables=False).of(empty).schema
+            for field in selection.of(empty).schema
         )
 
     def _read(self, part: Slice, reader: Reader, *, as_tables: bool) -> Iterator[Any]:
         import pyarrow
 
-        source = _source(part, reader)
+        from mapreduce.data.formats.parquet_times import text_columns
+
+        file, selection = self._opened(part, reader, as_tables=as_tables)
         with _explained(part):
-            file = _opened(source)
-            selection = self._selection(part, file.schema_arrow.names, as_tables=as_tables)
-            texts = set() if as_tables else _text_columns(file, self.times, selection.stored)
+            texts = set() if as_tables else text_columns(file, self.times, selection.stored)
         for first, stored in _batches(file, part, selection.stored, as_tables=as_tables):
             batch = selection.of(stored)
             rows = range(first, first + batch.num_rows)
@@ -85,6 +81,22 @@ class ReadParquet(ReadFormat):
                 yield TableBatch(pyarrow.Table.from_batches([batch]), rows.__iter__)
             else:
                 yield self._records(part, batch, texts, rows)
+
+    def _opened(self, part: Slice, reader: Reader, *, as_tables: bool) -> tuple[Any, "_Selection"]:
+        """The file, and the columns to return. INT96 times, as written by Spark and Hive, are read
+        as nanoseconds, or as microseconds if any of them is outside the range of nanoseconds. By
+        default pyarrow would silently return wrong times for these."""
+        from pyarrow.parquet import ParquetFile
+
+        from mapreduce.data.formats.parquet_times import has_int96_for_nanoseconds
+
+        source = _source(part, reader)
+        with _explained(part):
+            file = ParquetFile(source(), coerce_int96_timestamp_unit="us")
+            selection = self._selection(part, file.schema_arrow.names, as_tables=as_tables)
+            if has_int96_for_nanoseconds(file, selection.stored):
+                file = ParquetFile(source(), metadata=file.metadata)
+        return file, selection
 
     def _records(self, part: Slice, batch: Any, texts: set[str], rows: range) -> Batch:
         try:
@@ -181,27 +193,6 @@ def _source(part: Slice, reader: Reader) -> Callable[[], Any]:
     return lambda: pyarrow.BufferReader(content)
 
 
-def _opened(source: Callable[[], Any]) -> Any:
-    """Open the file. INT96 times, as written by Spark and Hive, are read as nanoseconds, or as
-    microseconds if any time is outside the range of nanoseconds. By default pyarrow would silently
-    return wrong times for these."""
-    from pyarrow import ArrowInvalid
-    from pyarrow.parquet import ParquetFile
-
-    file = ParquetFile(source(), coerce_int96_timestamp_unit="us")
-    if all(file.schema.column(at).physical_type != "INT96" for at in range(len(file.schema))):
-        return file
-    exact = ParquetFile(source())
-    names = _columns_with_times(file)
-    try:
-        for batch in file.iter_batches(columns=names):
-            for name, column in zip(batch.schema.names, batch.columns):
-                column.cast(exact.schema_arrow.field(name).type)
-    except ArrowInvalid:
-        return file
-    return exact
-
-
 def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
     """The columns to read; None for all."""
     if not columns:
@@ -251,45 +242,6 @@ def _start(row_group: Any) -> Any:
     pages = ((column.dictionary_page_offset, column.data_page_offset) for column in columns)
     # Not all columns have a dictionary.
     return min((start for starts in pages for start in starts if start), default=0)
-
-
-def _columns_with_times(file: Any) -> list[str]:
-    from mapreduce.data.formats import columns
-
-    return [field.name for field in file.schema_arrow if columns.has_times(field.type)]
-
-
-def _text_columns(file: Any, times: str, chosen: Sequence[str] | None) -> set[str]:
-    """The columns whose times are read as texts. A column is scanned completely first, so that all
-    its values have one type, unless the index of the file settles that."""
-    from mapreduce.data.formats import columns
-
-    names = [name for name in _columns_with_times(file) if chosen is None or name in chosen]
-    if times == "text":
-        return set(names)
-    names = [name for name in names if not _has_usual_times(file, name)]
-    inexact: set[str] = set()
-    for batch in file.iter_batches(SCAN_ROWS, columns=names) if names else ():
-        for name, column in zip(batch.schema.names, batch.columns):
-            if name not in inexact and not columns.is_exact(column):
-                inexact.add(name)
-    return inexact
-
-
-def _has_usual_times(file: Any, name: str) -> bool:
-    """True if the statistics show that a column has only dates, or timestamps without nanoseconds,
-    of `USUAL_YEARS`."""
-    schema, groups = file.schema, map(file.metadata.row_group, range(file.num_row_groups))
-    places = [at for at in range(len(schema)) if schema.column(at).path == name]
-    if len(places) != 1 or file.schema_arrow.names.count(name) != 1:
-        return False
-    if getattr(file.schema_arrow.field(name).type, "unit", "") == "ns":
-        return False
-    found = [group.column(places[0]).statistics for group in groups]
-    try:
-        return all(one.min.year in USUAL_YEARS and one.max.year in USUAL_YEARS for one in found)
-    except (AttributeError, OverflowError, ValueError):  # no statistics, or none of such times
-        return False
 
 
 def _as_dicts(part: Slice, batch: Any, texts: set[str]) -> list[dict[str, Any]]:

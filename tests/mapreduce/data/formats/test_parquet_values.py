@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from mapreduce.data.formats import parquet_reading, parquet_writing
+from mapreduce.data.formats import parquet_reading, parquet_times, parquet_writing
 from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.reads import decoded, encoded, read
 
@@ -85,7 +85,7 @@ def test_one_type_holds_for_the_column_wherever_the_odd_value_is(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(parquet_reading, "BATCH_ROWS", 10)
-    monkeypatch.setattr(parquet_reading, "SCAN_ROWS", 25)
+    monkeypatch.setattr(parquet_times, "SCAN_ROWS", 25)
     found = values(file_of(counts("timestamp[ns]", *[0] * 99, 1)))
     assert set(map(type, found)) == {str}
 
@@ -119,6 +119,20 @@ def test_times_in_int96_that_nanoseconds_dont_reach_are_no_others() -> None:
     near = counts("timestamp[ns]", 1)
     content = file_of(near, use_deprecated_int96_timestamps=True)
     assert values(content) == ["1970-01-01T00:00:00.000000001"]
+
+
+@pytest.mark.parametrize("year", [1, 2024, 9999])
+def test_nested_times_in_int96_are_no_others_either(year: int) -> None:
+    odd, usual, kind = datetime(year, 1, 1), datetime(2000, 1, 1), pyarrow.timestamp("us")
+    for value, its_type in [
+        ([usual, None, odd], pyarrow.list_(kind)),
+        ({"a": "text", "b": odd}, pyarrow.struct([("a", pyarrow.string()), ("b", kind)])),
+        ([("key", odd)], pyarrow.map_(pyarrow.string(), kind)),
+        ([(usual, odd)], pyarrow.map_(kind, kind)),
+        ([(odd, usual)], pyarrow.map_(kind, kind)),
+    ]:
+        column = pyarrow.array([None, value], its_type)
+        assert values(file_of(column, use_deprecated_int96_timestamps=True)) == [None, value]
 
 
 def test_two_columns_of_one_name_are_refused_where_one_would_be_lost() -> None:
