@@ -18,6 +18,8 @@ BATCH_ROWS = 4096
 TABLE_ROWS = 1 << 18
 TABLE_BYTES = 16 << 20
 """The limits of a table. Folding many smaller ones takes a third longer."""
+BUFFER_BYTES = 8 << 20
+"""The size of each read from a column, if the columns of a row group are much larger."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -84,18 +86,20 @@ class ReadParquet(ReadFormat):
 
     def _opened(self, part: Slice, reader: Reader, *, as_tables: bool) -> tuple[Any, "_Selection"]:
         """The file, and the columns to return. INT96 times, as written by Spark and Hive, are read
-        as nanoseconds, or as microseconds if any of them is outside the range of nanoseconds. By
-        default pyarrow would silently return wrong times for these."""
+        as nanoseconds, or as microseconds if any in these columns is outside the range of
+        nanoseconds. By default pyarrow would silently return wrong times for those."""
         from pyarrow.parquet import ParquetFile
 
         from mapreduce.data.formats.parquet_times import has_int96_for_nanoseconds
 
         source = _source(part, reader)
         with _explained(part):
-            file = ParquetFile(source(), coerce_int96_timestamp_unit="us")
+            metadata = ParquetFile(source()).metadata
+            options = {"metadata": metadata, **_buffering(part, metadata)}
+            file = ParquetFile(source(), coerce_int96_timestamp_unit="us", **options)
             selection = self._selection(part, file.schema_arrow.names, as_tables=as_tables)
             if has_int96_for_nanoseconds(file, selection.stored):
-                file = ParquetFile(source(), metadata=file.metadata)
+                file = ParquetFile(source(), **options)
         return file, selection
 
     def _records(self, part: Slice, batch: Any, texts: set[str], rows: range) -> Batch:
@@ -191,6 +195,14 @@ def _source(part: Slice, reader: Reader) -> Callable[[], Any]:
         return lambda: pyarrow.PythonFile(_RangeFile(part, reader), mode="r")
     content = b"".join(reader.read(part, part.start, part.stop))
     return lambda: pyarrow.BufferReader(content)
+
+
+def _buffering(part: Slice, metadata: Any) -> dict[str, Any]:
+    """The options with which pyarrow reads a file. By default it fetches all of a row group before
+    its first row. That needs the fewest requests, but a row group may have gigabytes."""
+    chunks = max(1, metadata.num_row_groups * metadata.num_columns)
+    is_large = part.file_bytes / chunks > 2 * BUFFER_BYTES
+    return {"buffer_size": BUFFER_BYTES, "pre_buffer": False} if is_large else {}
 
 
 def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:

@@ -14,6 +14,7 @@ import pytest
 from fsspec.implementations.memory import MemoryFile
 
 from mapreduce import Dataset
+from mapreduce.data.formats import parquet_reading
 from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.test_parquet_values import counts
 
@@ -243,3 +244,17 @@ def test_row_groups_with_nulls_only_are_not_scanned(remote: Remote) -> None:
     dataset = remote.put("a.parquet", parquet({"time": times}))
     assert dataset.take(1, **INLINE) == [{"time": datetime(1970, 1, 1)}]
     assert remote.share_of_pages() < 0.1
+
+
+def test_of_a_large_row_group_only_the_first_pages_are_fetched(
+    remote: Remote, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(parquet_reading, "BUFFER_BYTES", BLOCK_BYTES)
+    monkeypatch.setattr(parquet_reading, "BATCH_ROWS", 10)
+    rows, sink = [{"a": text, "b": text[::-1]} for text in lines(texts(2000, 500))], io.BytesIO()
+    pages = {"use_dictionary": False, "data_page_size": 4096, "write_batch_size": 10}
+    pyarrow.parquet.write_table(pyarrow.Table.from_pylist(rows), sink, **pages)
+    dataset = remote.put("a.parquet", sink.getvalue())
+    assert dataset.take(2, **INLINE) == rows[:2]
+    assert remote.share_of_pages() < 0.1
+    assert dataset.collect(**INLINE) == rows

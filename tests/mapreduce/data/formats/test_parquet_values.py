@@ -135,6 +135,13 @@ def test_nested_times_in_int96_are_no_others_either(year: int) -> None:
         assert values(file_of(column, use_deprecated_int96_timestamps=True)) == [None, value]
 
 
+def test_two_columns_of_one_name_may_have_times_in_int96() -> None:
+    sink, times = io.BytesIO(), [datetime(2024, 1, 1), datetime(2025, 1, 1)]
+    table = pyarrow.table([pyarrow.array([one]) for one in times], ["a", "a"])
+    pyarrow.parquet.write_table(table, sink, use_deprecated_int96_timestamps=True)
+    assert read("parquet:pairs=yes", sink.getvalue()) == [tuple(times)]
+
+
 def test_two_columns_of_one_name_are_refused_where_one_would_be_lost() -> None:
     sink = io.BytesIO()
     table = pyarrow.table([pyarrow.array([1]), pyarrow.array([2])], ["a", "a"])
