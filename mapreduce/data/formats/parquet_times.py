@@ -52,17 +52,20 @@ def has_int96_for_nanoseconds(file: Any, chosen: Sequence[str] | None) -> bool:
 
 
 def _leaves(file: Any, chosen: Sequence[str] | None) -> list[_Leaf]:
-    names = {field.name for field in file.schema_arrow if columns.has_times(field.type)}
-    leaves = []
-    for place, (name, *_) in enumerate(file.reader.column_paths):
-        if name in names and (chosen is None or name in chosen):
-            (kind,) = file.reader.read_row_groups([], column_indices=[place]).schema.types
-            while kind.num_fields:
-                kind = kind.field(0).type
-            if pyarrow.types.is_temporal(kind):
-                is_int96 = file.schema.column(place).physical_type == "INT96"
-                leaves.append(_Leaf(name, place, kind, is_int96))
-    return leaves
+    every = ((field.name, kind) for field in file.schema_arrow for kind in _leaf_types(field.type))
+    return [
+        _Leaf(name, place, kind, file.schema.column(place).physical_type == "INT96")
+        for place, (name, kind) in enumerate(every)
+        if pyarrow.types.is_temporal(kind) and (chosen is None or name in chosen)
+    ]
+
+
+def _leaf_types(kind: Any) -> list[Any]:
+    """In the order of the file. An extension type converts its leaves itself, so they have it."""
+    if isinstance(kind, pyarrow.BaseExtensionType):
+        return [kind] * len(_leaf_types(kind.storage_type))
+    fields = map(kind.field, range(kind.num_fields))
+    return [leaf for field in fields for leaf in _leaf_types(field.type)] or [kind]
 
 
 # Statistics --------------------------------------------------------------------------------------

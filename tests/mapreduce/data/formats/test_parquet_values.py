@@ -112,6 +112,26 @@ def test_so_it_is_in_lists_dicts_and_maps(nanosecond: int) -> None:
     assert values(file_of(structs)) == [{"a": [wanted, None], "b": 1}, None]
 
 
+def test_so_it_is_beside_an_extension_type() -> None:
+    class Span(pyarrow.ExtensionType):
+        def __arrow_ext_serialize__(self) -> bytes:
+            return b""
+
+        @classmethod
+        def __arrow_ext_deserialize__(cls, storage_type: Any, serialized: bytes) -> "Span":
+            return cls(storage_type, "span")
+
+    ends = pyarrow.array([{"left": 1, "right": 2}])
+    spans = pyarrow.ExtensionArray.from_storage(Span(ends.type, "span"), ends)
+    column = pyarrow.StructArray.from_arrays([spans, counts("timestamp[ns]", 1)], ["span", "at"])
+    pyarrow.register_extension_type(spans.type)
+    try:
+        [found] = values(file_of(column))
+    finally:
+        pyarrow.unregister_extension_type("span")
+    assert found == {"span": {"left": 1, "right": 2}, "at": "1970-01-01T00:00:00.000000001"}
+
+
 def test_times_in_int96_that_nanoseconds_dont_reach_are_no_others() -> None:
     far = [datetime(9999, 12, 31), datetime(1, 1, 1), datetime(2024, 1, 1, 0, 0, 0, 1)]
     content = file_of(pyarrow.array(far), use_deprecated_int96_timestamps=True)
