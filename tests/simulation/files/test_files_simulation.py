@@ -6,11 +6,13 @@ from tests.simulation.files.broken import BROKEN, Hasty, broken_run
 from tests.simulation.files.run import Run
 
 CAUGHT_BY = {
-    "an upload does not confirm its lease": 16,
-    "an unsettled record frees chunks": 20,
-    "a stopped process loses its lease": 86,
-    "no upload waits for its connections": 38,
-    "a small upload is not repeated": 106,
+    "an upload does not confirm its lease": 13,
+    "a copy does not confirm its source": 123,
+    "an unsettled record frees chunks": 38,
+    "a stopped process loses its lease": 9,
+    "a witness that has restarted is believed": 74,
+    "no upload waits for its connections": 249,
+    "a small upload is not repeated": 246,
 }
 """Where the search for a seed begins, for the faults that few runs show."""
 
