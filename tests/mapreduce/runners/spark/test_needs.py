@@ -14,10 +14,12 @@ from tests.mapreduce.wheels import wheel
 from tests.spark import needs_spark
 
 SOURCE = """\
-import os, greet
+import glob, os, time, greet
 from mapreduce import Mapper
 class MyMapper(Mapper):
     def map(self, key, value):
+        while not glob.glob("out/_temporary/*/usage/*/[0-9]*"):
+            time.sleep(0.01)
         print("printed", os.environ["TOKEN"])
         os.system("echo echoed $TOKEN >&2")
         self.context.count(f"with {os.environ['TOKEN']}")
@@ -43,10 +45,11 @@ def test_cpus_that_spark_does_not_give_are_refused():
 @needs_spark
 @pytest.mark.slow
 def test_cpus_variables_and_requirements_reach_the_tasks(tmp_path):
+    """With an output at a URL, usage is reported only once the requirements are there."""
     (tmp_path / "job.py").write_text(SOURCE)
     (tmp_path / "r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '5.0').name}\n")
-    command = "run job.py range:1 -o out --reducers 0 --runner spark --master local[2]"
-    needs = "--cpus 2 --env TOKEN=secret --requirements r.txt"
+    command = f"run job.py range:1 -o file://{tmp_path}/out --reducers 0 --runner spark"
+    needs = "--master local[2] --cpus 2 --env TOKEN=secret --requirements r.txt"
     log = subprocess.check_output(
         [sys.executable, "-m", "mapreduce", *command.split(), *needs.split()],
         cwd=tmp_path,
