@@ -112,11 +112,13 @@ class ListBuffer(ObjectBuffer):
 
     def _values(self, held: list[Any]) -> KeyValues:
         _, repeats, *codes = held
-        if repeats and self._singleton is NOTHING:
+        copied = repeats if self._singleton is NOTHING else 0
+        if repeats + len(codes) <= BATCH_PAIRS and copied * len(self._first_code) <= BLOCK_BYTES:
+            shared = [self._singleton] * (repeats - copied)
+            return shared + _objects([self._first_code] * copied + codes)
+        if copied:
             return _ManyValues(partial(copies, self._first_code), repeats, codes)
-        if repeats + len(codes) > BATCH_PAIRS:
-            return _ManyValues(partial(itertools.repeat, self._singleton), repeats, codes)
-        return [self._singleton] * repeats + _objects(codes)
+        return _ManyValues(partial(itertools.repeat, self._singleton), repeats, codes)
 
     def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
         for key, held in stored:

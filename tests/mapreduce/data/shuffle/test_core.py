@@ -440,6 +440,22 @@ def test_with_a_combiner_neither_path_needs_more_than_its_budget(path, keys, siz
     assert 0 < allocated < buffer.held_bytes + 10_000
 
 
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+def test_a_large_value_that_was_counted_is_decoded_while_the_combiner_reads(path):
+    def sizes(key, values):
+        yield key, sum(map(len, values))
+
+    pairs = [("key", "x" * (1 << 20))] * 200
+    tracemalloc.start()
+    try:
+        groups, _ = shuffled([path], [pairs], combine=sizes)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert f"('key', [{200 << 20}])" in groups
+    assert peak_bytes < 100 << 20
+
+
 def test_other_threads_run_and_ctrl_c_works_during_a_long_sort():
     buffer = _core.Buffer(PLAIN)
     buffer.gather(((f"{'common' * 20}{n}", 1) for n in range(200_000)), LARGE)

@@ -3,6 +3,7 @@
 cdef enum:
     NUMBER_BYTES = 40  # a number and its place in a list
     LIST_VALUES = 4096  # a combiner gets more values than this lazily
+    LIST_BYTES = 1 << 20  # and also more bytes of values that were only counted
     QUEUE_CHARGE = 2 << 20  # more than the charges for a queue that is not full
 
 cdef uint64_t KEY_CHARGE = charges.KEY, FOLDED_KEY_CHARGE = charges.FOLDED_KEY
@@ -211,21 +212,29 @@ cdef class Buffer:
         cdef Key* key = self.checked_key(index)
         if self.fold is not None:
             return [self.folded[key.repeats - 1]]
+        cdef uint64_t copied = key.repeats if shared is NOTHING else 0
+        if self.count(key) > LIST_VALUES or copied * self.encoded_first.size > LIST_BYTES:
+            return self.many_values(key, shared)
+        cdef list values = [shared] * <Py_ssize_t>(key.repeats - copied)
+        for _ in range(copied):
+            decode_into(values, self.encoded_first.span(), 1)
         cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
-        cdef uint64_t count = self.count(key)
-        cdef bint has_copies = key.repeats and shared is NOTHING
-        cdef bint is_lazy = has_copies or count > LIST_VALUES
-        cdef list parts = [] if is_lazy else [shared] * <Py_ssize_t>key.repeats
         while chunk != NULL:
-            if is_lazy:
-                parts.append((copy_of(values_in(chunk)), chunk.count))
-            else:
-                decode_into(parts, values_in(chunk), chunk.count)
+            decode_into(values, values_in(chunk), chunk.count)
             chunk = chunk_at(self.chunks, chunk.next)
-        if has_copies:
-            code = copy_of(self.encoded_first.span())
-            return ManyValues(partial(copies, code, key.repeats), parts, count)
-        return ManyValues(partial(repeat, shared, key.repeats), parts, count) if is_lazy else parts
+        return values
+
+    cdef many_values(self, const Key* key, shared):
+        cdef list parts = []
+        cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
+        while chunk != NULL:
+            parts.append((copy_of(values_in(chunk)), chunk.count))
+            chunk = chunk_at(self.chunks, chunk.next)
+        if key.repeats and shared is NOTHING:
+            counted = partial(copies, copy_of(self.encoded_first.span()), key.repeats)
+        else:
+            counted = partial(repeat, shared, key.repeats)
+        return ManyValues(counted, parts, self.count(key))
 
     cdef uint64_t count(self, const Key* key) noexcept:
         cdef uint64_t count = key.repeats
