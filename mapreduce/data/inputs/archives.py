@@ -21,8 +21,8 @@ from lzma import LZMAError
 from pathlib import Path
 from typing import IO, Any, cast
 
+import mapreduce.data.inputs.seekable as seekable
 from mapreduce.data.codecs import SHORT_TARS, Archive, archive_of, decompress
-from mapreduce.data.inputs import seekable
 from mapreduce.data.inputs.naming import is_hidden
 from mapreduce.data.inputs.seekable import SeekableFile, Window
 from mapreduce.errors import BadRecord

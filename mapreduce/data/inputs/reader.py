@@ -4,12 +4,12 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
+import mapreduce.data.inputs.seekable as seekable
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import Archive, archive_of, codec_of, decompress, decompressed
 from mapreduce.data.formats import ReadFormat, hive
 from mapreduce.data.formats.ranges import BlocksReader
-from mapreduce.data.inputs import seekable
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
 from mapreduce.data.locations import file_name
