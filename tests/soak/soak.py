@@ -40,6 +40,9 @@ LIMITS = {
 two open files."""
 OUTLIVES = {"processes", "log KiB", "temporary files", "data MiB"}
 """What a server leaves to its next life."""
+FILLING_S = 600.0
+"""The warm-up of a node's memory. Large values bypass its write buffer, so that and its caches take
+about so long to fill. A node that is killed sooner would seem to leak."""
 SAMPLE_S = 5.0
 TELL_S = 60.0
 END_S = 600.0
@@ -107,7 +110,11 @@ class Soak:
             self._tried(partial(self._check_nothing_is_left, store))
 
     def growths(self, warm_up_s: float = WARM_UP_S) -> dict[tuple[str, str], Growth]:
-        found = {name: growth(lives.values(), warm_up_s) for name, lives in self._lives.items()}
+        longer = {(node, "memory MiB"): FILLING_S for node in self._cluster.config.node_addresses}
+        found = {
+            name: growth(lives.values(), longer.get(name, warm_up_s))
+            for name, lives in self._lives.items()
+        }
         return {name: one for name, one in found.items() if one}
 
     # Threads -------------------------------------------------------------------------------------
