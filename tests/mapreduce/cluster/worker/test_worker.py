@@ -101,23 +101,35 @@ def test_orders_of_an_older_term_are_not_obeyed(tmp_path):
 
 
 class Lossy:
-    """A master that some reports don't reach, that hears some twice, and some of whose answers are
-    lost."""
+    """A master whose first assignment of each task is lost. The first report of each result does
+    not reach it, the answer to the second is lost, and it hears the third twice.
+
+    The faults follow the content. A rhythm of calls can fall into step with the master's timeout,
+    and then loses each new assignment of a task until the job fails.
+    """
 
     def __init__(self, leadership: Leadership) -> None:
-        self._leadership = leadership
-        self._count = 0
+        self._hear = leadership.term.reports.report
+        self.assignments, self.results = Counter(), Counter()
 
     def report(self, data: bytes) -> bytes:
-        self._count += 1
-        if self._count % 4 == 1:
+        report = messages.decode_report(data)
+        turn = next_turn(self.results, report.finished)
+        if turn == 1:
             raise DynamoError("lost on the way there")
-        orders = self._leadership.term.reports.report(messages.decode_report(data))
-        if self._count % 4 == 2:
-            orders = self._leadership.term.reports.report(messages.decode_report(data))
-        if self._count % 4 == 3:
+        orders = self._hear(report)
+        if turn == 3:
+            orders = self._hear(report)
+        if next_turn(self.assignments, orders.run) == 1 or turn == 2:
             raise DynamoError("lost on the way back")
         return messages.encode(orders)
+
+
+def next_turn(sent: Counter, items) -> int:
+    """Count a message for the task of each item. Returns the least count; 0 without items."""
+    tasks = [item.attempt.task for item in items]
+    sent.update(tasks)
+    return min((sent[task] for task in tasks), default=0)
 
 
 @pytest.mark.slow
@@ -135,7 +147,8 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
     try:
         yield_until(lambda: leadership.leader_info.term, "its term")
         requests = leadership.term.requests
-        with served(Lossy(leadership)) as address, working(folder, address):
+        master = Lossy(leadership)
+        with served(master) as address, working(folder, address):
             yield_until(requests.workers, "the worker")
             requests.new_job(job_spec(reducers=2, split_bytes=len(TEXT)), SOURCE)
             requests.run_job("wc")
@@ -143,6 +156,9 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
         record = requests.record("wc")
         assert record.state is JobState.SUCCEEDED, record.error
         assert record.counters["lines"] == 6
+        assert len(master.assignments) == 8
+        assert min(master.assignments.values()) > 1
+        assert min(master.results.values()) > 1
         names = [name for name in files.paths_under(store, "/out/wc") if "part" in name]
         lines = b"".join(b"".join(files.read(store, name)) for name in names).decode().splitlines()
         found = dict(line.split("\t") for line in lines)
