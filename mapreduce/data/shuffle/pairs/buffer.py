@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Protocol
 
 from mapreduce.api import Pair
-from mapreduce.data.pieces import Group
 from mapreduce.data.shuffle.blocks import Block
 from mapreduce.data.shuffle.combining import KeyValues
 
@@ -15,7 +14,7 @@ CombineKey = Callable[[Any, KeyValues], KeyValues]
 
 
 class PairBuffer(Protocol):
-    """Groups pairs by key. After `groups` or `pieces` it is not used again."""
+    """Groups pairs by key. After `pieces` it is not used again."""
 
     def __len__(self) -> int:
         """The number of keys."""
@@ -44,9 +43,6 @@ class PairBuffer(Protocol):
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
         """Combine the values of each key that has at least `least`. Returns how many values were
         replaced, and by how many."""
-
-    def groups(self) -> Iterator[Group]:
-        """The keys in order, with their values."""
 
     def pieces(self) -> Iterator[tuple[int, Iterable[Block]]]:
         """Each partition that has keys, with its blocks."""

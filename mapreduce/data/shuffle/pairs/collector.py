@@ -22,6 +22,7 @@ from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold, combined
 from mapreduce.data.shuffle.lines.text import LinePairs
 from mapreduce.data.shuffle.pairs.buffer import PairBuffer, Rest
+from mapreduce.data.shuffle.pairs.chunk_buffer import ChunkBuffer
 from mapreduce.data.shuffle.pairs.folding_buffer import FoldingBuffer
 from mapreduce.data.shuffle.pairs.list_buffer import ListBuffer
 from mapreduce.data.shuffle.partial_aggregation import LEAST_VALUES, PartialAggregation
@@ -55,7 +56,7 @@ class Collector:
         self.memory_bytes = min(self.memory_bytes, core.MAX_HELD_BYTES)
         self._fold = self.combine if isinstance(self.combine, Fold) else None
         self._on_bytes = core.IS_COMPILED
-        self._continues_run = self._is_combined = False
+        self._continues_run = False
         self._held = self._new_buffer()
 
     def collect(self, pairs: Iterable[Pair]) -> None:
@@ -65,7 +66,7 @@ class Collector:
             held: Any = self._held
             rest = held.gather(rest, self.memory_bytes)
             if self._on_bytes and held.has_refused:
-                self._hand_over(held.pairs())
+                self._hand_over(held)
             elif rest is not None and held.is_distinct:
                 self._write_run()
                 self._continues_run = True  # or there would be very many small pieces
@@ -89,16 +90,17 @@ class Collector:
             return ByteBuffer(self.ordering, partitioning, self._fold, has_combiner=has_combiner)
         if self._fold is not None:
             return FoldingBuffer(self.ordering, partitioning, self._fold)
-        buffer = ListBuffer(self.ordering, partitioning, stops_if_distinct=not has_combiner)
-        buffer.is_uniform = not self._is_combined  # also if it takes over the core's results
-        return buffer
+        return (ChunkBuffer if has_combiner else ListBuffer)(self.ordering, partitioning)
 
-    def _hand_over(self, pairs: Iterator[Pair]) -> None:
-        """Go on with objects, as if the task had begun with them. `pairs` are those it holds."""
-        self._count(self._held.records)
+    def _hand_over(self, on_bytes: Any) -> None:
+        """Go on with objects, as if the task had begun with them."""
         self._on_bytes = False
         self._held = self._new_buffer()
-        self.collect(self._taken_back(pairs))
+        if isinstance(self._held, ChunkBuffer):
+            self._held.take_over(on_bytes)
+        else:
+            self._count(on_bytes.records)
+            self.collect(self._taken_back(on_bytes.pairs()))
 
     def _taken_back(self, pairs: Iterator[Pair]) -> Iterator[Pair]:
         """The same pairs, which are going to be counted again."""
@@ -130,7 +132,6 @@ class Collector:
             least = 1 if held.is_uniform else 2
             before, after = held.combine(functools.partial(combined, combine), least)
             self.counters.update(combine_input_records=before, combine_output_records=after)
-            self._is_combined = True
 
     def _write_run(self) -> None:
         held = self._held
@@ -143,13 +144,13 @@ class Collector:
         except BadPair as error:
             error.late()
             raise
-        self._is_combined = False
         self._held = self._new_buffer()
 
     def _write_combined(self, combine: CombineAll) -> None:
         """Write the combiner's results for all groups."""
+        held: Any = self._held  # a `ByteBuffer` or a `ChunkBuffer`
         results = Collector(self.writer, self.partitioning, None, self.ordering, self.memory_bytes)
-        results.collect(combine.function(self._held.groups()))
+        results.collect(combine.function(held.groups()))
         results.finish()
         self.counters["combine_output_records"] += results.counters["map_output_records"]
 

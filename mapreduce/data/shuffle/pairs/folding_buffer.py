@@ -3,16 +3,15 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-import mapreduce.data.shuffle.pairs.charges as charges
 from mapreduce.aggregates import PLAIN_NUMBERS
 from mapreduce.api import Pair
 from mapreduce.canonical import CANONICAL
 from mapreduce.data.ordering import Ordering
-from mapreduce.data.pieces import Group
 from mapreduce.data.shuffle.blocks import unpicklable
 from mapreduce.data.shuffle.codes import code_of
 from mapreduce.data.shuffle.combining import Fold, fold_failed
 from mapreduce.data.shuffle.pairs.buffer import CombineKey
+from mapreduce.data.shuffle.pairs.footprint import EMPTY_BYTES, NUMBER_BYTES, KeyFootprint
 from mapreduce.data.shuffle.pairs.object_buffer import BATCH_PAIRS, NOTHING, ObjectBuffer, refusal
 from mapreduce.data.shuffle.pairs.packing import CodedEntry
 from mapreduce.data.shuffle.partitioning import Partitioning
@@ -24,14 +23,16 @@ from mapreduce.snapshots import IMMUTABLE, snapshot
 class FoldingBuffer(ObjectBuffer):
     """Stores one value for each key, and folds each new value into it.
 
-    It stores snapshots, as the mapper may change its objects. The size of values that are not
-    numbers is estimated from a sample: that is enough to distinguish texts from images.
+    It stores snapshots, as the mapper may change its objects. For keys and numbers it counts the
+    bytes that the core would need. The size of other values is estimated from a sample: that is
+    enough to distinguish texts from images.
     """
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning, fold: Fold) -> None:
         super().__init__(ordering, partitioning)
         self._fold = fold
-        self._keys_bytes = 0
+        self._footprint = KeyFootprint(ordering)
+        self.held_bytes = self._keys_bytes = EMPTY_BYTES
         self._sizes = Mean()
         # The core hands over after the first such value, so on both paths the second is measured.
         self._interval, self._until_measured = 1, 2
@@ -74,7 +75,7 @@ class FoldingBuffer(ObjectBuffer):
 
     def _charge(self, new_key: Any, folded: Any, limit_bytes: int) -> None:
         if new_key is not NOTHING:
-            self._keys_bytes += charges.FOLDED_KEY + charges.KEY_BYTE * len(code_of(new_key))
+            self._keys_bytes += self._footprint.add(new_key) + NUMBER_BYTES
         if not self._until_measured:
             most = limit_bytes // (8 * self._sizes.add(folded))
             self._interval = max(1, min(2 * self._interval, BATCH_PAIRS, most))
@@ -83,10 +84,6 @@ class FoldingBuffer(ObjectBuffer):
 
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
         return 0, 0
-
-    def groups(self) -> Iterator[Group]:
-        stored = self._with_stored(self._originals.of(self._groups))
-        return ((key, iter([value])) for key, value in stored)
 
     def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
         for key, value in stored:

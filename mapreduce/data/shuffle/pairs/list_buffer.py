@@ -1,56 +1,50 @@
-"""The buffer of a map task in plain Python, if it keeps all values."""
+"""The buffer of a map task in plain Python, if it has no combiner."""
 
-import itertools
-from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from collections.abc import Iterable, Iterator
 from typing import Any
 
-import mapreduce.data.shuffle.pairs.charges as charges
 from mapreduce.api import Pair
 from mapreduce.canonical import CANONICAL
 from mapreduce.data.ordering import Ordering
-from mapreduce.data.pieces import Group
 from mapreduce.data.shuffle.blocks import BLOCK_BYTES, CUT_VALUES, unpicklable
-from mapreduce.data.shuffle.codes import (
-    code_of,
-    copies,
-    decoded,
-    pickled_code,
-    plain_code,
-    singleton_of,
-)
-from mapreduce.data.shuffle.combining import KeyValues
+from mapreduce.data.shuffle.codes import code_of, pickled_code, plain_code
 from mapreduce.data.shuffle.pairs.buffer import CombineKey
-from mapreduce.data.shuffle.pairs.object_buffer import BATCH_PAIRS, NOTHING, ObjectBuffer, refusal
+from mapreduce.data.shuffle.pairs.coded_values import FirstValue, Unpicklable
+from mapreduce.data.shuffle.pairs.object_buffer import NOTHING, ObjectBuffer, refusal
 from mapreduce.data.shuffle.pairs.packing import CodedEntry
 from mapreduce.data.shuffle.partitioning import Partitioning
-from mapreduce.data.shuffle.sizes import deep_size
 from mapreduce.errors import is_pair
 from mapreduce.snapshots import snapshot
+
+_KEY_BYTES = 256
+"""A key's object, its list and its place in the dict, without three times the key's code."""
+_VALUE_BYTES = 48
+"""A code's object and its place in a list, without the code."""
+_CACHED_KEYS = 2048
+"""The objects of so many pairs for each partition fit into the processor's cache."""
 
 
 class ListBuffer(ObjectBuffer):
     """Stores a list for each key: its code, how often it had the buffer's first value while that
     was the only one, and the codes of its later values.
 
-    A combiner gets decoded objects, never those of the mapper. So its results can't show which
-    values were counted, or whether the core has had them.
+    That takes more memory than chunks, and half the time. Without a combiner, the output does not
+    depend on when the buffer is full.
     """
 
-    def __init__(
-        self, ordering: Ordering, partitioning: Partitioning, *, stops_if_distinct: bool
-    ) -> None:
+    def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
         super().__init__(ordering, partitioning)
-        self.stops_if_distinct = stops_if_distinct
-        self.is_uniform = True
-        self._first, self._first_code = NOTHING, b""
-        self._singleton = NOTHING
-        """What the first code decodes to, if that is always one object."""
+        self.is_uniform, self._first = True, FirstValue()
+
+    @property
+    def is_distinct(self) -> bool:
+        keys, enough = len(self), _CACHED_KEYS * self._partitioning.partitions
+        return keys > enough and self.records < keys + keys // 16
 
     def _take(self, pairs: Iterable[Pair], limit_bytes: int) -> None:
         lists, get = self._groups, self._groups.get
         is_uniform, room = self.is_uniform, limit_bytes - self.held_bytes
-        last = self._first if is_uniform else NOTHING  # often one object goes with many keys
+        last = self._first.value if is_uniform else NOTHING  # often one object goes with many keys
         for pair in pairs:
             try:
                 if type(pair) is not tuple and not is_pair(pair):  # such as a text of two letters
@@ -62,63 +56,40 @@ class ListBuffer(ObjectBuffer):
             if value is not last:
                 code: Any = plain_code(value)
                 last = value if code else NOTHING
-                code = code or pickled_code(value) or _Unpicklable(value)
-                charge = charges.VALUE + charges.VALUE_BYTE * len(code)
+                code = code or pickled_code(value) or Unpicklable(value)
+                value_bytes = _VALUE_BYTES + len(code)
                 if is_uniform and not lists and type(code) is bytes and snapshot(value) is value:
-                    last, self._first, self._first_code = value, value, code
-                    self._singleton = singleton_of(code, NOTHING)
-                elif is_uniform and (self._singleton is NOTHING or code != self._first_code):
+                    last, self._first = value, FirstValue(value)
+                else:
                     is_uniform = False
-                    room -= self._charge_for_values()
             if held is None:
                 stand_in = key if type(key) in CANONICAL else self._registered(key)
                 if stand_in is key or (held := get(stand_in)) is None:
                     key_code = code_of(key)
                     held = lists[stand_in] = [key_code, 0]
-                    room -= charges.KEY + charges.KEY_BYTE * len(key_code)
+                    room -= _KEY_BYTES + 3 * len(key_code)
             if is_uniform:
                 held[1] += 1
             else:
                 held.append(code)
-                room -= charge
+                room -= value_bytes
             if room < 0:
                 break
         self.is_uniform, self.held_bytes = is_uniform, limit_bytes - room
 
-    def _charge_for_values(self) -> int:
-        count = size = 0
-        for _, repeats, *codes in self._groups.values():
-            count += repeats + len(codes)
-            size += repeats * len(self._first_code) + sum(map(len, codes))
-        return charges.VALUE * count + charges.VALUE_BYTE * size
-
     def combine(self, function: CombineKey, least: int) -> tuple[int, int]:
         lists, before, after = self._groups, 0, 0
-        self.held_bytes -= 0 if self.is_uniform else self._charge_for_values()
         for key, held in zip(self._originals.of(lists), lists.values()):
             if (count := held[1] + len(held) - 2) >= least:
-                values = self._values(held)
-                if (results := function(_decoded_key(key, held[0]), values)) is not values:
+                codes = held[2:]
+                values = self._first.followed_by(held[1], codes, count)
+                if (results := function(key, values)) is not values:
                     before += count
                     after += len(results)
-                    held[1:] = 0, *(code_of(value) or _Unpicklable(value) for value in results)
-        self.held_bytes += self._charge_for_values()
+                    held[1:] = 0, *(code_of(value) or Unpicklable(value) for value in results)
+                    self.held_bytes += _size(held[2:]) - _size(codes)
         self.is_uniform = False
         return before, after
-
-    def groups(self) -> Iterator[Group]:
-        for key, held in self._with_stored(self._originals.of(self._groups)):
-            yield _decoded_key(key, held[0]), iter(self._values(held))
-
-    def _values(self, held: list[Any]) -> KeyValues:
-        _, repeats, *codes = held
-        copied = repeats if self._singleton is NOTHING else 0
-        if repeats + len(codes) <= BATCH_PAIRS and copied * len(self._first_code) <= BLOCK_BYTES:
-            shared = [self._singleton] * (repeats - copied)
-            return shared + _objects([self._first_code] * copied + codes)
-        if copied:
-            return _ManyValues(partial(copies, self._first_code), repeats, codes)
-        return _ManyValues(partial(itertools.repeat, self._singleton), repeats, codes)
 
     def _entries(self, stored: Iterable[tuple[Any, Any]]) -> Iterator[CodedEntry]:
         for key, held in stored:
@@ -127,62 +98,21 @@ class ListBuffer(ObjectBuffer):
             if len(held) == 3 and not held[1] and type(held[2]) is bytes:  # the usual case
                 yield held[0], 1, held[2]
             else:
-                yield from self._entries_of_key(key, held[0], held[1], held[2:])
-
-    def _entries_of_key(
-        self, key: Any, key_code: bytes, repeats: int, codes: list[Any]
-    ) -> Iterator[CodedEntry]:
-        while repeats:
-            count = min(repeats, CUT_VALUES, BLOCK_BYTES // len(self._first_code) or 1)
-            yield key_code, count, self._first_code * count
-            repeats -= count
-        for start in range(0, len(codes), CUT_VALUES):
-            some = codes[start : start + CUT_VALUES]
-            for part in [some] if sum(map(len, some)) <= BLOCK_BYTES else zip(some):
-                try:
-                    joined = b"".join(part)
-                except TypeError:
-                    bad = next(code for code in part if type(code) is _Unpicklable)
-                    raise unpicklable(key, bad.value) from None
-                yield key_code, len(part), joined
+                yield from self._first.entries(held[0], held[1])
+                yield from _entries_of_key(key, held[0], held[2:])
 
 
-class _Unpicklable:
-    """Takes the place of a value's code. A combiner may still make another value of it."""
-
-    def __init__(self, value: Any) -> None:
-        self.value = snapshot(value)
-        self._size = deep_size(value)
-
-    def __len__(self) -> int:
-        return self._size
+def _size(codes: list[Any]) -> int:
+    return _VALUE_BYTES * len(codes) + sum(map(len, codes))
 
 
-class _ManyValues:
-    """The values of a key, decoded in parts while they are read."""
-
-    def __init__(
-        self, counted: Callable[[int], Iterator[Any]], repeats: int, codes: list[Any]
-    ) -> None:
-        self._counted, self._repeats, self._codes = counted, repeats, codes
-
-    def __len__(self) -> int:
-        return self._repeats + len(self._codes)
-
-    def __iter__(self) -> Iterator[Any]:
-        codes = self._codes
-        parts = (_objects(codes[at : at + CUT_VALUES]) for at in range(0, len(codes), CUT_VALUES))
-        return itertools.chain(self._counted(self._repeats), itertools.chain.from_iterable(parts))
-
-
-def _objects(codes: list[Any]) -> list[Any]:
-    try:
-        joined = b"".join(codes)
-    except TypeError:
-        return [code.value if type(code) is _Unpicklable else decoded(code)[0] for code in codes]
-    return decoded(joined) if joined else []
-
-
-def _decoded_key(key: Any, code: bytes) -> Any:
-    """The key for a combiner. Keys of the types that the core takes are decoded, as there."""
-    return decoded(code)[0] if type(key) in (str, tuple, bytes) and code else key
+def _entries_of_key(key: Any, key_code: bytes, codes: list[Any]) -> Iterator[CodedEntry]:
+    for start in range(0, len(codes), CUT_VALUES):
+        some = codes[start : start + CUT_VALUES]
+        for part in [some] if sum(map(len, some)) <= BLOCK_BYTES else zip(some):
+            try:
+                joined = b"".join(part)
+            except TypeError:
+                bad = next(code for code in part if type(code) is Unpicklable)
+                raise unpicklable(key, bad.value) from None
+            yield key_code, len(part), joined

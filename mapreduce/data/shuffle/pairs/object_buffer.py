@@ -1,10 +1,11 @@
 """The map side in plain Python: a `PairBuffer` that groups by objects, so it takes any keys.
 
-    ListBuffer     a list of encoded values for each key
+    ListBuffer     without a combiner: a list of encoded values for each key
     FoldingBuffer  with a `Fold`: one value for each key
+    ChunkBuffer    with another combiner: chunks of encoded values for each key
 
-Both store the same codes as the compiled core, and with a combiner they are full at the same pair
-(`charges`).
+All store the same codes as the compiled core. Those with a combiner are also full at the same pair
+(`footprint`).
 """
 
 import itertools
@@ -24,8 +25,6 @@ from mapreduce.errors import BadPair, NotAPair, is_pair
 from mapreduce.snapshots import snapshot
 
 BATCH_PAIRS = 4096
-_CACHED_KEYS = 2048
-"""The objects of so many pairs for each partition fit into the processor's cache."""
 NOTHING: Any = object()
 
 
@@ -33,7 +32,6 @@ class ObjectBuffer(ABC):
     """`_groups` has what the buffer stores for each canonical key."""
 
     is_uniform = False
-    stops_if_distinct = False
 
     def __init__(self, ordering: Ordering, partitioning: Partitioning) -> None:
         self.records = self.held_bytes = 0
@@ -47,8 +45,7 @@ class ObjectBuffer(ABC):
 
     @property
     def is_distinct(self) -> bool:
-        keys, enough = len(self), _CACHED_KEYS * self._partitioning.partitions
-        return self.stops_if_distinct and keys > enough and self.records < keys + keys // 16
+        return False
 
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Rest:
         while True:
@@ -56,10 +53,11 @@ class ObjectBuffer(ABC):
             ticks = itertools.repeat(True, BATCH_PAIRS)
             batch = itertools.compress(itertools.islice(pairs, BATCH_PAIRS), ticks)
             self._take(batch, limit_bytes)
-            self.records += BATCH_PAIRS - operator.length_hint(ticks)
-            if self.held_bytes > limit_bytes:
+            taken = BATCH_PAIRS - operator.length_hint(ticks)
+            self.records += taken
+            if taken and self.held_bytes > limit_bytes:
                 return pairs
-            if operator.length_hint(ticks):
+            if taken < BATCH_PAIRS:
                 return None
             if self.is_distinct:
                 return pairs

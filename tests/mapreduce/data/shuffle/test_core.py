@@ -250,10 +250,66 @@ def listed_all(groups):
 TELLING = [total, listed, CombineAll(listed_all), Fold(operator.add), Fold(lambda *both: both)]
 
 
-@given(maps_of(KEYS, SUMMANDS), st.sampled_from(TELLING), st.integers(1, 4000))
-def test_a_full_buffer_is_combined_and_spilled_at_the_same_pair(maps, combine, memory_bytes):
-    options = {"combine": combine, "memory": (memory_bytes, LARGE)}
+@given(maps_of(KEYS, SUMMANDS), st.sampled_from(TELLING), st.integers(1, 2500), ORDERINGS)
+def test_a_full_buffer_is_combined_and_spilled_at_the_same_pair(maps, combine, limit, ordering):
+    options = {"combine": combine, "memory": (limit, LARGE), "ordering": ordering}
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+def new_collector(path, combine, ordering=PLAIN, memory_bytes=LARGE):
+    writer = PieceWriter(0, 1, lambda *block: None)
+    with on_path(path):
+        return Collector(writer, Partitioning(1), combine, ordering, memory_bytes)
+
+
+def sizes_after_each(pairs, *options):
+    """For each path, the counted bytes after each pair."""
+    found = [], []
+    for sizes, path in zip(found, ["bytes", "objects"]):
+        collector = new_collector(path, *options)
+        for pair in pairs:
+            collector.collect([pair])
+            sizes.append(collector._held.held_bytes)
+    return found
+
+
+def ends(key, values):
+    """A combiner that gives none, one or two values."""
+    values = list(values)
+    return [(key, value) for value in [values[0], values[-1]][: len(values) % 3]]
+
+
+@given(
+    maps_of(KEYS, st.one_of(VALUES, st.just(1), st.sampled_from([900, 5000]).map(bytes))),
+    ORDERINGS,
+    st.sampled_from([1500, 9000, LARGE]),
+)
+def test_plain_python_counts_the_bytes_of_the_core_also_after_a_hand_over(maps, ordering, limit):
+    on_bytes, on_objects = sizes_after_each(maps[0], ends, ordering, limit)
+    assert on_bytes == on_objects
+
+
+@pytest.mark.parametrize("combine", [total, Fold(max)])
+def test_and_those_of_keys_at_the_limits_of_their_encodings(combine):
+    texts = [letter * size for letter in "a\0\1\né" for size in (0, 1, 255, 256)]
+    keys = [*EDGES, 0.5, None, *texts, *map(str.encode, texts), (), (True, (2**70, "a"))]
+    on_bytes, on_objects = sizes_after_each([(key, 1) for key in keys], combine)
+    assert on_bytes == on_objects
+
+
+@pytest.mark.parametrize(
+    "ordering", [PLAIN, Ordering(sort_key=lambda n: "x" * (n % 9999 == 0) * (4 << 20))]
+)
+def test_the_core_stops_at_the_pair_that_makes_it_much_larger(ordering):
+    """Here its slots double from 2 to 4 MiB, or a sort key has 4 MiB."""
+    taken = set()
+    for path in ("bytes", "objects"):
+        buffer = new_collector(path, Fold(max), ordering)._held
+        pairs = zip(itertools.count(), itertools.repeat(1))
+        buffer.gather(itertools.islice(pairs, 5), LARGE)  # the queue's end is not at a power of 2
+        buffer.gather(pairs, 18 << 20 | 3 << 18)
+        taken.add((len(buffer), buffer.held_bytes, next(pairs)))
+    assert len(taken) == 1
 
 
 @pytest.mark.parametrize("combine", [total, CombineAll(totals), Fold(operator.add)])
@@ -397,47 +453,60 @@ def test_no_reference_and_no_memory_is_leaked():
 
 
 def allocated_here():
-    """The traced bytes of calls in this file, without those of threads that other tests have."""
+    """The traced bytes of the shuffle and this file, without those of other tests' threads."""
+    gc.collect()  # it empties Python's lists of unused tuples
+    ours = __file__, str(Path(shuffle.__file__).parent)
     traces = tracemalloc.take_snapshot().traces
-    return sum(trace.size for trace in traces if trace.traceback[0].filename == __file__)
+    return sum(trace.size for trace in traces if trace.traceback[0].filename.startswith(ours))
 
 
-@pytest.mark.parametrize("keys", [10, 50_000])
-def test_the_budget_counts_real_bytes(keys):
-    pairs = ((f"key {n % keys}", "x" * (n % 300)) for n in itertools.count())
-    tracemalloc.start()
-    try:
-        buffer = _core.Buffer(PLAIN)
-        buffer.gather(pairs, 4 << 20)
-        allocated = allocated_here()
-        del buffer
-        left = allocated_here()
-    finally:
-        tracemalloc.stop()
-    assert 0.9 < allocated / (4 << 20) < 1.3  # an array grows by a quarter
-    assert left < 10_000
+def used_share(path, combine, key, repeats, size):
+    """The memory of a full buffer, divided by its budget."""
 
-
-@pytest.mark.parametrize("path", ["bytes", "objects"])
-@pytest.mark.parametrize("keys", [10, 50_000])
-@pytest.mark.parametrize("size", [1, 3000])
-@pytest.mark.parametrize("combine", [total, Fold(max)])
-def test_with_a_combiner_neither_path_needs_more_than_its_budget(path, keys, size, combine):
     def value(n):
         return n + 0.5 if isinstance(combine, Fold) else f"{n:{size}}"
 
-    pairs = ((f"key {n % keys:{size}}", value(n)) for n in range(100_000))
-    with on_path(path):
-        buffer = Collector(None, Partitioning(1), combine)._held
+    pairs = ((key(n // repeats), value(n)) for n in itertools.count())
     tracemalloc.start()
     try:
-        buffer.gather(pairs, 2 << 20)
-        traces = tracemalloc.take_snapshot().traces
+        buffer = new_collector(path, combine)._held
+        while buffer.held_bytes <= 1 << 19:
+            buffer.gather(pairs, 1 << 19)
+        allocated = allocated_here()
+        del buffer
+        assert allocated_here() < 10_000
     finally:
         tracemalloc.stop()
-    ours = __file__, str(Path(shuffle.__file__).parent)
-    allocated = sum(one.size for one in traces if one.traceback[0].filename.startswith(ours))
-    assert 0 < allocated < buffer.held_bytes + 10_000
+    return allocated / (1 << 19)
+
+
+KEY_MAKERS = {"number": lambda n: n + 1000, "text": "key {}".format, "long": "key {:300}".format}
+SHAPES = [
+    *((combine, *shape) for combine in (None, total) for shape in [(1, 1), (20, 1), (10**6, 300)]),
+    (Fold(max), 1, 1),
+]
+
+
+def five_texts(n):
+    return tuple(f"{letter}{n}" for letter in "abcde")
+
+
+@pytest.mark.parametrize("key", [*KEY_MAKERS.values(), five_texts], ids=[*KEY_MAKERS, "tuple"])
+@pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
+def test_the_budget_counts_real_bytes(key, combine, repeats, size):
+    share = used_share("bytes", combine, key, repeats, size)
+    assert 0.85 < share < 1.3  # the sort needs some of it later, and an array grows by a quarter
+
+
+@pytest.mark.parametrize("key", KEY_MAKERS.values(), ids=KEY_MAKERS)
+@pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
+def test_plain_python_needs_no_more(key, combine, repeats, size):
+    assert 0.5 < used_share("objects", combine, key, repeats, size) < 1.3
+
+
+@pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
+def test_except_for_the_objects_in_tuples(combine, repeats, size):
+    assert used_share("objects", combine, five_texts, repeats, size) < 2.5
 
 
 @pytest.mark.parametrize("path", ["bytes", "objects"])

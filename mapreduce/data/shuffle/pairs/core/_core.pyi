@@ -15,14 +15,17 @@ class Buffer:
 
     With several `partitions` it computes the default partition of each key, or of its group. With
     a `fold`, which `is_sum` if it is the operator +, it takes only numbers and keeps one for a key.
-    If it `is_charged`, `held_bytes` are its `charges`, and else the memory that it uses.
+    If it `is_exact`, `gather` stops at the very pair that exceeds the limit, and else soon after.
     """
 
     records: int
     """The number of pairs that were taken."""
     held_bytes: int
+    """The memory that it uses, including that for the sort."""
     is_uniform: bool
     """True if all values are one immutable object. They are only counted."""
+    first: Any
+    """That object, if any value was counted."""
     has_refused: bool
     """True once it has met what only the Python path can take. It must get no further pairs."""
 
@@ -32,7 +35,7 @@ class Buffer:
         partitions: int = 1,
         fold: Callable[[Any, Any], Any] | None = None,
         is_sum: bool = False,
-        is_charged: bool = False,
+        is_exact: bool = False,
     ) -> None: ...
     def __len__(self) -> int:
         """The number of keys."""
@@ -47,6 +50,10 @@ class Buffer:
     def values(self, index: int, shares_first: bool = False) -> KeyValues:
         """The decoded values of a key. With `shares_first`, those that were only counted are the
         object that was taken, so another buffer can count them too."""
+
+    def stored(self, index: int) -> tuple[int, list[tuple[bytes, int, int]]]:
+        """How many values of a key were counted, and its chunks: the codes, their number, and the
+        capacity in bytes."""
 
     def combine(
         self, function: Callable[[Any, KeyValues], KeyValues], least: int

@@ -26,7 +26,6 @@ from mapreduce.data.portable_hash import written
 from mapreduce.data.shuffle.blocks import CorruptBlock, unpicklable
 from mapreduce.data.shuffle.codes import copies, singleton_of
 from mapreduce.data.shuffle.combining import fold_failed
-from mapreduce.data.shuffle.pairs import charges
 from mapreduce.errors import is_pair
 from mapreduce.snapshots import snapshot
 

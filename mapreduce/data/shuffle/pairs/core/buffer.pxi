@@ -4,11 +4,7 @@ cdef enum:
     NUMBER_BYTES = 40  # a number and its place in a list
     LIST_VALUES = 4096  # a combiner gets more values than this lazily
     LIST_BYTES = 1 << 20  # and also more bytes of values that were only counted
-    QUEUE_CHARGE = 2 << 20  # more than the charges for a queue that is not full
-
-cdef uint64_t KEY_CHARGE = charges.KEY, FOLDED_KEY_CHARGE = charges.FOLDED_KEY
-cdef uint64_t VALUE_CHARGE = charges.VALUE
-cdef uint64_t KEY_BYTE_CHARGE = charges.KEY_BYTE, VALUE_BYTE_CHARGE = charges.VALUE_BYTE
+    QUEUE_GROWTH = 1 << 20  # a queue that is not full adds less to keys and chunks
 
 
 cdef class Buffer:
@@ -19,12 +15,12 @@ cdef class Buffer:
     cdef KeyTable table
     cdef Queue queue
     cdef Bytes chunks
-    cdef object first, last  # immutable values, or NOTHING
+    cdef readonly object first  # an immutable value, or NOTHING
+    cdef object last  # the same
     cdef object singleton  # what `encoded_first` decodes to, if that is always one object
     cdef Bytes encoded_first, encoded_last
     cdef object fold
-    cdef bint is_sum, is_charged
-    cdef uint64_t values_charge
+    cdef bint is_sum, is_exact
     cdef list folded  # with a `fold`, the value of each key; `Key.repeats` is its index plus 1
 
     def __cinit__(self):
@@ -33,16 +29,16 @@ cdef class Buffer:
         self.first = self.last = self.singleton = NOTHING
         self.encoded_first, self.encoded_last = Bytes(), Bytes()
 
-    def __init__(self, ordering, size_t partitions=1, fold=None, is_sum=False, is_charged=False):
+    def __init__(self, ordering, size_t partitions=1, fold=None, is_sum=False, is_exact=False):
         self.table = KeyTable(ordering, partitions)
-        self.fold, self.is_sum, self.is_charged = fold, is_sum, is_charged
+        self.fold, self.is_sum, self.is_exact = fold, is_sum, is_exact
         self.clear()
 
     def clear(self):
         self.table.clear()
         self.chunks, self.folded = no_chunks(), []
         self.first = self.last = self.singleton = NOTHING
-        self.records, self.values_charge, self.is_uniform = 0, 0, self.fold is None
+        self.records, self.is_uniform = 0, self.fold is None
 
     def __len__(self):
         return self.table.count
@@ -53,17 +49,7 @@ cdef class Buffer:
 
     @cython.final
     cdef inline uint64_t size(self) except? 0:
-        if not self.is_charged:
-            return self.table.held_bytes() + self.chunks.size + NUMBER_BYTES * len(self.folded)
-        return (
-            self.table.count * (KEY_CHARGE if self.fold is None else FOLDED_KEY_CHARGE)
-            + self.table.encoded_bytes * KEY_BYTE_CHARGE
-            + (0 if self.is_uniform else self.values_charge)
-        )
-
-    @cython.final
-    cdef inline void charge_values(self, uint64_t count, uint64_t size) noexcept:
-        self.values_charge += count * VALUE_CHARGE + size * VALUE_BYTE_CHARGE
+        return self.table.held_bytes() + self.chunks.size + NUMBER_BYTES * len(self.folded)
 
     # Taking pairs --------------------------------------------------------------------------------
 
@@ -107,9 +93,15 @@ cdef class Buffer:
         self.flush()
 
     cdef uint64_t room(self, uint64_t limit_bytes) except? 0:
-        """How many bytes the queue may get before the limit is checked again. A buffer that is
-        charged must stop at exactly the pair that exceeds it."""
-        cdef uint64_t size = self.size() + (QUEUE_CHARGE if self.is_charged else 0)
+        """How many bytes the queue may get before the limit is checked again."""
+        cdef KeyTable table = self.table
+        cdef uint64_t size = self.size()
+        if self.is_exact:
+            if table.sort_key is not None or table.group_key is not None:
+                return 0  # their results may have any size
+            size += QUEUE_GROWTH
+            if 2 * (table.count + QUEUE_PAIRS) > table.mask:
+                size += table.slots.size  # they may double
         return limit_bytes - min(limit_bytes, size)
 
     cdef refuse(self, pair, pairs):
@@ -167,10 +159,8 @@ cdef class Buffer:
             self.add_folded(key, queue.keys[index], queue.values(index))
         elif waiting.count:
             append(self.chunks, key, queue.values(index), waiting.count)
-            self.charge_values(waiting.count, waiting.values_bytes)
         else:
             key.repeats += 1
-            self.charge_values(1, waiting.values_bytes)
         self.records += waiting.count or 1
         return True
 
@@ -202,6 +192,15 @@ cdef class Buffer:
 
     def values(self, size_t index, bint shares_first=False):
         return self.values_of(index, self.first if shares_first else self.singleton)
+
+    def stored(self, size_t index):
+        cdef Key* key = self.checked_key(index)
+        cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
+        cdef list chunks = []
+        while chunk != NULL:
+            chunks.append((copy_of(values_in(chunk)), chunk.count, chunk.capacity))
+            chunk = chunk_at(self.chunks, chunk.next)
+        return key.repeats, chunks
 
     cdef key_of(self, size_t index):
         cdef Span encoded = encoding_of(self.checked_key(index))
@@ -248,7 +247,7 @@ cdef class Buffer:
         cdef Bytes chunks = no_chunks()
         cdef Key* key
         cdef uint64_t before = 0, after = 0, count
-        self.last, self.is_uniform, self.values_charge = NOTHING, False, 0
+        self.last, self.is_uniform = NOTHING, False
         for index in range(self.table.count):
             key = self.table.key(index)
             count = self.count(key)
@@ -269,16 +268,13 @@ cdef class Buffer:
             if encode(self.encoded_last, value) == REFUSED:
                 raise unpicklable(original, value)
             append(chunks, key, self.encoded_last.span(), 1)
-            self.charge_values(1, self.encoded_last.size)
         return len(values)
 
     cdef int move_values(self, Bytes chunks, Key* key) except -1:
         cdef Chunk* chunk = chunk_at(self.chunks, key.first_chunk)
         key.first_chunk = key.last_chunk = 0
-        self.charge_values(key.repeats, key.repeats * self.encoded_first.size)
         while chunk != NULL:
             append(chunks, key, values_in(chunk), chunk.count)
-            self.charge_values(chunk.count, chunk.size)
             chunk = chunk_at(self.chunks, chunk.next)
         return 0
 

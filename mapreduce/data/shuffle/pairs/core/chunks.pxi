@@ -1,4 +1,4 @@
-# The encoded values of a key: a linked list of chunks.
+# The encoded values of a key: a linked list of chunks. ../chunks.py has the same layout.
 
 cdef struct Chunk:
     # In memory it is followed by `capacity` bytes, which begin with `count` values.

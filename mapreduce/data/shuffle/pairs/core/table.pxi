@@ -1,5 +1,5 @@
 # A hash table of keys, found by their ranks. All that depends only on a key is computed once, when
-# the key is added: its encoding, its order and its partition.
+# the key is added: its encoding, its order and its partition. ../footprint.py computes its size.
 
 cdef struct Slot:
     uint32_t hash
@@ -17,7 +17,6 @@ cdef class KeyTable:
     cdef Bytes items  # one for each key, in order of arrival until they are sorted
     cdef Bytes order, scratch  # of the current key
     cdef size_t count, mask, partitions
-    cdef uint64_t encoded_bytes  # of all keys
     cdef object sort_key, group_key
     cdef object example  # a result of `sort_key`, which all others must be like
     cdef bint descending
@@ -31,7 +30,7 @@ cdef class KeyTable:
         self.clear()
 
     cdef int clear(self) except -1:
-        self.keys.size = self.items.size = self.count = self.encoded_bytes = 0
+        self.keys.size = self.items.size = self.count = 0
         self.keys.extend(UNIT)  # so that no key is at 0
         self.slots = Bytes()
         return self.resize(4)
@@ -100,7 +99,6 @@ cdef class KeyTable:
         self.keys.extend(-self.keys.size % UNIT)
         self.items.add(&item, sizeof(Item))
         self.count += 1
-        self.encoded_bytes += head.encoded_bytes
         return True
 
     cdef bint add_sort_rank(self, key) except -1:
