@@ -6,8 +6,8 @@ into thirds, and the medians must rise from the first to the second and again fr
 last. The slower of the two rises is compared with a limit.
 
 A server that is killed begins a new life. Each life has a warm-up that doesn't count and thirds of
-its own; the rises of all lives are added up. What outlives a process, such as its log, has one
-life.
+its own; the slower rises of all lives are added up. What outlives a process, such as its log, has
+one life.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -35,7 +35,7 @@ class Growth(NamedTuple):
     per_hour: float
     """From the first thirds of all lives to their last ones."""
     lasting: float
-    """The lesser rise from one third to the next, of all lives together."""
+    """The lesser rise from one third to the next in each life, added up."""
     lasting_per_hour: float
 
 
@@ -57,13 +57,14 @@ def growth(lives: Iterable[Sequence[Sample]], warm_up_s: float = WARM_UP_S) -> G
     if not found:
         return None
     hours = sum(last.at - first.at for first, _, last in found) / 3600
-    early = sum(middle.value - first.value for first, middle, _ in found)
-    late = sum(last.value - middle.value for _, middle, last in found)
-    lasting = min(early, late)
+    rises = [
+        (middle.value - first.value, last.value - middle.value) for first, middle, last in found
+    ]
+    lasting = sum(map(min, rises))
     return Growth(
         start=found[0][0].value,
         end=found[-1][2].value,
-        per_hour=(early + late) / hours,
+        per_hour=sum(map(sum, rises)) / hours,
         lasting=lasting,
         lasting_per_hour=lasting / (hours / 2),
     )

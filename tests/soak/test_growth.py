@@ -54,6 +54,15 @@ def test_one_jump_is_no_leak_whenever_it_comes() -> None:
         assert not grows(life(lambda minute, at=jump_at: 70.0 if minute >= at else 40.0))
 
 
+def test_nor_is_one_in_each_life_such_as_the_threads_of_a_new_leader() -> None:
+    lives = [life(lambda minute, at=at: 17.0 if minute >= at else 9.0) for at in (4, 7, 4, 7)]
+    assert not grows(*lives)
+
+
+def test_noise_does_not_hide_a_leak_in_short_lives() -> None:
+    assert grows(*(life(lambda m: 40 + 2.5 * m, minutes=n, noise=2.0) for n in (3, 4, 5, 6)))
+
+
 def test_what_swings_and_what_shrinks_does_not_grow() -> None:
     assert not grows(life(lambda minute: 40.0, noise=10.0))
     assert not grows(life(lambda minute: 90 - 2.5 * minute))

@@ -16,6 +16,8 @@ from tests.dynamo.net.conftest import addresses
 from tests.integration.namespaces import Network, why_not
 from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
 
+DAY_S = 86_400
+
 
 @pytest.fixture
 def clock(monkeypatch):
@@ -80,20 +82,25 @@ def test_a_single_call_may_have_named_the_connection_of_somebody_else(witness, c
 
 
 @pytest.mark.slow
-def test_a_machine_that_answers_no_probes_is_dead(clock):
+def test_a_machine_that_answers_no_probes_is_dead_after_the_timeout_and_asleep_until_then(clock):
     if reason := why_not():
         pytest.skip(reason)
     with Network(["node", "client"]) as network, ExitStack() as stack:
         with network.entered("node"):
             listener = stack.enter_context(socket.create_server((network.address("node"), 0)))
-        with network.entered("client"):
-            stack.enter_context(socket.create_connection(listener.getsockname()))
-        witness = stack.enter_context(closing(Witness(timeout_s=1.0)))
-        call_twice(witness, "ann", 0, stack.enter_context(listener.accept()[0]))
+        patient, hasty = (stack.enter_context(closing(Witness(s))) for s in (DAY_S, 1.0))
+        ends = {}
+        for witness in (patient, hasty):
+            with network.entered("client"):
+                stack.enter_context(socket.create_connection(listener.getsockname()))
+            ends[witness] = stack.enter_context(listener.accept()[0])
+            call_twice(witness, "ann", 0, ends[witness])
         clock.now += 2 * QUIET_S
-        assert witness.stopped() == ["ann"]
+        assert hasty.stopped() == ["ann"]
         network.unplug("client")
-        wait_until(lambda: not witness.stopped(), "the probes to fail")
+        wait_until(lambda: not hasty.stopped(), "the probes to fail")
+        assert patient.stopped() == ["ann"]
+        assert ends[patient].getsockopt(socket.SOL_TCP, socket.TCP_USER_TIMEOUT) == 1000 * DAY_S
 
 
 @pytest.mark.slow
