@@ -89,8 +89,8 @@ class ChunkBuffer(ObjectBuffer):
                 for value in results:
                     link = chunks.append(link, code_of(value) or Unpicklable(value))
             else:
-                for chunk in zip(codes, counts):
-                    link = chunks.append(link, *chunk)
+                for part, count in zip(codes, counts):
+                    link = chunks.append(link, part, count)
             links[stand_in] = link
         self.held_bytes += chunks.size - self._chunks.size
         self.is_uniform, self._chunks = False, chunks
@@ -106,6 +106,9 @@ class ChunkBuffer(ObjectBuffer):
         for key, link in stored:
             if not (key_code := code_of(key)):
                 raise unpicklable(key, None)
+            if type(link) is bytes:  # the usual case
+                yield key_code, 1, link
+                continue
             repeats, chunks, counts = self._chunks.read(link)
             if repeats:
                 yield from self._first.entries(key_code, repeats)

@@ -14,9 +14,13 @@ _CHUNK_BYTES = 4096
 """The capacity of a key's chunks doubles up to this."""
 _HEAD_BYTES = 16
 
-Link = int
-"""The values of a key: minus the index of its last chunk or, while it has none, how often it had
-the buffer's first value."""
+Link = Any
+"""The values of a key, which are one of these:
+
+- a number from 0: it has had only the buffer's first value, so often;
+- bytes: the code of its only value. Most keys have one after a combiner, and a chunk takes longer;
+- a negative number: minus the index of its last chunk.
+"""
 
 
 class Chunks:
@@ -36,10 +40,16 @@ class Chunks:
     def append(self, link: Link, codes: bytes | Unpicklable, count: int = 1) -> Link:
         """Add values to those of a key."""
         size = capacity = len(codes)
+        if type(link) is bytes:
+            self.size -= _HEAD_BYTES + _padded(len(link))
+            link = self.add(0, link, 1, _padded(len(link)))
         if isinstance(codes, Unpicklable):
             self._unpicklable[len(self._limits)] = codes
             self.size += size
             return self.add(link, b"", 1, 0)
+        if link == 0 and count == 1:
+            self.size += _HEAD_BYTES + _padded(size)
+            return codes
         if link < 0:
             last = -link
             if size <= (free := self._free[last]):
@@ -50,7 +60,7 @@ class Chunks:
                 return link
             doubled = 2 * (self._limits[last] - self._limits[last - 1])
             capacity = max(size, min(doubled, _CHUNK_BYTES))
-        return self.add(link, codes, count, capacity + -capacity % UNIT)
+        return self.add(link, codes, count, _padded(capacity))
 
     def add(self, link: Link, codes: bytes, count: int, capacity: int) -> Link:
         """Begin a new chunk for a key."""
@@ -65,11 +75,19 @@ class Chunks:
     def read(self, link: Link) -> tuple[int, list[Any], list[int]]:
         """How often a key had the first value, the codes in each of its chunks, and their
         numbers."""
+        if type(link) is bytes:
+            return 0, [link], [1]
+        if link >= 0:
+            return link, [], []
         codes, counts, limits = [], [], self._limits
         while link < 0:
             at = -link
             used = self._data[limits[at - 1] : limits[at] - self._free[at]]
-            codes.append(used or self._unpicklable[at])
+            codes.append(bytes(used) or self._unpicklable[at])
             counts.append(self._counts[at])
             link = self._previous[at]
         return link, codes[::-1], counts[::-1]
+
+
+def _padded(size: int) -> int:
+    return size + -size % UNIT
