@@ -89,6 +89,12 @@ def said(cluster: Cluster, record: dict, server: str) -> str:
     return "".join(f"{line.text}\n" for line in lines if line.server.startswith(server))
 
 
+def logs(cluster: Cluster, run_id: str) -> list[bytes]:
+    """The logs of a run's attempts. Workers store them in the background."""
+    keys = cluster.store.list(store_keys.run_keys(run_id))
+    return [cluster.store.get(key).value or b"" for key in keys if ":log:" in key]
+
+
 def processes_with(marker: Path) -> list[int]:
     """The processes that have written their ids into the file `marker` and are alive."""
     return [int(pid) for pid in marker.read_text().split() if _alive(int(pid))]
@@ -178,11 +184,9 @@ class TestJobs:
         assert record["state"] == "succeeded", record["error"]
         assert record["map"]["failed_attempts"] >= 1
         assert output_of(cluster, "retried") == expected()
-        logs = [
-            cluster.store.get(k).value
-            for k in cluster.store.list(store_keys.run_keys(record["run"]))
-        ]
-        assert any(b"the first try fails" in log for log in logs)
+        wait_until(
+            lambda: b"the first try fails" in b"".join(logs(cluster, record["run"])), "its log"
+        )
         wait_until(lambda: "run succeeded" in said(cluster, record, "master"), "it")
         error = r"OSError: the first try fails, in MyMapper\.map \(wc\.py, line "
         by_master = said(cluster, record, "master")
@@ -229,11 +233,7 @@ class TestJobs:
         cluster.connection.new_job(spec("talks"), code)
         run_id = cluster.connection.run_job("talks")["run"]
 
-        def logs() -> list[bytes | None]:
-            keys = cluster.store.list(store_keys.run_keys(run_id))
-            return [cluster.store.get(key).value for key in keys if ":log:" in key]
-
-        wait_until(lambda: b"so far\n" in logs(), "what it has printed")
+        wait_until(lambda: b"so far\n" in logs(cluster, run_id), "what it has printed")
         assert cluster.connection.job_status("talks")["state"] == "running"
         go_on.touch()
         assert ended(cluster, "talks")["state"] == "succeeded"
