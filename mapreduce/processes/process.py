@@ -206,7 +206,8 @@ class TaskProcess:
         finally:
             self._channel.clear()
         self._watch.end(message)
-        self.spent |= message.spent
+        # The files that a failed attempt has left would count towards the limit of the next one.
+        self.spent |= message.spent or bool(message.error and self.allowance.disk_mb)
         self.kept_for = subjob.run if message.keeps_results else ""
         return msgspec.structs.replace(
             message,

@@ -76,8 +76,8 @@ TOO_MUCH = {
         "time.sleep(600)",
         "MiB of memory; worker w1 allows a task 160 MiB (memory_mb = 160",
     ),
-    "one file": (
-        "open(os.environ['TMPDIR'] + '/one', 'wb').write(bytes(30 << 20))",
+    "one file": (  # with a hole, or the worker's own measurement may come first
+        "os.pwrite(os.open(os.environ['TMPDIR'] + '/one', os.O_CREAT | os.O_RDWR), b'x', 30 << 20)",
         "File too large",
         "allows a task 20 MiB of disk (disk_mb = 20",
     ),
@@ -141,6 +141,12 @@ def test_too_much_fails_the_attempt_and_says_whose_decision_it_is(
     for text in (*said, OWNER):
         assert text in outcome.error
     assert limited.run("pass", number=2).error == ""
+
+
+def test_the_files_of_a_failed_attempt_do_not_count_for_the_next(limited: Bench) -> None:
+    path = "os.environ['TMPDIR'] + '/left'"
+    assert "ZeroDivision" in limited.run(f"open({path}, 'wb').write(bytes(15 << 20)) / 0").error
+    assert limited.run(f"assert not os.path.exists({path})", number=2).error == ""
 
 
 def test_what_has_no_size_takes_room_all_the_same(tmp_path: Path) -> None:
