@@ -42,6 +42,15 @@ def is_exact(column: Any) -> bool:
     return True
 
 
+def is_known_zone(zone: str) -> bool:
+    """True if this machine has the rules of a time zone."""
+    try:
+        pyarrow.scalar(0, pyarrow.timestamp("s", zone)).as_py()
+    except (KeyError, ValueError):
+        return False
+    return True
+
+
 def values(column: Any, *, times_as_text: bool = False) -> list[Any]:
     """The values of a column as Python objects."""
     if times_as_text:
@@ -99,13 +108,14 @@ def _text(scalar: Any) -> str:
 
 
 def _offset(nanoseconds: int, zone: str | None) -> timedelta | None:
-    """A time zone's offset from UTC at a moment; zero for years that `datetime` can't represent."""
+    """A time zone's offset from UTC at a moment; zero for an unknown zone, and for years that
+    `datetime` can't represent."""
     if zone is None:
         return None
     try:
         moment = pyarrow.scalar(nanoseconds // times.SECOND, pyarrow.timestamp("s", zone))
         return moment.as_py().utcoffset()  # type: ignore[no-any-return]
-    except (OverflowError, ValueError):
+    except (KeyError, OverflowError, ValueError):
         return timedelta()
 
 

@@ -71,9 +71,11 @@ class ReadParquet(ReadFormat):
     def _read(self, part: Slice, reader: Reader, *, as_tables: bool) -> Iterator[Any]:
         import pyarrow
 
-        from mapreduce.data.formats.parquet_times import text_columns
+        from mapreduce.data.formats.parquet_times import check_zones, text_columns
 
         file, selection = self._opened(part, reader, as_tables=as_tables)
+        if self.times == "exact" and not as_tables:
+            check_zones(part.path, file, selection.stored)
         with _explained(part):
             texts = set() if as_tables else text_columns(file, self.times, selection.stored)
         for first, stored in _batches(file, part, selection.stored, as_tables=as_tables):

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import pyarrow
 
 from mapreduce.data.formats import columns
+from mapreduce.errors import BadRecord
 
 SCAN_ROWS = 1 << 16
 
@@ -40,6 +41,18 @@ def text_columns(file: Any, times: str, chosen: Sequence[str] | None) -> set[str
         ]
         inexact.update(_failing(columns.is_exact, file, group, undecided))
     return inexact
+
+
+def check_zones(path: str, file: Any, chosen: Sequence[str] | None) -> None:
+    """Raise BadRecord if this machine doesn't know a time zone of the `chosen` columns. It would
+    read them as texts in UTC, and other machines as local times."""
+    for leaf in _leaves(file, chosen):
+        zone = getattr(leaf.kind, "tz", None)
+        if zone and not columns.is_known_zone(zone):
+            raise BadRecord(
+                f"the column {leaf.column!r} of {path!r} has the time zone {zone!r}, which this "
+                "machine doesn't know; install tzdata, or read it in UTC with times=text"
+            )
 
 
 def has_int96_for_nanoseconds(file: Any, chosen: Sequence[str] | None) -> bool:

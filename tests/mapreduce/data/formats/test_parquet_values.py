@@ -81,6 +81,20 @@ def test_times_with_a_zone_tell_the_local_time() -> None:
     assert values(file_of(exact)) == ["2024-07-01T12:00:00.000000001+02:00"]
 
 
+@pytest.mark.parametrize("unit", ["us", "ns"])
+def test_an_unknown_zone_is_an_error_unless_the_job_wants_texts(unit: str) -> None:
+    kind = pyarrow.timestamp(unit, "Mars/Olympus")
+    flat = file_of(pyarrow.array([0], kind))
+    nested = file_of([7], pyarrow.array([[0]], pyarrow.list_(kind)))
+    for content in flat, nested:
+        with pytest.raises(BadRecord, match=r"'Mars/Olympus', which .*tzdata"):
+            values(content)
+    assert values(nested, ":columns=c0") == [7]
+    [text] = values(flat, ":times=text")
+    assert text.startswith("1970-01-01T00:00:00.0")
+    assert text.endswith("+00:00")
+
+
 def test_one_type_holds_for_the_column_wherever_the_odd_value_is(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
