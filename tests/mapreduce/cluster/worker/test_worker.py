@@ -111,6 +111,7 @@ class Lossy:
     def __init__(self, leadership: Leadership) -> None:
         self._hear = leadership.term.reports.report
         self.assignments, self.results = Counter(), Counter()
+        self.doubled_reports = 0
 
     def report(self, data: bytes) -> bytes:
         report = messages.decode_report(data)
@@ -119,6 +120,7 @@ class Lossy:
             raise DynamoError("lost on the way there")
         orders = self._hear(report)
         if turn == 3:
+            self.doubled_reports += 1
             orders = self._hear(report)
         if next_turn(self.assignments, orders.run) == 1 or turn == 2:
             raise DynamoError("lost on the way back")
@@ -159,6 +161,7 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
         assert len(master.assignments) == 8
         assert min(master.assignments.values()) > 1
         assert min(master.results.values()) > 1
+        assert master.doubled_reports > 0
         names = [name for name in files.paths_under(store, "/out/wc") if "part" in name]
         lines = b"".join(b"".join(files.read(store, name)) for name in names).decode().splitlines()
         found = dict(line.split("\t") for line in lines)

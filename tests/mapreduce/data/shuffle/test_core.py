@@ -495,7 +495,9 @@ def five_texts(n):
 @pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
 def test_the_budget_counts_real_bytes(key, combine, repeats, size):
     share = used_share("bytes", combine, key, repeats, size)
-    assert 0.85 < share < 1.3  # the sort needs some of it later, and an array grows by a quarter
+    # A fold holds one number for each key, so the share that the sort needs later is largest there.
+    least = 0.85 if isinstance(combine, Fold) else 0.9
+    assert least < share < 1.3  # an array grows by a quarter
 
 
 @pytest.mark.parametrize("key", KEY_MAKERS.values(), ids=KEY_MAKERS)
