@@ -20,12 +20,19 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "dynamo.interrupts": (),
     "dynamo.ending": (),
     "dynamo.cpus": (),
+    "dynamo.sizes": (),
     "dynamo.values": (),
     "dynamo.addresses": ("dynamo.errors",),
     "dynamo.keyfiles": ("dynamo.errors",),
     "dynamo.inifile": ("dynamo.errors",),
-    "dynamo.config": ("dynamo.errors", "dynamo.addresses", "dynamo.cpus", "dynamo.inifile"),
-    "dynamo.disk": ("dynamo.errors", "dynamo.values"),
+    "dynamo.config": (
+        "dynamo.errors",
+        "dynamo.addresses",
+        "dynamo.cpus",
+        "dynamo.inifile",
+        "dynamo.sizes",
+    ),
+    "dynamo.disk": ("dynamo.errors", "dynamo.sizes", "dynamo.values"),
     "dynamo.protocol": ("dynamo.errors", "dynamo.values", "dynamo.disk"),
     "dynamo.options": ("dynamo.errors", "dynamo.values"),
     "dynamo.store": ("dynamo.errors", "dynamo.values", "dynamo.options"),
@@ -109,14 +116,12 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "mapreduce.terminal": (),
     "mapreduce.durations": (),
     "mapreduce.errors": ("mapreduce.terminal",),
-    "mapreduce.sizes": ("mapreduce.errors",),
     "mapreduce.snapshots": (),
     "mapreduce.partials": (),
     "mapreduce.canonical": (),
     "mapreduce.aggregates": ("mapreduce.canonical", "mapreduce.partials"),
     "mapreduce.api": (
         "mapreduce.errors",
-        "mapreduce.sizes",
         "mapreduce.snapshots",
         "mapreduce.aggregates",
     ),
@@ -130,7 +135,6 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     ),
     "mapreduce.scheduling": (
         "mapreduce.errors",
-        "mapreduce.sizes",
         "mapreduce.data",
     ),
     "mapreduce.jobs": (
@@ -258,6 +262,7 @@ COMMANDS = ("dynamo.cli", "mapreduce.__main__")
 
 STORE_DOOR = (
     "dynamo.ending",
+    "dynamo.sizes",
     "dynamo.cpus",
     "dynamo.people",
     "dynamo.errors",

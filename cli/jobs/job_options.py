@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import click
 
-from mapreduce import sizes
+from mapreduce.api.steps import memory_bytes
 from mapreduce.jobs import options
 from mapreduce.jobs.options import MIB, Declared, JobOptions, LineOptions, StepOptions
 
@@ -129,7 +129,7 @@ class _Count(click.IntRange):
 
 def _type(declared: Declared) -> Any:
     if declared.about.metavar == "SIZE":
-        return sizes.memory_bytes
+        return memory_bytes
     if declared.about.range is None:
         return declared.kind
     least, most = declared.about.range

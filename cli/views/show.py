@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import click
 
+from dynamo import sizes
 from mapreduce.durations import duration as duration
 from mapreduce.terminal import safe_name, safe_text
 
@@ -43,13 +44,7 @@ def size(count_bytes: float | None) -> str:
     >>> size(812), size(16 << 20), size(None)
     ('812 B', '16.0 MiB', '-')
     """
-    if count_bytes is None:
-        return "-"
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if count_bytes < 1024:
-            return f"{count_bytes:.0f} B" if unit == "B" else f"{count_bytes:.1f} {unit}"
-        count_bytes /= 1024
-    return f"{count_bytes:.1f} TiB"
+    return "-" if count_bytes is None else sizes.shown(count_bytes)
 
 
 def number_of(count: int, noun: str, plural: str = "") -> str:

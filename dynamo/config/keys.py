@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from dynamo import addresses
+from dynamo import addresses, sizes
 from dynamo.config.model import CACHE_DAYS, CACHE_MB, DEFAULT_NAME, LEAST_SIZE
 
 
@@ -76,22 +76,21 @@ def capacity(text: str) -> float:
     >>> capacity("2"), capacity("1.5 GB"), capacity("1GiB")
     (2.0, 1500000000.0, 1073741824.0)
     """
-    match = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]+)?) ?(?:([MGTP])(I?)B?)?", text.upper())
-    if match:
-        number, unit, binary = match.groups()
-        value = float(number) * (1024 if binary else 1000) ** (
-            "MGTP".index(unit) + 2 if unit else 0
-        )
-        if value > 0 and (value >= LEAST_SIZE) == bool(unit):
-            return float(value)
+    is_weight = text[-1:].isdigit()
+    with contextlib.suppress(ValueError):
+        # Disks are sold in powers of 1000, and existing rings have placed data by that meaning.
+        size_bytes = sizes.parse(text, letter_base=1000)
+        value = float(text if is_weight else size_bytes)
+        if value > 0 and (value < LEAST_SIZE) == is_weight:
+            return value
     raise ValueError("expected a size from 1 MB, such as 500 GB, or a weight above 0, such as 2")
 
 
 def size(text: str) -> int:
-    """A size in bytes, as for `capacity`."""
+    """An amount of memory in bytes. A small number has lost its unit."""
     with contextlib.suppress(ValueError):
-        if (size_bytes := capacity(text)) >= LEAST_SIZE:
-            return int(size_bytes)
+        if (size_bytes := sizes.parse(text)) >= LEAST_SIZE:
+            return size_bytes
     raise ValueError("expected a size from 1 MB, such as 64 GiB")
 
 

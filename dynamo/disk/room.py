@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from dynamo.disk.contract import Space
 from dynamo.errors import ReadOnly
+from dynamo.sizes import in_mib
 
 LAST_BYTES = 1 << 20
 """With less free space even deletes are rejected, unless the reserve is smaller."""
@@ -52,4 +53,4 @@ class Room(NamedTuple):
 
 
 def mib(size_bytes: int) -> str:
-    return f"{size_bytes / (1 << 20):,.1f} MiB"
+    return in_mib(size_bytes, decimals=1)

@@ -1,5 +1,6 @@
 """`Step`, one map and one reduce, and `Input`, what a step reads."""
 
+import contextlib
 import enum
 import inspect
 import operator
@@ -10,11 +11,26 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, Protocol, TypeAlias, runtime_checkable
 
+import dynamo.sizes as sizes
 import mapreduce.aggregates as aggregates
 from mapreduce.api.classes import Count, Listed, Max, Mean, Min, PartitionReducer, Sum
 from mapreduce.api.items import Items
 from mapreduce.errors import JobError, place_of
-from mapreduce.sizes import memory_bytes
+
+_LEAST_MEMORY_BYTES = 1 << 20
+
+
+def memory_bytes(size: int | float | str) -> int:
+    """The memory that a step asks for: a number of bytes, or a text with a unit.
+
+    >>> memory_bytes("2g"), memory_bytes(4e9)
+    (2147483648, 4000000000)
+    """
+    with contextlib.suppress(ValueError):
+        size_bytes = sizes.parse(str(size))
+        if not 0 < size_bytes < _LEAST_MEMORY_BYTES:  # else the unit was forgotten
+            return size_bytes
+    raise JobError(f"memory must be a size such as 4GiB or 500MB, at least 1 MiB, not {size!r}")
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,11 +12,13 @@ import os
 import resource
 import signal
 import socket
+import sys
 from collections.abc import Iterator
 from typing import Literal
 
 import msgspec
 
+from dynamo.sizes import in_mib
 from mapreduce.errors import ProgramFailed
 from mapreduce.scheduling.resources import Capacity
 
@@ -146,7 +148,7 @@ _NO_NETWORK = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ECONNREFUSED, errno.
 def _mib(size_bytes: float) -> str:
     if size_bytes == math.inf:
         return "an unknown amount, in folders that are too deep or not readable,"
-    return f"{size_bytes / MIB:,.0f} MiB"
+    return in_mib(size_bytes)
 
 
 def _chain(error: BaseException | None) -> Iterator[BaseException]:
@@ -194,5 +196,7 @@ def _unused_bytes() -> int:
     """The memory that this process has reserved but not used. RLIMIT_DATA counts it too."""
     import psutil  # late, so that tasks without a limit start sooner
 
+    if sys.platform != "linux":  # others don't report it
+        return 0
     memory = psutil.Process().memory_info()
     return max(0, int(memory.data - (memory.rss - memory.shared)))

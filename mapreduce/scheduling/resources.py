@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-import mapreduce.sizes as sizes
+import dynamo.sizes as sizes
 
 
 class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -27,7 +27,7 @@ class Resources(msgspec.Struct, frozen=True, omit_defaults=True):
         return bool(self.cpus or self.memory_bytes or self.gpus)
 
     def __str__(self) -> str:
-        memory = sizes.shown(self.memory_bytes) if self.memory_bytes else ""
+        memory = sizes.as_setting(self.memory_bytes) if self.memory_bytes else ""
         parts = _counted(self.cpus, "CPU"), memory, _counted(self.gpus, "GPU")
         return ", ".join(filter(None, parts))
 
