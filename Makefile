@@ -74,8 +74,9 @@ lint: $(DEVELOPERS)  ## ruff: rules and layout
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 
-types: $(DEVELOPERS)  ## mypy --strict over dynamo, mapreduce and cli
-	$(BIN)/mypy
+types: $(DEVELOPERS)  ## mypy --strict over dynamo, mapreduce and cli, for Linux and for macOS
+	$(BIN)/mypy --platform linux
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 check: lint types test-all  ## Lint, types and every test
 

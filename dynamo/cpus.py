@@ -17,8 +17,9 @@ _MEMORY_FILES = {"cgroup": "memory.limit_in_bytes", "cgroup2": "memory.max"}
 
 def usable_cpus() -> int:
     """The number of CPUs in this process's affinity mask, or its cgroup quota if that is lower."""
-    has_affinity = hasattr(os, "sched_getaffinity")  # macOS has none
-    allowed = len(os.sched_getaffinity(0)) if has_affinity else os.cpu_count() or 1
+    allowed = os.cpu_count() or 1
+    if hasattr(os, "sched_getaffinity"):  # macOS has none
+        allowed = len(os.sched_getaffinity(0))
     return math.ceil(min(allowed, cgroup_quota(Path("/proc/self"))))
 
 

@@ -139,6 +139,8 @@ def environment(own: Mapping[str, str]) -> dict[str, str]:
 def only_inside(variables: Mapping[str, str]) -> Iterator[int]:
     """A file descriptor with the options that set a job's variables in the sandbox. In bubblewrap's
     own environment, LD_PRELOAD would run code outside; its command line is for all to read."""
+    if sys.platform != "linux":
+        raise SandboxFailed("a sandbox needs Linux")
     words = (word for name, value in variables.items() for word in ("--setenv", name, value))
     with os.fdopen(os.memfd_create("variables"), "w+b", buffering=0) as file:
         file.write(b"".join(os.fsencode(word) + b"\0" for word in words))

@@ -206,7 +206,7 @@ class RaftLog:
         """Allocate space up to `end`, and `RESERVED_BYTES` more if the disk has it."""
         if end + RESERVED_BYTES // 2 > self._reserved:
             try:
-                os.posix_fallocate(self._file, 0, end + RESERVED_BYTES)
+                _allocate(self._file, end + RESERVED_BYTES)
                 self._reserved = end + RESERVED_BYTES
             except OSError:
                 if end > self._reserved:
@@ -219,7 +219,7 @@ class RaftLog:
         path = self._path.with_suffix(".new")
         file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o666)
         try:
-            os.posix_fallocate(file, 0, len(contents) + RESERVED_BYTES)
+            _allocate(file, len(contents) + RESERVED_BYTES)
             _write_at(file, contents, 0)
             os.fsync(file)
             path.replace(self._path)
@@ -233,6 +233,15 @@ class RaftLog:
         self._reserved = self._end + RESERVED_BYTES
         self._rewrite_at = 2 * self._end + REWRITTEN_BYTES
         self._unwritten.clear()
+
+
+def _allocate(file: int, size_bytes: int) -> None:
+    """Extend a file with zeros that have their space on the disk."""
+    if hasattr(os, "posix_fallocate"):
+        os.posix_fallocate(file, 0, size_bytes)
+    else:  # macOS
+        end = os.fstat(file).st_size
+        _write_at(file, bytes(max(0, size_bytes - end)), end)
 
 
 def _write_at(file: int, data: bytes | bytearray, offset: int) -> None:

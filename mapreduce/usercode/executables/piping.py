@@ -108,8 +108,8 @@ class _Pipes:
             (self._out, selectors.EVENT_READ),
         ):
             os.set_blocking(fd, False)
-            if fd != self._err:
-                with contextlib.suppress(OSError, AttributeError):
+            if fd != self._err and hasattr(fcntl, "F_SETPIPE_SZ"):  # only Linux has it
+                with contextlib.suppress(OSError):
                     fcntl.fcntl(fd, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
             self._selector.register(fd, event)
 

@@ -47,6 +47,19 @@ def test_it_remembers_entries_term_and_vote_and_what_was_dropped(tmp_path: Path)
     assert opened(tmp_path)[0] == [(b"first", 1, 0)]
 
 
+def test_space_is_reserved_without_posix_fallocate_as_on_macos(tmp_path, monkeypatch):
+    monkeypatch.delattr("os.posix_fallocate", raising=False)
+    monkeypatch.setattr(raftlog, "RESERVED_BYTES", 4096)
+    entries = [(b"x" * 1000, index, 1) for index in range(1, 21)]
+    log = RaftLog(tmp_path)
+    for entry in entries:
+        log.add(*entry)
+        log.flush()
+    log._destroy()
+    assert max(path.stat().st_size for path in tmp_path.iterdir()) >= 20_000 + 2048
+    assert opened(tmp_path)[0] == entries
+
+
 def test_a_file_is_written_anew_when_it_has_grown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
