@@ -7,27 +7,31 @@ from typing import Any
 from dynamo.config import WorkerConfig
 from dynamo.errors import ConfigError
 from mapreduce.jobs.worker_limits import MIB, WorkerLimits
-from mapreduce.processes.machine import VISIBLE_DEVICES
 
 
 def declared(
-    me: WorkerConfig, workers: Sequence[WorkerConfig], machine: WorkerLimits, *, hides_gpus: bool
+    me: WorkerConfig,
+    workers: Sequence[WorkerConfig],
+    machine: WorkerLimits,
+    *,
+    gpu_restriction: str,
 ) -> dict[str, Any]:
-    """The fields of `WorkerLimits` for one of the cluster's `workers`. `hides_gpus` says that the
-    machine's devices are a choice, which the workers must not exceed. Raises `ConfigError`."""
+    """The fields of `WorkerLimits` for one of the cluster's `workers`. `gpu_restriction` names
+    what has chosen the machine's devices, if anything; the workers must not exceed such a choice.
+    Raises `ConfigError`."""
     here = [worker for worker in workers if worker.host == me.host]
     index = here.index(me)
     cpus = _shares(machine.cpus, [worker.cpus for worker in here])[index]
     memory = _shares(machine.memory_bytes, [_memory_bytes(worker) for worker in here])[index]
     gpus = _shares(len(machine.gpu_devices), [_gpus(worker) for worker in here])
     first, last = sum(gpus[:index]), sum(gpus[: index + 1])
-    if hides_gpus and gpus[index] and last > len(machine.gpu_devices):
+    if gpu_restriction and gpus[index] and last > len(machine.gpu_devices):
         raise ConfigError(
             f"worker {me.name} does not start: the workers of its machine declare {sum(gpus)} "
-            f"GPUs, but {VISIBLE_DEVICES} names {len(machine.gpu_devices)}; lower `gpus`, or "
-            "change the variable"
+            f"GPUs, but {gpu_restriction} has {len(machine.gpu_devices)}; lower `gpus`, or "
+            "give it more"
         )
-    devices = machine.gpu_devices if hides_gpus else tuple(map(str, range(last)))
+    devices = machine.gpu_devices if gpu_restriction else tuple(map(str, range(last)))
     return {
         "cpus": me.cpus or max(me.slots, cpus),
         "memory_bytes": memory // MIB * MIB if _memory_bytes(me) is None else memory,

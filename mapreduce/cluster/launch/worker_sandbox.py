@@ -2,7 +2,6 @@
 store."""
 
 import dataclasses
-import os
 import secrets
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -29,8 +28,8 @@ def tasks_of(
     task process. `workers` are all of its cluster. Raises `SandboxFailed` if this machine can't
     enforce the limits."""
     limits = dataclasses.asdict(worker.limits)
-    hides_gpus = machine.VISIBLE_DEVICES in os.environ
-    resources = declared(worker, workers or [worker], machine.whole(), hides_gpus=hides_gpus)
+    restriction = machine.gpu_restriction()
+    resources = declared(worker, workers or [worker], machine.whole(), gpu_restriction=restriction)
     given = {"worker": worker.name, "slots": worker.slots, **limits, **resources}
     allowance = msgspec.convert(given, WorkerLimits)
     sandbox.check(allowance)

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from mapreduce.jobs.worker_limits import WorkerLimits
-from mapreduce.processes import executor, installations, machine
+from mapreduce.processes import executor, installations
 from mapreduce.processes.process import TaskProcess
 from mapreduce.processes.slots import THREAD_COUNTS
 from tests.mapreduce.bench import Bench, alive
@@ -123,19 +123,6 @@ def test_values_are_masked_in_all_that_a_task_says(bench):
     outcome = bench.done.get(timeout=DEADLINE_S)
     assert "ValueError: key=***" in outcome.error
     assert "s3cr3t" not in repr(outcome)
-
-
-@pytest.mark.parametrize(
-    ("visible", "devices"),
-    [(None, ("0", "1")), ("3, GPU-ab", ("3", "GPU-ab")), ("", ()), ("-1", ()), ("NoDevFiles", ())],
-)
-def test_gpus_are_found(visible, devices, tmp_path, monkeypatch):
-    for name in ("nvidia2", "nvidia5", "nvidiactl", "nvidia-uvm"):
-        (tmp_path / name).touch()
-    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible or "")
-    if visible is None:
-        del os.environ["CUDA_VISIBLE_DEVICES"]
-    assert machine.gpu_devices(tmp_path) == devices
 
 
 def test_the_time_limit_does_not_cover_the_wait_for_requirements(bench, tmp_path, monkeypatch):

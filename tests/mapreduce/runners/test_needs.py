@@ -57,9 +57,9 @@ def installations() -> list[str]:
 
 
 def test_the_local_runner_has_the_visible_gpus(monkeypatch):
-    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "5,6")
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-5,GPU-6")
     job = Job("gpu", mapper=reading("CUDA_VISIBLE_DEVICES"), gpus=2, cpus=1, memory="10MB")
-    assert list(job.run("in.txt")) == [("CUDA_VISIBLE_DEVICES", "5,6")]
+    assert list(job.run("in.txt")) == [("CUDA_VISIBLE_DEVICES", "GPU-5,GPU-6")]
 
 
 def test_a_request_that_this_machine_can_not_meet_is_refused_but_can_be_debugged():

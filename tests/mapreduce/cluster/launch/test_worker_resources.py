@@ -12,12 +12,12 @@ MACHINE = WorkerLimits(cpus=16, memory_bytes=64 * GIB, gpu_devices=("4", "5", "6
 SERVERS = "[node n1]\naddress = 127.0.0.1:1\n[master m1]\naddress = 127.0.0.1:2\n"
 
 
-def shares(tmp_path, *sections: str, hides_gpus: bool = True):
+def shares(tmp_path, *sections: str, restriction: str = "CUDA_VISIBLE_DEVICES"):
     workers = (f"[worker w{n}]\nnode = n1\n{keys}\n" for n, keys in enumerate(sections))
     path = tmp_path / "cluster.ini"
     path.write_text(SERVERS + "".join(workers))
     all_workers = load(path).workers
-    found = (declared(me, all_workers, MACHINE, hides_gpus=hides_gpus) for me in all_workers)
+    found = (declared(me, all_workers, MACHINE, gpu_restriction=restriction) for me in all_workers)
     return [(one["cpus"], one["memory_bytes"] // GIB, "".join(one["gpu_devices"])) for one in found]
 
 
@@ -31,8 +31,8 @@ def test_workers_of_a_machine_share_what_none_declares(tmp_path):
 
 def test_gpus_may_be_declared_beyond_those_found_but_not_beyond_those_made_visible(tmp_path):
     two = "gpus = 2\ncpus = 1\nmemory = 1 GiB"
-    assert shares(tmp_path, two, two, hides_gpus=False) == [(1, 1, "01"), (1, 1, "23")]
-    with pytest.raises(ConfigError, match="declare 4 GPUs, but CUDA_VISIBLE_DEVICES names 3"):
+    assert shares(tmp_path, two, two, restriction="") == [(1, 1, "01"), (1, 1, "23")]
+    with pytest.raises(ConfigError, match="declare 4 GPUs, but CUDA_VISIBLE_DEVICES has 3"):
         shares(tmp_path, two, two)
 
 
