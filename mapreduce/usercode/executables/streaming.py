@@ -28,7 +28,7 @@ from mapreduce.data.slices import Slice
 from mapreduce.errors import JobError, ProgramFailed
 from mapreduce.jobs.options import LineOptions, StepOptions, names
 from mapreduce.jobs.specs import SideFile, StepSpec
-from mapreduce.usercode.executables import fields
+from mapreduce.usercode.executables import fields, grep
 from mapreduce.usercode.executables.environment import NO_FILE, FilePart, environment, file_parts
 from mapreduce.usercode.executables.fields import FirstFields
 from mapreduce.usercode.executables.piping import Ended, piped, started
@@ -277,13 +277,15 @@ class ExecutableTask:
 
     def _check(self, ended: Ended, tail: str) -> None:
         errors = f"its stderr ends with\n{tail}" if tail else "it wrote nothing to stderr"
-        if ended.status:
+        if ended.status and not grep.found_nothing(self._executable.words, ended.status, tail):
+            if ended.status == 1 and not tail:
+                errors += " (if a grep in it has found nothing, write `grep ... || [ $? = 1 ]`)"
             raise ProgramFailed(f"{self._description} {ended}; {errors}", ended.status)
         if ended.unread:
             raise ProgramFailed(
-                f"{self._description} exited with status 0 without reading all of its input: let "
-                f"it read to the end, as in `head -3; cat > /dev/null`; {errors}",
-                0,
+                f"{self._description} {ended} without reading all of its input: let it read to "
+                f"the end, as in `head -3; cat > /dev/null`; {errors}",
+                ended.status,
             )
 
     @property

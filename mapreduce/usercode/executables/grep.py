@@ -1,0 +1,58 @@
+"""grep and its kin, whose exit status 1 means that no line has matched.
+
+In a job that is no failure: most splits of a large input may lack a match.
+"""
+
+import itertools
+import re
+import shlex
+from collections.abc import Sequence
+from pathlib import PurePosixPath
+
+_GREP = re.compile(r"(g|z|bz|xz|lz|zstd)?[ef]?grep|pcre2?grep|ugrep|ug|rg|ag|ack")
+_SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
+_ASSIGNMENT = re.compile(r"\w+=")
+_OPERATORS = "|&;()\n"
+
+
+def found_nothing(words: Sequence[str], status: int, stderr: str) -> bool:
+    """True if the command `words` has only reported that no line matches.
+
+    >>> found_nothing(["grep", "whale"], 1, ""), found_nothing(["./map.py"], 1, "")
+    (True, False)
+    """
+    has_errors = any(": warning: " not in line for line in stderr.splitlines())
+    return status == 1 and not has_errors and _has_status_of_grep(words)
+
+
+def _has_status_of_grep(words: Sequence[str]) -> bool:
+    program, *arguments = list(itertools.dropwhile(_ASSIGNMENT.match, words)) or [""]
+    name = PurePosixPath(program).name
+    if name in ("env", "exec"):
+        return _has_status_of_grep(arguments)
+    if name in _SHELLS and len(arguments) > 1 and arguments[0] == "-c":
+        return _has_status_of_grep(_end_of_pipeline(arguments[1]))
+    return _GREP.fullmatch(name) is not None
+
+
+def _end_of_pipeline(script: str) -> list[str]:
+    """The last command of a shell script that is a single pipeline, and so has its status. Nothing
+    for other scripts, in which any command may have failed.
+
+    >>> _end_of_pipeline("cut -f 2 | grep 'a|b'"), _end_of_pipeline("test -f x && grep a")
+    (['grep', "'a|b'"], [])
+    """
+    tokens = shlex.shlex(script.strip(), posix=False, punctuation_chars=_OPERATORS)  # keeps quotes
+    tokens.whitespace, tokens.whitespace_split, tokens.commenters = " \t", True, ""
+    command: list[str] = []
+    try:
+        for token in tokens:
+            if token.strip() == "|":
+                command = []
+            elif token.strip(_OPERATORS):
+                command.append(token)
+            else:
+                return []
+    except ValueError:  # quotes that only the shell understands
+        return []
+    return command
