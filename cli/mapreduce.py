@@ -61,9 +61,9 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     """
     me = config.master(name)
     from dynamo.net.client import Client
-    from mapreduce.cluster.cache.entries import DAY_S, Limits
     from mapreduce.cluster.description import describe
     from mapreduce.cluster.master import server as master
+    from mapreduce.reuse.cluster.entries import DAY_S, Limits
 
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)

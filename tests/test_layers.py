@@ -138,6 +138,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data",
     ),
     "mapreduce.jobs": (
+        "mapreduce.reuse.prints",
         "mapreduce.durations",
         "mapreduce.terminal",
         "mapreduce.errors",
@@ -164,6 +165,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.processes",
     ),
     "mapreduce.tasks": (
+        "mapreduce.reuse.code",
         "mapreduce.terminal",
         "mapreduce.canonical",
         "mapreduce.errors",
@@ -175,8 +177,29 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.processes",
         "mapreduce.usercode",
     ),
+    "mapreduce.reuse.prints": (),
+    "mapreduce.reuse.code": (
+        "mapreduce.errors",
+        "mapreduce.api",
+        "mapreduce.data",
+        "mapreduce.jobs",
+        "mapreduce.usercode",
+        "mapreduce.reuse.prints",
+    ),
+    "mapreduce.reuse": (
+        "mapreduce.durations",
+        "mapreduce.errors",
+        "mapreduce.sizes",
+        "mapreduce.data",
+        "mapreduce.scheduling",
+        "mapreduce.jobs",
+        "mapreduce.processes",
+        "mapreduce.tasks",
+        "mapreduce.reuse.prints",
+    ),
     "mapreduce.engine": ("mapreduce.scheduling",),
     "mapreduce.cluster": (
+        "mapreduce.reuse",
         "mapreduce.errors",
         "mapreduce.api",
         "mapreduce.data",
@@ -193,6 +216,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "mapreduce.usercode",
     ),
     "mapreduce.runners": (
+        "mapreduce.reuse",
         "mapreduce.terminal",
         "mapreduce.errors",
         "mapreduce.snapshots",
@@ -279,7 +303,7 @@ STORE_DOOR = (
 )
 """All that mapreduce sees of the store."""
 
-CONNECTS = ("mapreduce.cluster", "mapreduce.runners.cluster.connections")
+CONNECTS = ("mapreduce.cluster", "mapreduce.reuse.cluster", "mapreduce.runners.cluster.connections")
 """Who may also open a connection to a cluster, and read where it is."""
 CONNECTION = (
     "dynamo.net.client",
@@ -301,7 +325,7 @@ CONNECTION = (
 ONE_DOOR: Mapping[str, tuple[str, ...]] = {
     # A library, and the only floors that know it.
     "zerorpc": ("dynamo.net", "mapreduce.cluster"),
-    "gevent": ("dynamo.net", "mapreduce.cluster"),
+    "gevent": ("dynamo.net", "mapreduce.cluster", "mapreduce.reuse.cluster"),
     "zmq": ("dynamo.net", "mapreduce.cluster"),
     "plyvel": ("dynamo.disk.leveldb",),
     "rocksdict": ("dynamo.disk.rocksdb",),

@@ -12,7 +12,7 @@ from dynamo.cli.options import json_option, load_config, open_master, unread_con
 from dynamo.cli.views import show
 from dynamo.errors import RequestError, Unreachable
 from mapreduce.cluster.connection import Connection
-from mapreduce.runners.local.cache_folder import CacheFolder
+from mapreduce.reuse.local.cache_folder import CacheFolder
 
 Listing = dict[str, Any]
 """`jobs`, each with `job`, `entries`, `size_bytes` and `used_at`; and the limits of the cache."""

@@ -17,8 +17,6 @@ from dynamo import files
 from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.store import Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
-from mapreduce.cluster.cache import eviction
-from mapreduce.cluster.cache.entries import has_cached
 from mapreduce.data import inputs, outputs
 from mapreduce.data.locations import KEYS, RUNS
 from mapreduce.data.parallel import in_parallel
@@ -27,6 +25,8 @@ from mapreduce.jobs import checks, store_keys
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.reuse.cluster import eviction
+from mapreduce.reuse.cluster.entries import has_cached
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
 from mapreduce.scheduling.usage import Usage

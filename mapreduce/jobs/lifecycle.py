@@ -24,14 +24,13 @@ from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import is_main
 from mapreduce.errors import JobFailed, OutputExists
 from mapreduce.jobs import journal_entries, requests, schemas
+from mapreduce.jobs.hooks import Hooks, as_won
 from mapreduce.jobs.journal_entries import Entry, JournalState
 from mapreduce.jobs.procedures import Procedure, Procedures, Request, Steps
 from mapreduce.jobs.requests import Commit, StoredRun
-from mapreduce.jobs.reuse.requests import SaveWhole, WholeSubjob
-from mapreduce.jobs.reuse.reuser import Reuser, as_won
 from mapreduce.jobs.run import End, Run, digests_of
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Subjob
+from mapreduce.jobs.subjob import Subjob, WholeSubjob
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId, JobState
 
@@ -93,13 +92,13 @@ Action = Request[Any] | Entry | events.Event | Ended
 class Lifecycle:
     """Takes one run from its start, or from a takeover, to its final record."""
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: Run, hooks: Hooks) -> None:
         self.run = run
         self.is_loading = False
         """True during a takeover, until the scheduler has the run's subjobs."""
-        self.reuser = Reuser(run)
-        self._whole: Mapping[str, WholeSubjob] | None = None if run.spec.reuses else {}
-        """The subjobs that are reused as a whole. Until they are known, none begins."""
+        self.hooks = hooks
+        self._whole: Mapping[str, WholeSubjob] | None = None if hooks.supplies else {}
+        """The subjobs that the hooks supply as a whole. Until they are known, none begins."""
         self._actions: list[Action] = []
         self._procedures = Procedures(self._emit)
         self._now = self._began_at = 0.0
@@ -116,14 +115,14 @@ class Lifecycle:
         """The actions that `event` requires. `now` is in seconds and never decreases."""
         self._now, self._actions = now, []
         match event:
-            case Begin() if self.run.spec.reuses:
+            case Begin() if self.hooks.supplies:
                 self._began_at = now
-                self._procedures.start(self._prepare_reuse())
+                self._procedures.start(self._settle_whole())
             case Begin():
                 self._began_at = now
                 for subjob in self.run.ready():
                     subjob.is_begun = True
-                    self.reuser.continues(subjob, 0, ())
+                    self.hooks.subjob_continues(subjob, 0, ())
                     self._schedule(subjob, self.run.started(subjob))
                 self._kill_if_wanted()
             case TakeOver(age_s, workers):
@@ -141,8 +140,8 @@ class Lifecycle:
             case _:
                 self._scheduler_decided(event)
         self._procedures.wake()
-        if self.reuser.should_save and not self.run.ending:
-            self._procedures.start(self.reuser.save())
+        if not self.run.ending and (procedure := self.hooks.background()):
+            self._procedures.start(procedure)
         return self._actions
 
     def _scheduler_decided(self, action: events.Action) -> None:
@@ -150,15 +149,15 @@ class Lifecycle:
         match action:
             case events.AttemptWon(attempt=attempt, result=result):
                 self._emit(action)
-                self.reuser.won(action)
+                self.hooks.task_changed(action)
                 if attempt.task.kind == "map":
                     subjobs[attempt.task.job].map_won(result)
                 # This is in time, because a stage gets no backups before its first result.
                 if result.is_async and self.run.spec.backups is None:
                     self._emit(events.BackupsForbidden(attempt.task.job))
-            case events.OutputLost(task=task):
+            case events.OutputLost():
                 self._emit(action)
-                self.reuser.lost(task)
+                self.hooks.task_changed(action)
             case events.FailureCounted():
                 self._emit(action)
             case events.DiscardResult(attempt=attempt, result=result, winner=winner):
@@ -190,14 +189,14 @@ class Lifecycle:
                 else:
                     self._procedures.start(self._begin(subjob))
 
-    def _prepare_reuse(self) -> Procedure:
-        """Which subjobs are reused as a whole is settled once for all leaders: one of them lacks
+    def _settle_whole(self) -> Procedure:
+        """Which subjobs are supplied as a whole is settled once for all leaders: one of them lacks
         its output if only others of them read it."""
-        yield from self.reuser.prepare()
-        if self._whole is None and not self.run.ending:
-            whole = yield from self.reuser.whole(self._spare_attempt)
+        is_settled = self._whole is not None
+        whole = yield from self.hooks.run_begins(self._spare_attempt, is_settled=is_settled)
+        if not (is_settled or self.run.ending):
             try:
-                yield from SaveWhole(whole)
+                yield from requests.SaveWhole(whole)
             except Exception as error:
                 self._end(End(JobState.FAILED, f"the job could not be planned: {error}"))
                 return
@@ -215,18 +214,18 @@ class Lifecycle:
                 self._end(End(JobState.FAILED, reason))
                 return
             yield from requests.ConfirmTerm()
-        done = yield from self.reuser.tasks(subjob, self._spare_attempt, self._now)
+        done = yield from self.hooks.subjob_begins(subjob, self._spare_attempt, self._now)
         if not self.run.ending:
             self._actions += done
-            started = replace(self.run.started(subjob), done=done)
-            if self.run.spec.reuses:
+            started = replace(self.run.started(subjob), done=tuple(done))
+            if self.hooks.supplies:
                 started = replace(started, first_attempt=self._spare_attempt + 1)
             self._schedule(subjob, started)
             self._kill_if_wanted()
 
     @property
     def _spare_attempt(self) -> int:
-        """The number before this leader's first attempts. Results from the cache get it."""
+        """The number before this leader's first attempts. Supplied results get it."""
         return ATTEMPTS_EACH * self.run.takeovers
 
     def _schedule(self, subjob: Subjob, started: events.JobStarted) -> None:
@@ -252,17 +251,17 @@ class Lifecycle:
                 self._discard(won.attempt, won.result)
             return
         for subjob, (done, failed) in journals.items():
-            if run.spec.reuses and not done:  # the cache may not have been asked yet
+            if self.hooks.supplies and not done:  # the hooks may not have been asked yet
                 subjob.is_begun = False
                 continue
             first_attempt = self._spare_attempt + 1
-            self.reuser.continues(subjob, self._spare_attempt, done)
+            self.hooks.subjob_continues(subjob, self._spare_attempt, done)
             started = replace(run.started(subjob), resumed=True, workers=workers)
             started = replace(started, done=done, failed=failed, first_attempt=first_attempt)
             self._schedule(subjob, started)
-        if run.spec.reuses:
+        if self.hooks.supplies:
             self._whole = stored.whole
-            self._procedures.start(self._prepare_reuse())
+            self._procedures.start(self._settle_whole())
         self._advance()
 
     def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
@@ -284,7 +283,7 @@ class Lifecycle:
     def _commit(self, subjob: Subjob) -> Procedure:
         """All tasks of the subjob are done: publish its output, for users or for later steps."""
         try:
-            yield from self.reuser.finish(subjob)
+            yield from self.hooks.subjob_is_done(subjob)
             commit = yield from self._decide_commit(subjob)
             if subjob is self.run.last:
                 yield from self._publish_output(commit)
@@ -295,7 +294,7 @@ class Lifecycle:
         except Exception as error:
             self._emit(events.CommitFailed(subjob.name, str(error)))
         else:
-            self.reuser.published(subjob)
+            self.hooks.subjob_is_published(subjob)
             self._emit(events.JobCommitted(subjob.name))
 
     def _decide_commit(self, subjob: Subjob) -> Steps[Commit]:
@@ -377,19 +376,16 @@ class Lifecycle:
     def _close(self, end: End, is_decided: bool) -> Procedure:
         run = self.run
         if not is_decided:
-            is_unwanted = end.state is JobState.KILLED and not (
-                run.is_interrupted or run.spec.reuses
-            )
-            if self.reuser.is_worth_keeping and not is_unwanted:
-                yield lambda: not self.reuser.is_busy
-                run.kept = yield from self.reuser.keep()
+            run.kept = yield from self.hooks.run_fails(end)
             if run.kept and end.error:
                 end = End(end.state, f"{end.error.rstrip()}\n{run.kept}")
             yield from requests.Decide(run.last, end)
         run.end = end
         self._emit(Ended(end))
         yield lambda: len(self._procedures) == 1 and not run.running()
-        is_clean = _is_traceable(run) and (yield from requests.DeletePieces())
+        is_clean = (
+            not self.hooks.supplies and _is_traceable(run) and (yield from requests.DeletePieces())
+        )
         yield from _persistently(
             requests.SaveHistory(),
             requests.Sweep(has_pieces=not is_clean),
@@ -442,6 +438,6 @@ def _is_traceable(run: Run) -> bool:
         run.end == End(JobState.SUCCEEDED)
         and len(run.subjobs) == 1
         and not run.spec.output.startswith(KEYS)
-        and not (run.takeovers or run.rewritten or run.spec.skip_bad_records or run.spec.reuses)
+        and not (run.takeovers or run.rewritten or run.spec.skip_bad_records)
         and all(one.state == "succeeded" for task in run.last.tasks() for one in task.attempts)
     )

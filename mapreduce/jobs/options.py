@@ -4,7 +4,7 @@ The stored form (`mapreduce.jobs.specs`), the checks (`mapreduce.jobs.checks`) a
 (`dynamo.cli.jobs.job_options`) follow from these classes. For a new option add a field here, and a
 parameter of the same name to `mapreduce.Job`, or a field to `mapreduce.Step`. Jobs that were stored
 without it get its default. An option counts in the fingerprints of tasks unless
-`mapreduce.jobs.reuse.ingredients` lists it as harmless.
+`mapreduce.reuse.ingredients` lists it as harmless.
 """
 
 import functools

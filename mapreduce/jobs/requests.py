@@ -11,13 +11,20 @@ from typing import Any, NamedTuple
 from mapreduce.data.outputs import Part
 from mapreduce.jobs.journal_entries import Entry
 from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.reuse.requests import WholeSubjob
 from mapreduce.jobs.run import End
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Layout, Subjob, SubjobResult
+from mapreduce.jobs.subjob import Layout, Subjob, SubjobResult, WholeSubjob
 from mapreduce.scheduling.events import AttemptId
 
 # Starting a subjob -------------------------------------------------------------------------------
+
+
+@dataclass(eq=False)
+class SaveWhole(Request[None]):
+    """Store, all or nothing, the subjobs that hooks supply as a whole, by name; also if there are
+    none. They get neither a layout nor a journal. `Load` returns those of the highest term."""
+
+    subjobs: Mapping[str, WholeSubjob]
 
 
 @dataclass(eq=False)
@@ -143,7 +150,7 @@ class StoredRun(NamedTuple):
     is_retracted: bool = False
     replaces_output: bool = False
     whole: Mapping[str, WholeSubjob] | None = None
-    """See `mapreduce.jobs.reuse.requests.SaveWhole`; None if no leader has stored it."""
+    """See `SaveWhole`; None if no leader has stored it."""
 
 
 class Load(Request[StoredRun]):

@@ -11,11 +11,11 @@ from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece, with_updates
 from mapreduce.data.slices import Slice
-from mapreduce.jobs.code_prints import StepPrints
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
 from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.worker_limits import WorkerLimits
+from mapreduce.reuse.prints import StepPrints
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.resources import Resources
 from mapreduce.scheduling.usage import Usage

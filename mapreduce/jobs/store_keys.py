@@ -31,7 +31,7 @@
                                      a server's log of the run: see `mapreduce.cluster.serverlog`
     piece:{SUBJOB:REDUCER}:MAP.ATTEMPT.RUN:BLOCK
                                      one block of a sorted run from one map attempt to one reducer
-    piece:cache:...                  finished work: see `mapreduce.cluster.cache.entries`
+    piece:cache:...                  finished work: see `mapreduce.reuse.cluster.entries`
 
 NAME is a job's name (`check_job_name`). The name of a run begins with the name of its job. SUBJOB
 is RUN.STEP, or RUN.STEP.sample. Numbers are decimal and padded, so that keys sort numerically. STEP

@@ -6,8 +6,8 @@ reducer stores the split points of the partitions.
 
 import hashlib
 from collections import Counter
-from collections.abc import Sequence
-from typing import Any, Protocol
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 from msgspec.structs import replace
@@ -27,9 +27,8 @@ from mapreduce.jobs import (
 from mapreduce.jobs.map_updates import MapOutputUpdates
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.profiles import HotLine
-from mapreduce.jobs.reuse import report
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, TaskResult, TaskSpec
-from mapreduce.scheduling.events import AttemptId
+from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.status import JobStatus, TaskStatus
 
 SKIPPING_FAILURES = 2
@@ -76,6 +75,34 @@ class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
     """Of the same files, a digest of the content."""
 
 
+class WholeSubjob(NamedTuple):
+    """The supplied results of all tasks of a subjob. They have no pieces, and parts of the main
+    output only if something will read them."""
+
+    maps: tuple[TaskResult, ...]
+    reduces: tuple[TaskResult, ...]
+    partitions: int = 0
+    """That of its layout."""
+
+    @property
+    def layout(self) -> Layout:
+        """One with the right numbers of tasks, which have nothing to read."""
+        return Layout([Split(())] * len(self.maps), ((),) * len(self.reduces), self.partitions)
+
+    def by_task(self, subjob: str) -> dict[TaskId, TaskResult]:
+        return {TaskId(subjob, "map", index): one for index, one in enumerate(self.maps)} | {
+            TaskId(subjob, "reduce", index): one for index, one in enumerate(self.reduces)
+        }
+
+
+class Report(Protocol):
+    """What a hook (`mapreduce.jobs.hooks`) adds to the summary of a subjob."""
+
+    def stage(self, results: Sequence[TaskResult]) -> dict[str, Any]: ...
+
+    def notes(self, subjob: "Subjob") -> Iterable[Note]: ...
+
+
 class Subjob:
     """One subjob of a run. `step` counts from 0. `needs` are the subjobs that must finish first."""
 
@@ -104,10 +131,7 @@ class Subjob:
         """Set when later subjobs may read its output. The last subjob never has one."""
         self.digests: dict[str, bytes] = {}
         """Those of the pickled files that this leader has published, by name."""
-        self.why_it_runs = ""
-        """With reuse: why some of its tasks were not in the cache."""
-        self.checked = 0
-        """How many of its tasks run only to be compared with the cache."""
+        self.report: Report | None = None
         self.updates = MapOutputUpdates()
         self._spec = spec
         self._tables = tables
@@ -198,10 +222,10 @@ class Subjob:
             stages = {"sample": summary.sample(status, results)}
         else:
             stages = summary.step(status, results)
-        if self._spec.reuses:
+        if self.report:
             maps = len(self.map_results())
             for stage, own in zip(stages.values(), (results[:maps], results[maps:])):
-                stage |= report.stage(own)
+                stage |= self.report.stage(own)
         return stages
 
     def counters(self) -> Counter[str]:
@@ -235,9 +259,8 @@ class Subjob:
         said += library_versions.notes(ran)
         if not self.sampling and len(results) == len(self.layout.splits) + self.reducers:
             said += stragglers.notes(self.layout.splits, results, _seconds(self.status()))
-        if self._spec.reuses:
-            total, what = len(self.layout.splits) + self.reducers, "sampling" * self.sampling
-            said += report.notes(results, total, self.checked, self.why_it_runs, what)
+        if self.report:
+            said += self.report.notes(self)
         return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))
 
     def profile(self) -> tuple[HotLine, ...]:

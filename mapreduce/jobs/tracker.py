@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, Protocol
 
 from mapreduce.jobs import lifecycle, store_keys
+from mapreduce.jobs.hooks import Hooks
 from mapreduce.jobs.journal_entries import Entry
 from mapreduce.jobs.lifecycle import Lifecycle
 from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.reuse.reuser import Reuser
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.jobs.subjob import TaskTables
@@ -75,7 +75,13 @@ Observer = Callable[[events.Event, list[events.Action]], None]
 class Tracker:
     """Drivers carry out its actions in order. Runs must have been created with its `scheduler`."""
 
-    def __init__(self, scheduler: TaskScheduler, observe: Observer | None = None) -> None:
+    def __init__(
+        self,
+        scheduler: TaskScheduler,
+        observe: Observer | None = None,
+        hooks: Callable[[Run], Hooks] = Hooks,
+    ) -> None:
+        self._hooks = hooks
         self._scheduler = scheduler
         self._observe = observe
         self._lives: dict[str, Lifecycle] = {}
@@ -97,11 +103,6 @@ class Tracker:
     def is_loading(self, run: Run) -> bool:
         return self._lives[run.id].is_loading
 
-    def reuser(self, run: Run) -> Reuser | None:
-        """None before the run has begun."""
-        life = self._lives.get(run.id)
-        return life.reuser if life else None
-
     def drop(self, id: str) -> None:
         """Forget a run whose takeover has failed."""
         self._lives.pop(id, None)
@@ -118,7 +119,7 @@ class Tracker:
         actions: list[Action] = []
         if isinstance(event, RunEvent):
             if isinstance(event.event, lifecycle.Begin | lifecycle.TakeOver):
-                self._lives[event.run.id] = Lifecycle(event.run)
+                self._lives[event.run.id] = Lifecycle(event.run, self._hooks(event.run))
             actions += self._tell(self._lives[event.run.id], event.event)
         else:
             self._events.append(event)

@@ -20,14 +20,15 @@ from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import checks, effects, lifecycle, requests, schemas, store_keys, tracker
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.procedures import Request, carry_out
-from mapreduce.jobs.reuse.effects import fingerprinting
-from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.jobs.tracker import RunEvent, TaskScheduler, Tracker
-from mapreduce.runners.fingerprinting import in_a_process
-from mapreduce.runners.local.cache import LocalCache
-from mapreduce.runners.local.cache_folder import CacheFolder
+from mapreduce.reuse.effects import fingerprinting
+from mapreduce.reuse.local.cache import LocalCache
+from mapreduce.reuse.local.cache_folder import CacheFolder
+from mapreduce.reuse.local.fingerprinting import in_a_process
+from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.reuse.reuser import Reuser
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
@@ -75,7 +76,9 @@ class Driver:
         self.run = Run(spec.name, self.spec, scheduler, "local", work, limit=limit)
         self.run.driver_notes += notes
         self._store = store
-        self._tracker = Tracker(scheduler)
+        self._has_begun = False
+        self._reuser = Reuser(self.run)
+        self._tracker = Tracker(scheduler, hooks=lambda run: self._reuser)
         self._progress = progress
         self._summary: dict[str, Any] = {}
         effects.plan_first(store, self.run)
@@ -103,17 +106,16 @@ class Driver:
         try:
             yield
         except BaseException as error:
-            reuser = self._tracker.reuser(self.run)
-            if reuser and reuser.is_worth_keeping and not self.ended:
+            if self._reuser.is_worth_keeping and self._has_begun and not self.ended:
                 if isinstance(error, KeyboardInterrupt) and not self.spec.reuses:
                     print("saving the finished work before the job ends", file=sys.stderr)
-                if kept := carry_out(reuser.keep(), self._perform):
+                if kept := carry_out(self._reuser.keep(), self._perform):
                     error.add_note(kept)
             raise
 
     def preview(self) -> list[str]:
         """What a run would reuse, instead of the run."""
-        from mapreduce.jobs.reuse.preview import preview
+        from mapreduce.reuse.preview import preview
 
         return carry_out(preview(self.run), self._perform)
 
@@ -122,6 +124,7 @@ class Driver:
         return self.run.end is not None
 
     def begin(self) -> None:
+        self._has_begun = True
         self.handle(RunEvent(self.run, lifecycle.Begin()))
 
     def handle(self, event: events.Event | RunEvent) -> None:

@@ -59,9 +59,9 @@ def run(
     `BadRecord` for input in a wrong format.
     """
     if task_spec.fingerprinting:
-        from mapreduce.tasks import fingerprinting  # few runs need it
+        from mapreduce.reuse.code import task as fingerprinting  # few runs need it
 
-        return fingerprinting.run(subjob.spec, program, environment)
+        return fingerprinting.run(subjob.spec, program, environment.side_files, environment.scratch)
     started = time.perf_counter()
     if wait := environment.next_update:
         environment = environment._replace(next_update=functools.partial(meter.waiting, wait))

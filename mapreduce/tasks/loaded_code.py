@@ -57,7 +57,7 @@ def with_requirements(
 
 
 def _libraries(code: TaskCode) -> dict[str, str]:
-    from mapreduce.usercode.fingerprints.steps import libraries_of  # slow to import
+    from mapreduce.reuse.code.steps import libraries_of  # slow to import
 
     return libraries_of(code.program)
 

@@ -20,7 +20,7 @@ from dynamo.config import load
 from dynamo.net.client import Client
 from dynamo.store import Written
 from mapreduce.cluster.master import server as master
-from mapreduce.jobs.reuse import reuser
+from mapreduce.reuse import reuser
 from mapreduce.scheduling.scheduler import Policy
 from tests.waiting import wait_until
 

@@ -14,7 +14,6 @@ from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 from dynamo.net.transport.access import caller
 from mapreduce.cluster import history, records
-from mapreduce.cluster.cache.eviction import Cleared
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record, replacement, runs
 from mapreduce.cluster.master.dispatcher import Dispatcher
@@ -25,10 +24,11 @@ from mapreduce.data.locations import is_url
 from mapreduce.errors import JobError
 from mapreduce.jobs import checks, lifecycle, store_keys
 from mapreduce.jobs.procedures import carry_out
-from mapreduce.jobs.reuse import preview
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.jobs.tracker import RunEvent
+from mapreduce.reuse import preview
+from mapreduce.reuse.cluster.eviction import Cleared
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import JobState, TaskId
 from mapreduce.scheduling.status import Scoreboard, WorkerStatus

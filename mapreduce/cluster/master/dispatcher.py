@@ -21,12 +21,9 @@ from gevent.pool import Group
 from dynamo.errors import UNDECODABLE, CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import records
-from mapreduce.cluster.cache.entries import Limits
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master import replacement, runs, takeover
-from mapreduce.cluster.master.cache_keeper import CacheKeeper
 from mapreduce.cluster.master.decisions import Decisions
-from mapreduce.cluster.master.fingerprinting import Fingerprinter
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.mailbox import Mailbox
 from mapreduce.cluster.master.masterlog import MasterLog
@@ -39,6 +36,10 @@ from mapreduce.jobs import lifecycle, tracker
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.tracker import RunEvent, Tracker
+from mapreduce.reuse.cluster.entries import Limits
+from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
+from mapreduce.reuse.cluster.keeper import CacheKeeper
+from mapreduce.reuse.reuser import Reuser
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.scheduler import Policy, Scheduler
@@ -81,7 +82,7 @@ class Dispatcher:
         self.decisions = Decisions(election, term, self.threads)
         self.vault = Vault(self.decisions)
         self.master_log = MasterLog(name, term, self.scheduler, store, self.threads)
-        self.tracker = Tracker(self.scheduler, self._observe)
+        self.tracker = Tracker(self.scheduler, self._observe, Reuser)
         self.cache_keeper = CacheKeeper(store, self.threads, cache_limits or Limits())
         self.fingerprinter = Fingerprinter(self)
         self.records: dict[str, JobRecord] = {}

@@ -13,13 +13,13 @@ from gevent.event import Event
 from dynamo.config import MasterConfig
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.cluster.cache.entries import Limits
 from mapreduce.cluster.consensus.election import RESIGN_S, Election, LeaderInfo
 from mapreduce.cluster.consensus.raft_transport import ReadKey
 from mapreduce.cluster.master.client_service import ClientService
 from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.worker_service import WorkerService
 from mapreduce.errors import NotLeader
+from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.scheduling.scheduler import Policy
 
 RETRY_S = 0.5

@@ -12,21 +12,21 @@ from msgspec.structs import replace
 
 from dynamo.store import Store
 from mapreduce.cluster import history
-from mapreduce.cluster.cache.store_cache import StoreCache
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record, rewritten_parts, runs, saved_subjobs, takeover
-from mapreduce.cluster.master.cache_keeper import CacheKeeper
 from mapreduce.cluster.master.decisions import Decisions
-from mapreduce.cluster.master.fingerprinting import Fingerprinter
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.threads import Threads, in_own_thread
 from mapreduce.cluster.records import JobRecord
 from mapreduce.jobs import effects, requests
 from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, SaveWhole, UseCache
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.subjob import Subjob, SubjobResult
+from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
+from mapreduce.reuse.cluster.keeper import CacheKeeper
+from mapreduce.reuse.cluster.store_cache import StoreCache
+from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -114,7 +114,7 @@ class RunDriver:
                 return leader.fingerprinter.of(run, lambda: bool(run.ending))
             case UseCache(effect):
                 return in_own_thread(effect, Resources(self._cache, leader.store, run))
-            case SaveWhole(subjobs):
+            case requests.SaveWhole(subjobs):
                 return self._call(saved_subjobs.save_whole, subjobs, leader.term)
         return self._clean_up(request)
 

@@ -13,8 +13,6 @@ from msgspec.structs import replace
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import records
-from mapreduce.cluster.cache import eviction
-from mapreduce.cluster.cache.entries import has_cached
 from mapreduce.cluster.master import journal, saved_subjobs
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
@@ -26,6 +24,8 @@ from mapreduce.jobs.requests import Publish
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec, TaskResult
 from mapreduce.jobs.subjob import TaskTables
+from mapreduce.reuse.cluster import eviction
+from mapreduce.reuse.cluster.entries import has_cached
 from mapreduce.scheduling.events import AttemptId, JobState
 
 COMMIT_TRIES = 3

@@ -12,9 +12,8 @@ from dynamo.store import Store
 from mapreduce.cluster.master import journal
 from mapreduce.data.inputs import Split
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.reuse.requests import WholeSubjob
 from mapreduce.jobs.run import Run
-from mapreduce.jobs.subjob import Subjob, SubjobResult
+from mapreduce.jobs.subjob import Subjob, SubjobResult, WholeSubjob
 
 
 class RunFlags(msgspec.Struct, frozen=True):

@@ -28,7 +28,6 @@ from dynamo.net.transport.rpc import Server, allow_connections
 from dynamo.net.transport.sockets import shared
 from dynamo.store import Store
 from mapreduce.cluster import messages
-from mapreduce.cluster.cache.entries import Limits
 from mapreduce.cluster.description import Description
 from mapreduce.cluster.master import metrics as master_metrics
 from mapreduce.cluster.master import plain_spec
@@ -39,6 +38,7 @@ from mapreduce.cluster.master.report_forwarder import ReportForwarder
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.errors import NotLeader
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.scheduling.scheduler import Policy
 
 log = logging.getLogger("mapreduce.master")

@@ -24,8 +24,8 @@ from gevent.lock import Semaphore
 from mapreduce.cluster.master.decisions import Decisions
 from mapreduce.errors import JobError
 from mapreduce.jobs import variables
-from mapreduce.jobs.code_prints import CodePrint
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.reuse.prints import CodePrint
 
 _VALUES, _KEY = "env:", "env-key"
 _TOKEN = "hidden-by-the-master:"

@@ -14,7 +14,7 @@ from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.processes import machine
 from mapreduce.processes.executor import Executor, Outcome
-from mapreduce.runners import fingerprinting
+from mapreduce.reuse.local import fingerprinting
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.local.packstore import PackStore

@@ -16,7 +16,7 @@ from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
-from mapreduce.cluster.cache.entries import ENTRIES, Entry
+from mapreduce.reuse.cluster.entries import ENTRIES, Entry
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
 from tests.mapreduce.cluster.test_cache import with_the_same_crc

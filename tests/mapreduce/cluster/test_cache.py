@@ -16,19 +16,19 @@ from dynamo.cli.ui import job_page
 from dynamo.cli.views import job_view
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
-from mapreduce.cluster.cache import eviction
-from mapreduce.cluster.cache.entries import DAY_S, Limits
-from mapreduce.cluster.cache.store_cache import StoreCache
 from mapreduce.cluster.master import live_record, runs
 from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.data import outputs
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.reuse.contract import KEPT_S, Finished, Wanted
-from mapreduce.jobs.reuse.requests import UseCache
 from mapreduce.jobs.run import End
 from mapreduce.jobs.specs import TaskResult
+from mapreduce.reuse.cluster import eviction
+from mapreduce.reuse.cluster.entries import DAY_S, Limits
+from mapreduce.reuse.cluster.store_cache import StoreCache
+from mapreduce.reuse.contract import KEPT_S, Finished, Wanted
+from mapreduce.reuse.requests import UseCache
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import handle, notebook
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.runners.local.cache_folder import CacheFolder
+from mapreduce.reuse.local.cache_folder import CacheFolder
 
 
 @pytest.fixture(autouse=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.jobs.reuse import reuser
+from mapreduce.reuse import reuser
 from tests.mapreduce.reuse.here import Here
 from tests.mapreduce.reuse.rows import ALL, CLASSES, FILES, Failed, Project
 from tests.waiting import wait_until
@@ -106,7 +106,7 @@ def test_a_run_over_some_records_neither_reuses_nor_keeps(
 
 COMMAND = """
 from dynamo.cli.mapreduce import main
-from mapreduce.jobs.reuse import reuser
+from mapreduce.reuse import reuser
 reuser.WORTH_KEEPING_S = reuser.BATCH_S = 1e-9
 main()
 """

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from mapreduce import Job
-from mapreduce.runners.local.cache_folder import CacheFolder, Limits
+from mapreduce.reuse.local.cache_folder import CacheFolder, Limits
 from tests.mapreduce.reuse.here import Here
 from tests.mapreduce.reuse.rows import ALL, CLASSES, NONE, Failed, Project
 
@@ -114,7 +114,7 @@ def test_a_run_succeeds_and_warns_if_the_disk_is_full(
         yield b"some bytes fit"
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr("mapreduce.runners.local.cache.LocalCache._frames", full)
+    monkeypatch.setattr("mapreduce.reuse.local.cache.LocalCache._frames", full)
     assert "could not be saved: [Errno 28] No space left" in project.run().notes
     assert not list(cache.glob("writing-*"))
     assert project.run().tasks == ALL

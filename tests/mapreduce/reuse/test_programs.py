@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from tests.mapreduce.usercode.fingerprints.taking import write
+from tests.mapreduce.reuse.code.taking import write
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,8 @@ import msgspec
 import pytest
 
 from mapreduce import JOB_INPUTS, Dataset, Input, Job, Mapper, Reducer, Step
-from mapreduce.jobs.reuse import ingredients
 from mapreduce.jobs.specs import JobSpec, StepSpec
+from mapreduce.reuse import ingredients
 from tests.mapreduce.reuse.here import Here, read
 from tests.mapreduce.reuse.rows import CLASSES, NONE, Failed, Project, Ran
 

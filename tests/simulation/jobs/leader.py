@@ -20,6 +20,7 @@ from mapreduce.jobs import lifecycle, requests, store_keys, tracker
 from mapreduce.jobs.journal_entries import Entry
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.tracker import RunEvent, Tracker
+from mapreduce.reuse.reuser import Reuser
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
@@ -51,7 +52,7 @@ class Leader:
         self.term = term
         self.scheduler = scheduler
         self.watch = Watch(world, scheduler, str(self))
-        self.tracker = Tracker(scheduler, self._observe)
+        self.tracker = Tracker(scheduler, self._observe, Reuser)
         self.alive = True
         self.write_s = 0.1
         """Maximum duration of a call to the store or to the other masters."""

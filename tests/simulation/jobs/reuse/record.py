@@ -9,15 +9,16 @@ import msgspec
 from dynamo import files
 from dynamo.errors import DynamoError
 from mapreduce.cluster import records
-from mapreduce.cluster.cache.entries import Limits
-from mapreduce.cluster.cache.store_cache import StoreCache
 from mapreduce.cluster.master import runs, saved_subjobs
 from mapreduce.errors import TermOver
 from mapreduce.jobs import effects, requests, store_keys
 from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, SaveWhole, UseCache
+from mapreduce.jobs.requests import SaveWhole
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.subjob import Layout, Subjob, TaskTables
+from mapreduce.reuse.cluster.entries import Limits
+from mapreduce.reuse.cluster.store_cache import StoreCache
+from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
 from mapreduce.scheduling.events import JobState
 from tests.simulation.jobs.record import Record
 from tests.simulation.jobs.reuse import work

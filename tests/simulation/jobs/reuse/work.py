@@ -15,9 +15,9 @@ from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.code_prints import CodePrint, StepPrints
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.jobs.tracker import Assign
+from mapreduce.reuse.prints import CodePrint, StepPrints
 from mapreduce.scheduling.events import TaskId
 from mapreduce.tasks.piece_store import PieceSink
 from tests.simulation.jobs.reuse.plan import BAD_FILE, CARELESS, Version

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dynamo.catalog.collector import Collector
 from dynamo.catalog.scan import Scan
 from dynamo.smallfiles import write_many
-from mapreduce.cluster.cache import entries, eviction
-from mapreduce.cluster.cache.entries import Limits
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import TaskResult
+from mapreduce.reuse.cluster import entries, eviction
+from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.scheduling.events import JobState
 from tests.simulation.jobs.messages import Assignment
 from tests.simulation.jobs.reuse import work

@@ -3,6 +3,7 @@
 entries       its keys and values in the store
 store_cache   what one run finds, restores and saves
 eviction      what is listed, cleared and evicted
-
-Everything here blocks on the store.
+keeper        when the leading master evicts
+fingerprinting
+              how it gets fingerprints from a worker
 """

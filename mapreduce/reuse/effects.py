@@ -14,11 +14,11 @@ from mapreduce.data import outputs
 from mapreduce.data.outputs import Output, Part
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import effects, store_keys
-from mapreduce.jobs.reuse.contract import Finished, Wanted
-from mapreduce.jobs.reuse.ingredients import digest
-from mapreduce.jobs.reuse.requests import Resources
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
+from mapreduce.reuse.contract import Finished, Wanted
+from mapreduce.reuse.ingredients import digest
+from mapreduce.reuse.requests import Resources
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.usage import Usage
 

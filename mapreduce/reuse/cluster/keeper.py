@@ -1,20 +1,22 @@
-"""Keeps the cluster's cache (`mapreduce.cluster.cache`) within its limits, during one term."""
+"""Keeps the cluster's cache (`mapreduce.reuse.cluster`) within its limits, during one term."""
 
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
-from typing import Any
+from typing import Any, ParamSpec, Protocol, TypeVar
 
 import gevent
 from gevent.event import Event
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.cluster.cache import eviction
-from mapreduce.cluster.cache.entries import RUNS, Entry, Limits, job_of
-from mapreduce.cluster.cache.eviction import Cleared
-from mapreduce.cluster.master.threads import Threads
+from mapreduce.reuse.cluster import eviction
+from mapreduce.reuse.cluster.entries import RUNS, Entry, Limits, job_of
+from mapreduce.reuse.cluster.eviction import Cleared
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 log = logging.getLogger("mapreduce.master")
 
@@ -23,6 +25,12 @@ FIRST_ROUND_S = 20.0
 """A new leader first continues the jobs."""
 TIME_SHARE = 0.05
 """A round reads all entries. Rounds take at most this part of the time."""
+
+
+class Threads(Protocol):
+    """See `mapreduce.cluster.master.threads`."""
+
+    def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T: ...
 
 
 class CacheKeeper:

@@ -11,9 +11,9 @@ import msgspec
 
 from dynamo.catalog import calls, jobs
 from dynamo.store import Store
-from mapreduce.cluster.cache import entries
-from mapreduce.cluster.cache.entries import ENTRIES, RUNS, USES, Entry, Limits, Use
 from mapreduce.jobs import store_keys
+from mapreduce.reuse.cluster import entries
+from mapreduce.reuse.cluster.entries import ENTRIES, RUNS, USES, Entry, Limits, Use
 
 
 class Usage(msgspec.Struct, frozen=True):

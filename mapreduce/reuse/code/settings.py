@@ -6,7 +6,7 @@ import os
 import sys
 import time
 
-from mapreduce.usercode.fingerprints.reach import Reach
+from mapreduce.reuse.code.reach import Reach
 
 _CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
 

@@ -1,7 +1,7 @@
 """Why tasks run again: the differences between the recipes of two runs, for people."""
 
-from mapreduce.jobs.code_prints import CodePrint
-from mapreduce.jobs.reuse.ingredients import Recipe
+from mapreduce.reuse.ingredients import Recipe
+from mapreduce.reuse.prints import CodePrint
 
 SHOWN = 3
 

@@ -15,12 +15,12 @@ from importlib.machinery import EXTENSION_SUFFIXES
 from types import FunctionType, ModuleType
 from typing import Any
 
-from mapreduce.usercode.fingerprints import origins
-from mapreduce.usercode.fingerprints.bytecode import uses
-from mapreduce.usercode.fingerprints.libraries import file_digest
-from mapreduce.usercode.fingerprints.origins import Namespace, place
-from mapreduce.usercode.fingerprints.toplevel import top_level
-from mapreduce.usercode.fingerprints.values import CODE, Digests
+from mapreduce.reuse.code import origins
+from mapreduce.reuse.code.bytecode import uses
+from mapreduce.reuse.code.libraries import file_digest
+from mapreduce.reuse.code.origins import Namespace, place
+from mapreduce.reuse.code.toplevel import top_level
+from mapreduce.reuse.code.values import CODE, Digests
 from mapreduce.usercode.shipping.imports import imported_by, location_of_name, with_packages
 from mapreduce.usercode.shipping.ownership import is_own, is_own_file
 

@@ -3,11 +3,11 @@
 from mapreduce.durations import duration
 from mapreduce.jobs import effects
 from mapreduce.jobs.procedures import Steps
-from mapreduce.jobs.reuse import report
-from mapreduce.jobs.reuse.lookup import Lookup
-from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.subjob import Subjob
+from mapreduce.reuse import report
+from mapreduce.reuse.lookup import Lookup
+from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
 
 
 def preview(run: Run) -> Steps[list[str]]:

@@ -21,11 +21,11 @@ from mapreduce.data.formats.by_ending import format_of
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.data.locations import KEYS
 from mapreduce.jobs import options, variables
-from mapreduce.jobs.code_prints import CodePrint, StepPrints
-from mapreduce.jobs.reuse.versions import FileVersion
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.jobs.subjob import Layout, Subjob
+from mapreduce.reuse.prints import CodePrint, StepPrints
+from mapreduce.reuse.versions import FileVersion
 
 HARMLESS = {
     *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),

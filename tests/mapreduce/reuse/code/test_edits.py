@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.jobs.code_prints import CodePrint, StepPrints
-from tests.mapreduce.usercode.fingerprints.taking import of_source
+from mapreduce.reuse.prints import CodePrint, StepPrints
+from tests.mapreduce.reuse.code.taking import of_source
 
 JOB = """
 import mapreduce

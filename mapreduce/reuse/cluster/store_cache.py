@@ -1,4 +1,4 @@
-"""The cache as one run sees it: see `mapreduce.jobs.reuse.contract`."""
+"""The cache as one run sees it: see `mapreduce.reuse.contract`."""
 
 import threading
 import time
@@ -13,14 +13,14 @@ from dynamo.catalog import calls, keys, sharing
 from dynamo.errors import UNDECODABLE, CorruptData
 from dynamo.files import Manifest
 from dynamo.store import Store
-from mapreduce.cluster.cache import entries
-from mapreduce.cluster.cache.entries import Entry, Limits, Use
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.reuse.contract import Finished, Wanted
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
+from mapreduce.reuse.cluster import entries
+from mapreduce.reuse.cluster.entries import Entry, Limits, Use
+from mapreduce.reuse.contract import Finished, Wanted
 
 
 class StoreCache:

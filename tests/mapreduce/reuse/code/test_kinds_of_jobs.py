@@ -14,14 +14,14 @@ from typing import Any
 import msgspec
 import pytest
 
-from mapreduce.jobs.code_prints import CodePrint, StepPrints
-from mapreduce.usercode.fingerprints import libraries, settings
-from mapreduce.usercode.fingerprints.values import Digests
-from tests.mapreduce.usercode.fingerprints.taking import of_source, write
+from mapreduce.reuse.code import libraries, settings
+from mapreduce.reuse.code.values import Digests
+from mapreduce.reuse.prints import CodePrint, StepPrints
+from tests.mapreduce.reuse.code.taking import of_source, write
 
 PROGRAM = """
 import dataclasses, enum, sys, msgspec, mapreduce, text
-from tests.mapreduce.usercode.fingerprints.taking import of_job
+from tests.mapreduce.reuse.code.taking import of_job
 STOP = {"a", "the", "of", "and", ("to", "be"), None}
 class Kind(enum.Enum):
     WORD = 1

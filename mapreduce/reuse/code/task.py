@@ -7,24 +7,24 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from mapreduce.jobs.code_prints import CodePrint, StepPrints
 from mapreduce.jobs.masking import masked_ours
 from mapreduce.jobs.specs import JobSpec, TaskResult
-from mapreduce.tasks.attempt_context import AttemptEnvironment
-from mapreduce.usercode.fingerprints import steps
+from mapreduce.reuse.code import steps
+from mapreduce.reuse.prints import CodePrint, StepPrints
 from mapreduce.usercode.shipping.loading import Program
+from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 
-def run(spec: JobSpec, program: Program, environment: AttemptEnvironment) -> TaskResult:
+def run(spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path) -> TaskResult:
     def without_copies(code: CodePrint) -> CodePrint:
         """Nobody edits the run's own copies of modules."""
-        files = (one for one in code.files if not Path(one).is_relative_to(environment.scratch))
+        files = (one for one in code.files if not Path(one).is_relative_to(scratch))
         return replace(code, files=tuple(files), never=masked_ours(code.never, spec.env))
 
     prints = (
         StepPrints(
             {n: without_copies(one) for n, one in step.maps.items()}, without_copies(step.reduce)
         )
-        for step in steps.of_program(spec, program, environment.side_files.find)
+        for step in steps.of_program(spec, program, side_files.find)
     )
     return TaskResult(code_prints=tuple(prints))

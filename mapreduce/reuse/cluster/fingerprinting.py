@@ -14,18 +14,23 @@ from typing import Protocol
 from gevent.event import Event
 from msgspec.structs import replace
 
-from mapreduce.cluster.master.vault import Vault
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.code_prints import StepPrints
-from mapreduce.jobs.reuse import effects
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import SubjobSpec, TaskSpec
 from mapreduce.jobs.tracker import Assign
+from mapreduce.reuse import effects
+from mapreduce.reuse.prints import CodePrint, StepPrints
 from mapreduce.scheduling import events
 from mapreduce.scheduling.scheduler import Scheduler
 
 POLL_S = 0.2
+
+
+class Vault(Protocol):
+    """See `mapreduce.cluster.master.vault`."""
+
+    def hidden(self, code: CodePrint, owner: str) -> CodePrint: ...
 
 
 class Leader(Protocol):
@@ -33,7 +38,9 @@ class Leader(Protocol):
 
     term: int
     scheduler: Scheduler
-    vault: Vault
+
+    @property
+    def vault(self) -> Vault: ...
 
     def handle(self, event: events.Event) -> None: ...
 

@@ -1,29 +1,28 @@
-"""The procedures (`mapreduce.jobs.procedures`) with which a run takes and saves finished work.
+"""The hooks (`mapreduce.jobs.hooks`) with which a run takes and saves finished work.
 
 A run that reuses saves its tasks while it goes on. Any other run only remembers them, and saves
 them if it fails after much work. A cache that fails never fails a run.
 """
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
 from msgspec.structs import replace
 
 from mapreduce.errors import JobError
+from mapreduce.jobs.hooks import Hooks, as_won
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.procedures import Procedure, Steps
-from mapreduce.jobs.reuse import effects, report
-from mapreduce.jobs.reuse.contract import KEPT_S, Finished
-from mapreduce.jobs.reuse.lookup import Found, LastRun, Lookup, label
-from mapreduce.jobs.reuse.requests import FingerprintCode, Resources, UseCache, WholeSubjob
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.subjob import Layout, Subjob
-from mapreduce.scheduling.events import AttemptId, AttemptWon, Locality, TaskId
+from mapreduce.jobs.run import End, Run
+from mapreduce.jobs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.reuse import effects, report
+from mapreduce.reuse.contract import KEPT_S, Finished
+from mapreduce.reuse.lookup import Found, LastRun, Lookup, label
+from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
 
-WORKER = "cache"
-"""Stands for the worker of an attempt that has never run."""
 WORTH_KEEPING_S = 60.0
 BATCH_S = 1.0
 """Tasks are saved once they have taken so long together."""
@@ -42,11 +41,15 @@ class _Work:
     is_published: bool = False
 
 
-class Reuser:
+class Reuser(Hooks):
     """Reuse in one run."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
+        self.supplies = run.spec.reuses
+        self._reports = {subjob: report.Report() for subjob in run.subjobs.values()}
+        for subjob in self._reports if self.supplies else ():
+            subjob.report = self._reports[subjob]
         self._lookup: Lookup | None = None
         self._work: dict[Subjob, _Work] = {}
         self._exact: set[Subjob] = set()
@@ -57,59 +60,63 @@ class Reuser:
         self._ttl_s = None if run.spec.reuses else KEPT_S
         self._recorded: set[str] | None = None
         """The keys of `LastRun.accepted`, once the job's record is that of this run."""
-        self.is_busy = False
+        self._is_busy = False
         """True while it waits for the fingerprints of code, or saves."""
 
     # Taking --------------------------------------------------------------------------------------
 
-    def prepare(self) -> Procedure:
+    def _prepare(self) -> Procedure:
         """Take the fingerprints of the job's code and files."""
-        self.is_busy = True
+        self._is_busy = True
         try:
             code = yield from FingerprintCode()
             self._lookup = yield from UseCache(lambda using: Lookup(using, code))
         except Exception as error:
             self._warn("nothing is reused or saved, as the job has no fingerprint", error)
-        self.is_busy = False
+        self._is_busy = False
 
-    def whole(self, number: int) -> Steps[dict[str, WholeSubjob]]:
-        """Restore the subjobs of which no task has to run, as attempts with this number."""
+    def run_begins(self, spare: int, *, is_settled: bool) -> Steps[dict[str, WholeSubjob]]:
+        yield from self._prepare()
         whole: dict[Subjob, WholeSubjob] = {}
-        if lookup := self._lookup:
+        if (lookup := self._lookup) and not (is_settled or self._run.ending):
             try:
-                whole = yield from UseCache(lambda _: lookup.whole(number))
+                whole = yield from UseCache(lambda _: lookup.whole(spare))
             except Exception as error:
                 self._warn("the cache could not be read", error)
         self._exact.update(whole)
         return {subjob.name: results for subjob, results in whole.items()}
 
-    def tasks(self, subjob: Subjob, number: int, now: float) -> Steps[tuple[AttemptWon, ...]]:
-        """Restore the tasks of a planned subjob that need not run, as attempts with this number."""
+    def subjob_begins(self, subjob: Subjob, spare: int, now: float) -> Steps[Sequence[AttemptWon]]:
         found, layout = None, subjob.layout
         if self._run.spec.reuses:
-            yield lambda: not self.is_busy
+            yield lambda: not self._is_busy
         if (lookup := self._lookup) and not self._run.ending:
             try:
-                found = yield from UseCache(lambda _: lookup.tasks(subjob, layout, number, now))
+                found = yield from UseCache(lambda _: lookup.tasks(subjob, layout, spare, now))
             except Exception as error:
                 self._warn("the cache could not be read", error)
             else:
-                subjob.checked = len(found.checked)
+                self._reports[subjob].checked = len(found.checked)
                 if len(found.results) + len(found.checked) < len(found.fingerprints):
-                    subjob.why_it_runs = lookup.why_it_runs(subjob)
-        done = as_won(found.results, number) if found else ()
-        self._work[subjob] = _Work(layout, number, found, {won.attempt.task: won for won in done})
+                    self._reports[subjob].why = lookup.why_it_runs(subjob)
+        done = as_won(found.results, spare) if found else ()
+        self._work[subjob] = _Work(layout, spare, found, {won.attempt.task: won for won in done})
         return done
 
     # Following the run ---------------------------------------------------------------------------
 
-    def continues(self, subjob: Subjob, number: int, done: Sequence[AttemptWon]) -> None:
-        """The subjob starts without a look at the cache, with tasks that are `done`."""
-        self._work[subjob] = _Work(subjob.layout, number)
+    def subjob_continues(self, subjob: Subjob, spare: int, done: Sequence[AttemptWon]) -> None:
+        self._work[subjob] = _Work(subjob.layout, spare)
         for won in done:
-            self.won(won)
+            self._won(won)
 
-    def won(self, won: AttemptWon) -> None:
+    def task_changed(self, change: AttemptWon | OutputLost) -> None:
+        if isinstance(change, AttemptWon):
+            self._won(change)
+        else:
+            self._lost(change.task)
+
+    def _won(self, won: AttemptWon) -> None:
         task = won.attempt.task
         if work := self._work.get(self._run.subjobs[task.job]):
             work.winners[task] = won
@@ -117,29 +124,37 @@ class Reuser:
                 work.unsaved[task] = won
                 self._unsaved_s += won.result.busy_seconds
 
-    def lost(self, task: TaskId) -> None:
+    def _lost(self, task: TaskId) -> None:
         if work := self._work.get(self._run.subjobs[task.job]):
             work.winners.pop(task, None)
             work.unsaved.pop(task, None)
 
-    def published(self, subjob: Subjob) -> None:
+    def subjob_is_published(self, subjob: Subjob) -> None:
         if work := self._work.get(subjob):
             work.is_published = True
 
     # Saving --------------------------------------------------------------------------------------
 
-    @property
-    def should_save(self) -> bool:
-        return self._run.spec.reuses and not self.is_busy and self._unsaved_s >= BATCH_S
+    def background(self) -> Procedure | None:
+        is_due = self._run.spec.reuses and not self._is_busy and self._unsaved_s >= BATCH_S
+        return self._save_all() if is_due else None
+
+    def run_fails(self, end: End) -> Steps[str]:
+        run = self._run
+        is_unwanted = end.state is JobState.KILLED and not (run.is_interrupted or run.spec.reuses)
+        if is_unwanted or not self.is_worth_keeping:
+            return ""
+        yield lambda: not self._is_busy
+        return (yield from self.keep())
 
     @property
     def is_worth_keeping(self) -> bool:
         """True if a run that does not succeed should `keep` its work."""
         return self._run.spec.reuses or self._unsaved_s > WORTH_KEEPING_S
 
-    def save(self) -> Procedure:
+    def _save_all(self) -> Procedure:
         """Save all tasks that have won so far. Call it only if it is not busy."""
-        self.is_busy, self._unsaved_s = True, 0.0
+        self._is_busy, self._unsaved_s = True, 0.0
         for subjob, work in list(self._work.items()):
             if self._lookup and (work.unsaved or not work.found):
                 try:
@@ -147,14 +162,14 @@ class Reuser:
                 except Exception as error:
                     self._warn("finished tasks could not be saved", error)
                     work.unsaved.clear()
-        self.is_busy = False
+        self._is_busy = False
 
-    def finish(self, subjob: Subjob) -> Procedure:
+    def subjob_is_done(self, subjob: Subjob) -> Procedure:
         """Save the rest of a subjob whose tasks are all done. Raises `JobError` if a check has
         found a difference."""
         if self._run.spec.reuses and subjob in self._work:
-            yield lambda: not self.is_busy
-            yield from self.save()
+            yield lambda: not self._is_busy
+            yield from self._save_all()
             if self._difference:
                 raise JobError(self._difference)
             yield from self._record_whole(subjob)
@@ -164,8 +179,8 @@ class Reuser:
     def keep(self) -> Steps[str]:
         """Save what a run has finished, which will not succeed. Returns how to continue, or ""."""
         if not self._run.spec.reuses:
-            yield from self.prepare()
-        yield from self.save()
+            yield from self._prepare()
+        yield from self._save_all()
         for subjob, work in self._work.items():
             if work.is_published and subjob not in self._exact:
                 yield from self._record_whole(subjob)
@@ -256,11 +271,3 @@ def _saved(
     if not lookup.is_code_unchanged():
         raise JobError("a module or side file of the job was changed while it ran")
     return effects.save(using, finished, ttl_s)
-
-
-def as_won(results: Mapping[TaskId, object], number: int) -> tuple[AttemptWon, ...]:
-    """Restored results as the scheduler takes them."""
-    return tuple(
-        AttemptWon(AttemptId(task, number), WORKER, Locality.ANY, result)
-        for task, result in results.items()
-    )

@@ -11,9 +11,9 @@ from typing import Any
 
 from dynamo.cli.jobs.job_description import describe
 from dynamo.store import MemoryStore
-from mapreduce.jobs.code_prints import StepPrints
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.usercode.fingerprints import steps
+from mapreduce.reuse.code import steps
+from mapreduce.reuse.prints import StepPrints
 from mapreduce.usercode.isolation import randomness
 from mapreduce.usercode.isolation.taskcode import TaskCode
 from mapreduce.usercode.shipping import loading, modules, sidefiles

@@ -1,4 +1,4 @@
-"""The fingerprints of a job's code, as plain data. `mapreduce.usercode.fingerprints` takes them."""
+"""The fingerprints of a job's code, as plain data. `mapreduce.reuse.code` takes them."""
 
 import hashlib
 

@@ -14,13 +14,13 @@ from typing import Any
 from mapreduce.api import Mapper, Step, TaskObject
 from mapreduce.data import shuffle
 from mapreduce.data.locations import ITEMS
-from mapreduce.jobs.code_prints import CodePrint, StepPrints
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.reuse.code import libraries, sent, settings
+from mapreduce.reuse.code.reach import Reach, Undigestible
+from mapreduce.reuse.code.values import Digests
+from mapreduce.reuse.prints import CodePrint, StepPrints
 from mapreduce.usercode.executables.streaming import Executable
-from mapreduce.usercode.fingerprints import libraries, sent, settings
-from mapreduce.usercode.fingerprints.reach import Reach, Undigestible
-from mapreduce.usercode.fingerprints.values import Digests
 from mapreduce.usercode.isolation import randomness
 from mapreduce.usercode.shipping import loading
 from mapreduce.usercode.shipping.loading import Program

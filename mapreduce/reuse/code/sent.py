@@ -16,9 +16,9 @@ from typing import Any
 from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
 from mapreduce.jobs.specs import ITEMS_FILE, SideFile
+from mapreduce.reuse.code.libraries import file_digest
+from mapreduce.reuse.code.toplevel import top_level
 from mapreduce.usercode.executables.streaming import Executable
-from mapreduce.usercode.fingerprints.libraries import file_digest
-from mapreduce.usercode.fingerprints.toplevel import top_level
 from mapreduce.usercode.shipping.imports import named_by
 from mapreduce.usercode.shipping.ownership import is_own_file
 from mapreduce.usercode.shipping.source_check import parsed

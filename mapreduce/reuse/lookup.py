@@ -16,14 +16,14 @@ from msgspec.structs import replace
 
 from mapreduce.data.outputs import is_main
 from mapreduce.jobs import effects as run_effects
-from mapreduce.jobs.code_prints import StepPrints
-from mapreduce.jobs.reuse import effects, ingredients, reasons, versions
-from mapreduce.jobs.reuse.contract import Wanted
-from mapreduce.jobs.reuse.ingredients import Recipe, TaskPrints, digest
-from mapreduce.jobs.reuse.requests import Resources, WholeSubjob
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Layout, Subjob
+from mapreduce.jobs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.reuse import effects, ingredients, reasons, versions
+from mapreduce.reuse.contract import Wanted
+from mapreduce.reuse.ingredients import Recipe, TaskPrints, digest
+from mapreduce.reuse.prints import StepPrints
+from mapreduce.reuse.requests import Resources
 from mapreduce.scheduling.events import AttemptId, TaskId
 
 CHECKED_SHARE = 0.05

@@ -1,4 +1,4 @@
-"""The cache of the runners on one machine (`mapreduce.jobs.reuse.contract`).
+"""The cache of the runners on one machine (`mapreduce.reuse.contract`).
 
 An entry is one file: the task's result, the blocks of its pieces, then the bytes of its parts. A
 run copies what it reuses, and checks it on the way. So it notices damage before any task depends on
@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from dynamo.errors import UNDECODABLE
 from dynamo.store import Store
 from mapreduce.data.outputs import Part, is_main
-from mapreduce.jobs.reuse.contract import Finished, Wanted
-from mapreduce.jobs.reuse.effects import blocks_of, folder_of
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.runners.local.cache_folder import CacheFolder, Damaged
+from mapreduce.reuse.contract import Finished, Wanted
+from mapreduce.reuse.effects import blocks_of, folder_of
+from mapreduce.reuse.local.cache_folder import CacheFolder, Damaged
 from mapreduce.tasks.piece_store import PieceSink
 
 _decoder = msgspec.msgpack.Decoder(TaskResult)

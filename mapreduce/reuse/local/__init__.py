@@ -1,0 +1,1 @@
+"""The cache of the runners on one machine, and how they get fingerprints."""
