@@ -51,7 +51,7 @@ def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Inp
     name = own_format or job_format
     if name.startswith(("csv", "tsv")) and not isinstance(origin, Result):
         name += "" if ":header=" in name or ":pairs=yes" in name else ":header=yes"
-    if name.startswith("jsonlines") and ":values=" not in name:
+    if name.startswith("json") and ":values=" not in name:
         name += ":values=yes"
     if name.startswith("parquet") and ":split=" not in name:
         name += ":split=yes"

@@ -66,6 +66,7 @@ INPUT_FORMATS: Mapping[str, type[ReadFormat]] = Formats(
     csv="comma_separated.ReadCsv",
     tsv="tab_separated.ReadTsv",
     jsonlines="json_lines.ReadJsonLines",
+    json="json_documents.ReadJson",
     pickle="pickled.ReadPickle",
     whole="whole.ReadWhole",
     fixed="fixed.ReadFixed",
@@ -101,7 +102,7 @@ def table_reader(read_format: ReadFormat) -> TableReader:
     if read is None:
         raise JobError(
             "map_table can't read this input: it gets tables of the formats text, csv, tsv, "
-            "jsonlines, parquet and pickle; define map or map_batch for others"
+            "jsonlines, json, parquet and pickle; define map or map_batch for others"
         )
     if not getattr(read_format, "header", True):
         raise JobError(

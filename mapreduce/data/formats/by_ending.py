@@ -13,7 +13,8 @@ from mapreduce.data.slices import Reader, Slice
 ENDINGS = {
     ".csv": "csv:header=yes:hive=yes",
     ".tsv": "tsv:header=yes:hive=yes",
-    **dict.fromkeys([".json", ".jsonl", ".ndjson"], "jsonlines:hive=yes:values=yes"),
+    **dict.fromkeys([".jsonl", ".ndjson"], "jsonlines:hive=yes:values=yes"),
+    ".json": "json:lines=yes:hive=yes:values=yes",
     ".parquet": "parquet:split=yes",
 }
 
@@ -37,6 +38,7 @@ def format_for(output: str) -> str:
     ('parquet', 'csv:compress=gzip', 'text')
     """
     name, codec = format_of(output).partition(":")[0], codecs.codec_of(output.rstrip("/"))
+    name = "jsonlines" if name == "json" else name  # parts that are arrays could not be merged
     return f"{name}:compress={codec}" if codec else name
 
 

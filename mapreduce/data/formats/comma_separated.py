@@ -12,24 +12,28 @@ error. With quotes=no a quote is an ordinary character.
 With escapes=yes a quoted field contains \" for a quote and \\ for a backslash, as written by Apache
 Spark. Outside of quotes a backslash is an ordinary character.
 
-A first line such as "sep=;", which sets the delimiter for Excel, is not a row.
+A first line such as "sep=;" sets the delimiter, as it does for Excel, and is not a row. Without it
+and without the option, a header shows the delimiter (`headers`).
 """
 
+import contextlib
 import csv
+import dataclasses
 import io
 import itertools
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 
 from mapreduce.data.formats.contract import ReadFormat
 from mapreduce.data.formats.encodings import UTF8
-from mapreduce.data.formats.rows import ReadRows, Row, Rows, WriteRows, without_line
+from mapreduce.data.formats.headers import Reading, Row, best_delimiters
+from mapreduce.data.formats.rows import OTHERS, ReadRows, Rows, WriteRows
 from mapreduce.data.formats.separators import NAMES, delimiter_name
 from mapreduce.data.formats.textfile import TextBlock, place
-from mapreduce.data.slices import Reader, Slice
+from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
 
 BATCH_ROWS = 4096
@@ -38,16 +42,18 @@ _LONE_CR = re.compile(r"\r(?!\n|\Z)")
 _CR = "\ud800"
 """Replaces each lone CR before csv.reader gets the text, because csv.reader would end the line
 there. It can't occur in a file: it is half of a surrogate pair."""
-_FOR_EXCEL = re.compile(rb"sep=(.)\r?\n")
+_FOR_EXCEL = re.compile(r'sep=([^"\r])')
 
 
 @dataclass(frozen=True, kw_only=True)
 class ReadCsv(ReadRows):
-    """(position, fields). By default the delimiter is the comma, and no header may show another."""
+    """(position, fields). By default the delimiter is the comma, unless the file shows another."""
 
     delimiter: str | None = None
     quotes: bool = True
     multiline: bool = True
+
+    has_delimiter_line: ClassVar[bool] = True
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -67,8 +73,9 @@ class ReadCsv(ReadRows):
         if self.delimiter is None:  # else the job has chosen it
             super().check_header(part, names, rows)
 
-    def has_quotes(self, block: TextBlock) -> bool:
-        return self.quotes and b'"' in block.data
+    @property
+    def has_quoting(self) -> bool:
+        return self.quotes
 
     def may_continue(self, block: TextBlock) -> bool:
         if not self.has_quotes(block):
@@ -84,15 +91,8 @@ class ReadCsv(ReadRows):
 
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         state = _LineState()
-        delimiter = self.separator
-        lines: Iterable[str] = itertools.chain.from_iterable(_lines(blocks, state))
-        parsed = csv.reader(
-            _with_doubled_quotes(lines, delimiter) if self.escapes else lines,
-            delimiter=delimiter,
-            quoting=csv.QUOTE_MINIMAL if self.quotes else csv.QUOTE_NONE,
-            skipinitialspace=self.trim,  # otherwise a quote after a space does not open a field
-            strict=True,
-        )
+        lines = itertools.chain.from_iterable(_lines(blocks, state))
+        parsed = self._csv_reader(lines, self.separator, strict=True)
         read = 0
         while True:
             rows, positions = self._next_rows(part, parsed, state)
@@ -105,18 +105,60 @@ class ReadCsv(ReadRows):
             del state.starts[: parsed.line_num - read]
             read = parsed.line_num
 
-    def content(self, part: Slice, reader: Reader) -> Iterator[TextBlock]:
-        for block in super().content(part, reader):
-            if block.position == 0 and (match := _FOR_EXCEL.match(block.data)):
-                declared = match[1].decode("latin-1")
-                if declared != self.separator:
-                    raise BadRecord(
-                        f"{part.path!r} says in its first line that its delimiter is {declared!r}: "
-                        f"read it with delimiter={delimiter_name(declared)}"
-                    )
-                yield without_line(block)
-            else:
-                yield block
+    def _csv_reader(self, lines: Iterable[str], delimiter: str, *, strict: bool) -> Any:
+        return csv.reader(
+            _with_doubled_quotes(lines, delimiter) if self.escapes else lines,
+            delimiter=delimiter,
+            quoting=csv.QUOTE_MINIMAL if self.quotes else csv.QUOTE_NONE,
+            skipinitialspace=self.trim,  # otherwise a quote after a space does not open a field
+            strict=strict,
+        )
+
+    def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
+        first = max(0, self.header - 1)
+        if lines and (declared := _FOR_EXCEL.fullmatch(lines[0])):
+            if self.delimiter is None:
+                return dataclasses.replace(self, delimiter=declared[1]), max(first, 1)
+            if declared[1] != self.separator and not first:
+                raise BadRecord(
+                    f"{part.path!r} says in its first line that its delimiter is {declared[1]!r}: "
+                    f"read it with delimiter={delimiter_name(declared[1])}"
+                )
+            return self, max(first, 1)
+        if self.delimiter is not None or not self.header:
+            return self, first
+        found = [delimiter_name(one) for one in self._delimiters_in(lines[first:])]
+        if len(found) > 1:
+            raise BadRecord(
+                f"the header and the rows of {part.path!r} fit several delimiters: read it with "
+                + " or ".join(f"csv:delimiter={name}" for name in found)
+            )
+        return dataclasses.replace(self, delimiter=found[0]) if found else self, first
+
+    def _delimiters_in(self, lines: list[str]) -> list[str]:
+        text = "".join(lines)
+        present = [NAMES[name] for name in OTHERS if NAMES[name] in text]
+        if present == [","]:
+            return []
+        samples = {one: list(self._sample(lines, one).values()) for one in present}
+        return best_delimiters(
+            Reading(one, rows, self.header_in(rows)) for one, rows in samples.items() if rows
+        )
+
+    def sample(self, lines: list[str]) -> dict[int, Row]:
+        return self._sample(lines, self.separator)
+
+    def _sample(self, lines: list[str], delimiter: str) -> dict[int, Row]:
+        texts = (line.replace("\r", " ") + "\n" for line in lines)
+        parsed = self._csv_reader(texts, delimiter, strict=False)
+        rows, line = {}, 0
+        with contextlib.suppress(csv.Error):  # it is raised when the row is read
+            for row in parsed:
+                is_cut = parsed.line_num == len(lines) and row and row[-1].endswith("\n")
+                if not is_cut:
+                    rows[line] = row
+                line = parsed.line_num
+        return rows
 
     def _next_rows(self, part: Slice, parsed: Any, state: "_LineState") -> Rows:
         """The next rows. `state.starts` must begin with the next line."""
@@ -190,11 +232,13 @@ class WriteCsv(WriteRows):
         return [line[:-2] + "\n" for line in lines]
 
     def reads_back(self) -> ReadFormat:
+        # A reader that is not told the delimiter might find another one in the header.
+        is_plain = not self.dicts and not any(sign in self.header for sign in ";\t|")
         return ReadCsv(
             pairs=self.keys,
             header=self.has_header,
             key_fields=self.key_fields,
-            delimiter=None if self.delimiter == "comma" else self.delimiter,
+            delimiter=None if self.delimiter == "comma" and is_plain else self.delimiter,
             escapes=self.escapes,
             errors=self.errors,
         )

@@ -11,6 +11,7 @@ import functools
 import itertools
 from collections.abc import Callable, Iterable, Iterator
 
+from mapreduce.data.formats import binary_files
 from mapreduce.errors import BadRecord
 
 UTF8 = "utf-8"
@@ -95,6 +96,13 @@ def as_utf8(
     >>> list(as_utf8([b"\\xff\\xfea", b"\\x00"], "utf-16-le", "strict", "byte {}".format))
     [b'a']
     """
+    return (text.encode(UTF8, errors) for text in as_text(blocks, encoding, errors, place))
+
+
+def as_text(
+    blocks: Iterable[bytes], encoding: str, errors: str, place: Callable[[int], str]
+) -> Iterator[str]:
+    """Like `as_utf8`, but returns the text, in pieces that are not empty."""
     decoder = codecs.getincrementaldecoder(encoding)(errors)
     position = 0
     at_beginning = True
@@ -103,16 +111,21 @@ def as_utf8(
         try:
             text = decoder.decode(data, is_last)
         except UnicodeDecodeError as error:
-            raise not_text(place(position - undecoded + error.start), encoding, error) from None
+            start = position - undecoded
+            raise not_text(place(start + error.start), encoding, error, start) from None
         position += len(data)
         if at_beginning and text:
             text, at_beginning = text.removeprefix("\ufeff"), False
         if text:
-            yield text.encode(UTF8, errors)
+            yield text
 
 
-def not_text(place: str, encoding: str, error: UnicodeDecodeError) -> BadRecord:
-    """The error for bytes that are invalid in the encoding."""
+def not_text(place: str, encoding: str, error: UnicodeDecodeError, start: int) -> BadRecord:
+    """The error for bytes that are invalid in the encoding. Decoding began at position `start`."""
+    if has_plain_newlines(encoding):  # in others, zero bytes are text
+        refusal = binary_files.refusal(place, error.object, is_beginning=start == 0)
+        if refusal is not None:
+            return refusal
     name = "UTF-8" if encoding == UTF8 else encoding
     invalid = error.object[error.start : error.start + 4].hex(" ")
     return BadRecord(

@@ -14,7 +14,7 @@ those of Python.
 
 import itertools
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import date, time
 from typing import Any, ClassVar
@@ -34,6 +34,9 @@ from mapreduce.data.formats.json_depth import is_deeper
 from mapreduce.data.formats.textfile import LineFormat, TextBlock, decoded, place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
+
+Values = tuple[list[Any], list[int]]
+"""JSON values, and their positions in the file."""
 
 _DECODER = msgspec.json.Decoder()
 
@@ -81,27 +84,39 @@ class ReadJsonLines(LineFormat):
             raise ValueError(f"max_depth is at least 1, not {self.max_depth}")
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        for block in self.blocks(part, reader):
-            values, positions = _values(block, self.max_depth)
+        return self.batches(part, self._lines(part, reader))
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        """The records as tables with a column for each key of the objects."""
+        return self.tables(part, lambda one: self._lines(one, reader))
+
+    def batches(self, part: Slice, parsed: Iterable[Values]) -> Iterator[Batch]:
+        """The records of the values in a slice."""
+        for values, positions in parsed:
             if self.pairs:
                 yield Batch(_as_pairs(part, values, positions))
             else:
                 yield Batch(values, positions.__iter__)
 
-    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """The records as tables with a column for each key of the objects."""
+    def tables(
+        self, part: Slice, parse: Callable[[Slice], Iterable[Values]]
+    ) -> Iterator[TableBatch]:
+        """The tables of the values in a slice. `parse` reads any slice of the same file."""
         from mapreduce.data.formats.json_tables import read_tables
 
-        return read_tables(part, lambda one: self.blocks(one, reader), self._objects)
+        return read_tables(part, lambda one: map(self._objects, parse(one)))
 
-    def _objects(self, block: TextBlock) -> tuple[list[Any], list[int]]:
-        found, positions = _values(block, self.max_depth)
+    def _lines(self, part: Slice, reader: Reader) -> Iterator[Values]:
+        return (_values(block, self.max_depth) for block in self.blocks(part, reader))
+
+    def _objects(self, parsed: Values) -> Values:
+        found, positions = parsed
         if self.values:
             found = [one if type(one) is dict else {"value": one} for one in found]
         return found, positions
 
 
-def _values(block: TextBlock, max_depth: int) -> tuple[list[Any], list[int]]:
+def _values(block: TextBlock, max_depth: int) -> Values:
     """The values of the lines in a block, and their positions."""
     lines = block.utf8().split(b"\n")
     if not lines[-1]:
@@ -120,15 +135,18 @@ def _check_depth(part: Slice, lines: list[bytes], positions: list[int], max_dept
         return
     for line, position in zip(lines, positions):
         if len(line) > short_bytes and is_deeper(line, max_depth):
-            raise BadRecord(
-                f"{place(part, position)}: the JSON value is nested deeper than the limit of "
-                f"{max_depth} levels: correct the line, or raise the option max_depth"
-            )
+            raise too_deep(part, position, max_depth)
 
 
-def _one_by_one(
-    block: TextBlock, lines: list[bytes], positions: list[int]
-) -> tuple[list[Any], list[int]]:
+def too_deep(part: Slice, position: int, max_depth: int) -> BadRecord:
+    """The error for a value with more than `max_depth` levels."""
+    return BadRecord(
+        f"{place(part, position)}: the JSON value is nested deeper than the limit of {max_depth} "
+        "levels: correct it, or raise the option max_depth"
+    )
+
+
+def _one_by_one(block: TextBlock, lines: list[bytes], positions: list[int]) -> Values:
     values = [
         (_value(block.part, at, decoded(block.part, at, line, UTF8, block.errors)), at)
         for line, at in zip(lines, positions)
@@ -162,10 +180,7 @@ def _value(part: Slice, position: int, line: str) -> Any:
         at = position + len(line[: error.pos].encode("utf-8", "surrogatepass"))
         reason = f"{error.msg} at byte {at:,}"
         if error.pos >= len(line.rstrip()):
-            reason += (
-                "; if the file is one JSON value in several lines, read it with the format whole "
-                "and json.loads"
-            )
+            reason += "; if the file is one JSON value in several lines, use the format json"
     except (ValueError, RecursionError) as error:
         reason = str(error)
     if "\r" in line.strip():

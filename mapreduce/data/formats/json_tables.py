@@ -8,7 +8,7 @@ table begins instead. Any other mix of types in a column is an error.
 
 import bisect
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
 from typing import Any
 
@@ -21,7 +21,7 @@ from mapreduce.data.formats.column_casts import UNFIT, cast
 from mapreduce.data.formats.column_types import Schema, common_type, schema_of
 from mapreduce.data.formats.contract import TableBatch, shown
 from mapreduce.data.formats.ranges import stop_of
-from mapreduce.data.formats.textfile import TextBlock, place
+from mapreduce.data.formats.textfile import place
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
 
@@ -36,20 +36,16 @@ Path = tuple[str, ...]
 """The keys that lead to a value in nested objects. Items of an array have the path of the array."""
 
 
-def read_tables(
-    part: Slice,
-    blocks: Callable[[Slice], Iterable[TextBlock]],
-    parse: Callable[[TextBlock], Lines],
-) -> Iterator[TableBatch]:
-    """The objects in a slice as tables. `blocks` reads any slice of the same file. Raises
+def read_tables(part: Slice, parse: Callable[[Slice], Iterator[Lines]]) -> Iterator[TableBatch]:
+    """The objects in a slice as tables. `parse` reads any slice of the same file. Raises
     `BadRecord` for a value that is not an object, and for one that does not fit its column."""
-    lines: Iterator[Lines] = map(parse, blocks(part))
+    lines = parse(part)
     if part.start == 0 and stop_of(part) >= HEAD_BYTES:  # some files can be read only once
         top = _covering_head(lines)
         lines = chain(top, lines)
     else:
         beginning = msgspec.structs.replace(part, start=0, stop=HEAD_BYTES, starts_record=True)
-        top = _covering_head(map(parse, blocks(beginning)))
+        top = _covering_head(parse(beginning))
     head = {at: value for block in top for value, at in zip(*block) if at < HEAD_BYTES}
     tables = _ObjectTables(part, (list(head.values()), list(head)))
     for objects, positions in lines:

@@ -5,14 +5,18 @@ the first record that begins in it. A slice that ends inside a record reads on t
 Slices that cover a file therefore return each record exactly once, wherever the file is cut.
 """
 
+import itertools
 import sys
 from collections.abc import Iterator
 
+from mapreduce.data.codecs import peek
 from mapreduce.data.slices import Reader, Slice
 
 READ_ON_BYTES = 64 << 10
 READ_ON_MOST_BYTES = 4 << 20
 """The first and the largest size of reads after a slice that ends inside a record."""
+HEAD_BYTES = 64 << 10
+"""A format that adapts to a file looks at so much of its beginning."""
 
 
 def stop_of(part: Slice) -> int:
@@ -53,3 +57,41 @@ class BlocksReader:
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         return self._blocks
+
+
+class Lookahead:
+    """A reader for one slice that first shows the beginning of the file, to every slice alike. It
+    keeps the blocks of the slice that it has shown, because some files can be read only once."""
+
+    def __init__(self, part: Slice, reader: Reader) -> None:
+        self._part = part
+        self._reader = reader
+        self._stop = HEAD_BYTES if part.start else part.stop
+        self._shown: list[bytes] = []
+        self._unshown: Iterator[bytes] | None = None
+
+    def from_beginning(self) -> Iterator[bytes]:
+        """The file's bytes, read as they are needed."""
+        if self._unshown is None:
+            self._unshown = self._reader.read(self._part, 0, self._stop)
+        yield from self._shown
+        for block in self._unshown:
+            self._shown.append(block)
+            yield block
+        yield from bytes_after(self._part, self._reader, self._stop)
+
+    def head(self) -> bytes:
+        """The first `HEAD_BYTES` of the file."""
+        return peek(self.from_beginning(), HEAD_BYTES)[0][:HEAD_BYTES]
+
+    def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+        if self._unshown is None or (start, stop) != (0, self._stop):
+            return self._reader.read(part, start, stop)
+        blocks = itertools.chain(_emptying(self._shown), self._unshown)
+        self._shown, self._unshown = [], None
+        return blocks
+
+
+def _emptying(blocks: list[bytes]) -> Iterator[bytes]:
+    while blocks:
+        yield blocks.pop(0)

@@ -2,7 +2,7 @@
 
     read:     key: the position of the row in its file in bytes; value: its fields as a list of
               texts. With header=yes the value is a dict, whose keys are the names in the file's
-              first line; with header=N the names are in line N, and the lines above are skipped.
+              first line below any title (`headers`); with header=N the names are in line N.
               With pairs=yes the first field is the key, or with key_fields=N a tuple of the first
               N; the value is the next field, or the list of the others if there are several. With
               trim=yes the spaces around fields are removed.
@@ -13,6 +13,7 @@
 Blank lines are not rows.
 """
 
+import dataclasses
 import functools
 import itertools
 import re
@@ -20,12 +21,13 @@ from abc import ABC, abstractmethod
 from codecs import BOM_UTF8
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, ClassVar, Self
 
 import msgspec
 
 from mapreduce.api import Pair
 from mapreduce.data.codecs import Compressor
+from mapreduce.data.formats import binary_files
 from mapreduce.data.formats.contract import (
     Batch,
     BlockEncoder,
@@ -38,23 +40,22 @@ from mapreduce.data.formats.contract import (
     shown,
 )
 from mapreduce.data.formats.encodings import UTF8
+from mapreduce.data.formats.headers import Header, Row, find_header
+from mapreduce.data.formats.ranges import Lookahead
+from mapreduce.data.formats.sampled_lines import sampled_lines
 from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter_name
 from mapreduce.data.formats.text_output import encoded
 from mapreduce.data.formats.textfile import LineFormat, TextBlock, ends_with_cr, place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
-Row = list[str]
 Rows = tuple[list[Row], list[int]]
 """Rows and their positions in the file."""
 
 OTHERS = ("comma", "semicolon", "tab", "pipe")
 """The delimiters that are detected in a header. Other characters occur in names too."""
-TOP_BYTES = 16
-"""The header begins within this distance from the file's beginning. It may be the second line,
-after a byte-order mark and one such as "sep=;"."""
 FIRST_BYTES = 64 << 10
-"""The least size of the block with which a header is checked, in tables."""
+"""The least size of the block that is read together with the header, in tables."""
 _QUOTED = re.compile(rb'"[^"]*"')
 
 
@@ -68,6 +69,9 @@ class ReadRows(LineFormat):
     trim: bool = False
     escapes: bool = False
     hive: bool = False
+
+    has_delimiter_line: ClassVar[bool] = False
+    """True if a first line may name the delimiter."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -85,9 +89,24 @@ class ReadRows(LineFormat):
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         """The rows in some blocks of a slice, including the header."""
 
+    @abstractmethod
+    def sample(self, lines: list[str]) -> dict[int, Row]:
+        """The rows in some lines by the index of their first line, as well as they can be read."""
+
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        blocks = self.content(part, reader)
-        for names, rows, positions in self._with_names(part, reader, blocks, _Header()):
+        ahead = Lookahead(part, reader)
+        as_saved, top = self._as_saved(part, ahead)
+        yield from as_saved._batches(part, ahead, _Top(top))
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        """The records as tables with a column of texts for each name in the header."""
+        ahead = Lookahead(part, reader)
+        as_saved, top = self._as_saved(part, ahead)
+        yield from as_saved._tables(part, ahead, _Top(top))
+
+    def _batches(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[Batch]:
+        blocks = self._content(part, reader, top.position)
+        for names, rows, positions in self._with_names(part, reader, blocks, top):
             if self.pairs:
                 yield Batch(self._as_pairs(part, rows, positions))
             elif self.header:
@@ -95,21 +114,19 @@ class ReadRows(LineFormat):
             else:
                 yield Batch(rows, positions.__iter__)
 
-    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """The records as tables with a column of texts for each name in the header."""
+    def _tables(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[TableBatch]:
         from mapreduce.data.formats.tables import table_of_plain_rows, table_of_rows
 
-        header = _Header()
-        blocks = _with_small_first(self.content(part, reader))
+        blocks = _with_small_first(self._content(part, reader, top.position))
         for block in blocks:
-            if header.is_checked and self._is_plain(block):
+            if top.names and self._is_plain(block):
                 quotes = self.has_quotes(block)
-                table = table_of_plain_rows(block, header.names, self.separator, quotes=quotes)
+                table = table_of_plain_rows(block, top.names, self.separator, quotes=quotes)
                 if table:
                     yield table
                     continue
             together = itertools.chain([block], blocks) if self.may_continue(block) else [block]
-            for names, rows, positions in self._with_names(part, reader, together, header):
+            for names, rows, positions in self._with_names(part, reader, together, top):
                 if rows:
                     yield table_of_rows(part, names, rows, positions)
 
@@ -118,9 +135,14 @@ class ReadRows(LineFormat):
     def separator(self) -> str:
         """The character between fields."""
 
+    @property
+    def has_quoting(self) -> bool:
+        """True if fields may be in quotes."""
+        return False
+
     def has_quotes(self, block: TextBlock) -> bool:
         """True if fields of a block are in quotes."""
-        return False
+        return self.has_quoting and b'"' in block.data
 
     def may_continue(self, block: TextBlock) -> bool:
         """True if the last row of a block may end in the next one."""
@@ -139,19 +161,16 @@ class ReadRows(LineFormat):
         )
 
     def _with_names(
-        self, part: Slice, reader: Reader, blocks: Iterable[TextBlock], header: "_Header"
+        self, part: Slice, reader: Reader, blocks: Iterable[TextBlock], top: "_Top"
     ) -> Iterator[tuple[Row, list[Row], list[int]]]:
         """The rows in some blocks of a slice, without the header, and the names of their fields."""
         batches = self._rows(part, blocks)
-        if self.header and not header.names:
-            header.names, batches = self._names(part, reader, batches)
+        if self.header and not top.names:
+            top.names, batches = self._names(part, reader, batches, top.position)
         for rows, positions in batches:
             if self.header and rows:
-                if not header.is_checked:
-                    self.check_header(part, header.names, rows)
-                    header.is_checked = True
-                rows, positions = _of_length(part, rows, positions, header.names)
-            yield header.names, rows, positions
+                rows, positions = _of_length(part, rows, positions, top.names)
+            yield top.names, rows, positions
 
     def _rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         if not self.trim:
@@ -160,6 +179,48 @@ class ReadRows(LineFormat):
             ([[field and field.strip() for field in row] for row in rows], positions)
             for rows, positions in self.rows(part, blocks)
         )
+
+    def _as_saved(self, part: Slice, ahead: Lookahead) -> tuple[Self, int]:
+        """The format with the options that the head of the file shows, and the position of its
+        header or first row. Both are the same for all slices."""
+        head = ahead.head() if self.header or self.has_delimiter_line else b""
+        found, lines = self, sampled_lines(self, part.path, head)
+        if self.header and lines.texts:
+            binary_files.check_not_utf16(part.path, lines.texts[0].encode())
+            if lines.end_with_cr(has_quoting=self.has_quoting):
+                found = dataclasses.replace(self, ends="cr")
+                lines = sampled_lines(found, part.path, head)
+        found, first = found.with_delimiter(part, lines.texts)
+        if self.header:
+            first = found._header_line(part, lines.texts, first)
+        return found, lines.positions[first] if self.header <= 1 else 0
+
+    def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
+        """The format with the delimiter that the first `lines` of a file show, and the index of the
+        first line that may be a row."""
+        return self, max(0, self.header - 1)
+
+    def header_in(self, rows: list[Row]) -> Header:
+        """The header among the first rows, from the line that the option `header` names."""
+        return find_header(rows) if self.header is True else Header()
+
+    def _header_line(self, part: Slice, lines: list[str], first: int) -> int:
+        """The index of the line with the names, from `first` on. Refuses a doubtful header."""
+        sample = self.sample(lines[first:])
+        if not sample:
+            return first
+        rows = list(sample.values())
+        at, is_certain = self.header_in(rows)
+        line = first + list(sample)[at]
+        if not is_certain:
+            raise BadRecord(
+                f"{part.path!r} may have a title above its header: read it with header={line + 1} "
+                f"if the names are {shown(rows[at])}, or with header=1 if they are {shown(rows[0])}"
+            )
+        below = [row for row in rows[at + 1 :] if row]
+        if rows[at] and below:
+            self.check_header(part, rows[at], below)
+        return line
 
     def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
         """Refuse a header with a single name if that contains another delimiter, and each of the
@@ -177,19 +238,19 @@ class ReadRows(LineFormat):
                     "that is the name of one field"
                 )
 
-    def content(self, part: Slice, reader: Reader) -> Iterator[TextBlock]:
-        """The blocks of lines in a slice, without the lines above the header."""
+    def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
+        """The blocks of lines in a slice, without those before the position `top`, and those above
+        the line that the option `header` names."""
         above = max(0, self.header - 1)
         at_top = part.start == 0
         for block in self.blocks(part, reader):
-            if at_top:
-                while above and block.data:
-                    block, above = without_line(block), above - 1
-                if not block.data:
-                    continue
-                self._check_top(block)
+            while block.data and (above or block.position < top):
+                block, above = _without_line(block), max(0, above - 1)
+            if block.data:
+                if at_top:
+                    self._check_top(block)
                 at_top = False
-            yield block
+                yield block
 
     def _check_top(self, block: TextBlock) -> None:
         if self.header and block.data.startswith((b"\n", b"\r\n")):
@@ -202,13 +263,13 @@ class ReadRows(LineFormat):
             raise ends_with_cr(block.part)
 
     def _names(
-        self, part: Slice, reader: Reader, batches: Iterator[Rows]
+        self, part: Slice, reader: Reader, batches: Iterator[Rows], position: int
     ) -> tuple[Row, Iterator[Rows]]:
         """The names in the header, and the rows of the slice without it."""
         first = batches
         if part.start > 0:
-            top = msgspec.structs.replace(part, start=0, stop=TOP_BYTES, starts_record=True)
-            first = self._rows(top, self.content(top, reader))
+            top = msgspec.structs.replace(part, start=0, stop=position + 1, starts_record=True)
+            first = self._rows(top, self._content(top, reader, position))
         rows, positions = next((batch for batch in first if batch[0]), ([], []))
         if not rows:
             return [], batches
@@ -236,11 +297,13 @@ class ReadRows(LineFormat):
 
 
 @dataclass
-class _Header:
-    """The header of a slice, as far as it is known."""
+class _Top:
+    """The top of a table."""
 
+    position: int
+    """Where its header or first row begins in the file."""
     names: Row = field(default_factory=list)
-    is_checked: bool = False
+    """Empty until the header is read."""
 
 
 def _numbered(names: Row) -> Row:
@@ -259,7 +322,7 @@ def _numbered(names: Row) -> Row:
 
 
 def _with_small_first(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
-    """The blocks, with the first one cut in two: most lines are then below a checked header."""
+    """The blocks, with the first one cut in two: most lines then come after the header's block."""
     for block in itertools.islice(blocks, 1):
         cut = block.data.find(b"\n", FIRST_BYTES) + 1 or len(block.data)
         yield block._replace(data=block.data[:cut])
@@ -268,7 +331,7 @@ def _with_small_first(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
     yield from blocks
 
 
-def without_line(block: TextBlock) -> TextBlock:
+def _without_line(block: TextBlock) -> TextBlock:
     """A block without its first line."""
     cut = block.data.find(b"\n") + 1 or len(block.data)
     return block._replace(position=block.position + cut, data=block.data[cut:])

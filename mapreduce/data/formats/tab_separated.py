@@ -19,7 +19,8 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from mapreduce.data.formats.contract import ReadFormat
-from mapreduce.data.formats.rows import ReadRows, Row, Rows, WriteRows
+from mapreduce.data.formats.headers import Row
+from mapreduce.data.formats.rows import ReadRows, Rows, WriteRows
 from mapreduce.data.formats.textfile import TextBlock
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
@@ -49,6 +50,9 @@ class ReadTsv(ReadRows):
     @property
     def separator(self) -> str:
         return "\t"
+
+    def sample(self, lines: list[str]) -> dict[int, Row]:
+        return {at: line.split("\t") if line else [] for at, line in enumerate(lines)}
 
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         for block in blocks:

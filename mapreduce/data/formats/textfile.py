@@ -68,6 +68,12 @@ class TextFormat(ReadFormat):
         for position, data in _without_mark(line_blocks, opened.mark_bytes):
             yield TextBlock(part, position, data, opened.encoding, self.errors)
 
+    def text_of_file(self, part: Slice, blocks: Iterator[bytes]) -> Iterator[str]:
+        """The text of a whole file whose bytes are `blocks`, in pieces that may end anywhere."""
+        first, blocks = peek(blocks, _BEGINNING_BYTES)
+        encoding = _detect_mark(part, first)[0] or encodings.canonical_name(self.encoding)
+        return encodings.as_text(blocks, encoding, self.errors, functools.partial(place, part))
+
 
 @dataclass(frozen=True, kw_only=True)
 class LineFormat(TextFormat):
@@ -152,7 +158,8 @@ def decoded(part: Slice, position: int, data: bytes, encoding: str, errors: Erro
     try:
         return data.decode(encoding, errors)
     except UnicodeDecodeError as error:
-        raise encodings.not_text(place(part, position + error.start), encoding, error) from None
+        where = place(part, position + error.start)
+        raise encodings.not_text(where, encoding, error, position) from None
 
 
 def place(part: Slice, position: int) -> str:

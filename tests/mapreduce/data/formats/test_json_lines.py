@@ -66,7 +66,7 @@ def test_each_line_is_one_value(text: str) -> None:
 
 def test_a_value_in_several_lines_has_another_format() -> None:
     for content in (b'[\n{"a": 1}\n]\n', b'[{"a": 1},\n{"a": 2}]\n'):
-        with pytest.raises(BadRecord, match=r"in several lines, read it with the format whole"):
+        with pytest.raises(BadRecord, match=r"in several lines, use the format json"):
             read("jsonlines", content)
 
 

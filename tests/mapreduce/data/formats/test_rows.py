@@ -81,8 +81,8 @@ def test_lines_may_end_with_cr_alone_if_the_job_says_so() -> None:
         assert found == [("č", "1"), ("b", "2")]
 
 
-@pytest.mark.parametrize("name", ["csv", "csv:header=yes", "tsv"])
-def test_else_such_a_file_is_refused(name: str) -> None:
+@pytest.mark.parametrize("name", ["csv", "tsv"])
+def test_else_such_a_file_needs_a_header(name: str) -> None:
     with pytest.raises(BadRecord, match=r"the lines of 'file' end with CR alone.*ends=cr"):
         read(name, MAC)
     with pytest.raises(BadRecord, match=r"Extra data .*ends=cr"):
@@ -137,10 +137,11 @@ def test_another_delimiter_that_the_header_shows_is_no_part_of_a_name(
     if separator == own:
         assert len(read(f"{name}:header=yes", content)) == 2
         return
-    with pytest.raises(
-        BadRecord, match=f"single name, .*={separator}, or with csv:delimiter={own} "
-    ):
-        read(f"{name}:header=yes", content)
+    if name == "csv":
+        assert read("csv:header=yes", content)[0] == (7, {"a": "1", "b": "2"})
+    else:
+        with pytest.raises(BadRecord, match=f"single name, .*={separator}, or with .*={own} "):
+            read("tsv:header=yes", content)
     one_name = content[3:6].decode()
     assert read(f"csv:header=yes:delimiter={own}", content)[0][1].keys() == {one_name}
     assert read(f"{name}:header=yes", content[:7] + b"x\n") == [(7, {one_name: "x"})]
@@ -148,10 +149,9 @@ def test_another_delimiter_that_the_header_shows_is_no_part_of_a_name(
 
 
 def test_decimal_commas_in_such_a_file_lead_to_the_delimiter() -> None:
-    with pytest.raises(BadRecord, match=r"single name, .*delimiter=semicolon"):
-        read("csv:header=yes", b"a;b\n1,5;2\n")
+    assert read("csv:header=yes", b"a;b\n1,5;2\n") == [(4, {"a": "1,5", "b": "2"})]
     with pytest.raises(BadRecord, match=r"if 'Sales; Q1' is not the name of a field, set the line"):
-        read("csv:header=yes", b"Sales; Q1\na,b\n")
+        read("csv:header=yes", b"Sales; Q1\n1,2\n")
 
 
 def test_quotes_around_all_names_are_no_part_of_them() -> None:
@@ -181,7 +181,8 @@ def test_a_line_for_excel_is_no_row() -> None:
         found = read(f"{name}:header=yes:multiline=no", marked, [cut])
         assert found == [(15, {"a": "1", "b": "2"})]
     with pytest.raises(BadRecord, match="its delimiter is ';': read it with delimiter=semicolon"):
-        read("csv", content)
+        read("csv:delimiter=comma", content)
+    assert read("csv", content) == read(name, content)
 
 
 def test_quoted_fields_hold_newlines_wherever_blocks_end() -> None:
@@ -223,7 +224,7 @@ def test_only_files_whose_quotes_hold_no_newlines_are_split() -> None:
             "a\tb\n1\t2\t3\n",
             "byte 4: the header names 2 .* has 3",
         ),
-        ("tsv:header=yes", "\na\tb\n1\t2\n", "has no header: its first line is blank"),
+        ("tsv:header=1", "\na\tb\n1\t2\n", "has no header: its first line is blank"),
         ("csv:header=yes", "a,a\n1,2\n", "names a field twice"),
         ("csv:pairs=yes", "a,b\nc\n", r"byte 4: with pairs=yes a row has at least two .*\['c'\]"),
     ],

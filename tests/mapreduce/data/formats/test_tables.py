@@ -246,7 +246,10 @@ def test_a_block_without_quotes_is_parsed_by_pyarrow(monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize(
     ("name", "says"),
     [
-        ("pairs", "it gets tables of the formats text, csv, tsv, jsonlines, parquet and pickle"),
+        (
+            "pairs",
+            "it gets tables of the formats text, csv, tsv, jsonlines, json, parquet and pickle",
+        ),
         ("csv", "add header=yes"),
     ],
 )

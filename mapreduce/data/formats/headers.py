@@ -1,0 +1,156 @@
+"""Finds the header and the delimiter of a table in its first rows, as people save them.
+
+    Sales in March;;            a title: rows with at most one filled cell
+    ;;                          a gap
+    name;city;price, EUR        the header
+    Ann;Oslo;3,5
+
+The first row is the header and the comma is the delimiter, unless the rows show otherwise. Where
+they allow two readings, nothing is guessed: callers refuse the file.
+"""
+
+import re
+import statistics
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+Row = list[str]
+
+TITLE_ROWS = 20
+"""The most rows above a header."""
+_LEAST_FIT, _LEAST_TITLED_FIT = 0.5, 0.8
+"""With fewer fitting rows a character is no delimiter; with more, the other rows are errors. It
+takes more if the first line lacks the character, and may be the name of the only column."""
+_NUMBER = re.compile(r"\W*\d[\d\W]*")
+"""Also amounts, dates and times: digits, and no letter."""
+_PERIOD = re.compile(r"(19|20)\d\d([-/.]\d\d?){0,2}")
+"""Years and dates are common names of columns."""
+
+
+class Header(NamedTuple):
+    """The index of the row with the names. If it is not certain, the first row may have them."""
+
+    row: int = 0
+    is_certain: bool = True
+
+
+def find_header(rows: Sequence[Row]) -> Header:
+    """The header among the first rows of a table. A blank line is a row without fields.
+
+    >>> find_header([["Sales", ""], [], ["name", "city"], ["Ann", "Oslo"]])
+    Header(row=2, is_certain=True)
+    >>> find_header([["Sales", ""], ["name", "city"], ["Ann", "Oslo"]])
+    Header(row=1, is_certain=False)
+    >>> find_header([["", "city"], ["Ann", "Oslo"]])
+    Header(row=0, is_certain=True)
+    """
+    at = _first_full_row(rows)
+    if not at or _width(rows[0]) >= _width(rows[at]):
+        return Header()
+    above, names = rows[:at], rows[at]
+    below = [row for row in rows[at + 1 :] if _filled(row)]
+    if 2 * sum(_filled(row) > 1 for row in below) < len(below):  # one column, and some notes
+        return Header()
+    may_be_names = not any(_is_number(name) and not _PERIOD.fullmatch(name) for name in names)
+    if not any(map(_filled, above)):
+        return Header(at) if may_be_names else Header()
+    has_gap, names_numbers = not _filled(above[-1]), _names_numbers(names, below)
+    if any(_filled(row) > 1 for row in above):  # notes, or another table
+        return Header(at, False) if may_be_names and (has_gap or names_numbers) else Header()
+    if has_gap:
+        return Header(at, may_be_names and (bool(below) or len(names) > 2))
+    if names_numbers and len(rows[0]) != 2:  # else the header may just lack its second name
+        return Header(at)
+    return Header(at, False) if may_be_names else Header()
+
+
+def _first_full_row(rows: Sequence[Row]) -> int:
+    """The index of the first row with several cells that is as wide as the last ones; else 0."""
+    widths = {at: _width(row) for at, row in enumerate(rows) if _filled(row) > 1}
+    usual = statistics.median_high(list(widths.values())[-3:] or [0])
+    return next((at for at, width in widths.items() if width >= usual and at <= TITLE_ROWS), 0)
+
+
+def _names_numbers(names: Row, below: Sequence[Row]) -> bool:
+    """True if a row has only words, and a column below it has only numbers."""
+    if not all(name.strip() for name in names) or any(map(_is_number, names)):
+        return False
+    columns = ([cell for cell in column if cell.strip()] for column in zip(*below))
+    return any(cells and all(map(_is_number, cells)) for cells in columns)
+
+
+def _is_number(cell: str) -> bool:
+    return _NUMBER.fullmatch(cell) is not None
+
+
+def _filled(row: Row) -> int:
+    return len(row) - list(map(str.strip, row)).count("")
+
+
+def _width(row: Row) -> int:
+    """The number of fields up to the last filled one."""
+    return next((at for at in range(len(row), 0, -1) if row[at - 1].strip()), 0)
+
+
+# Delimiters --------------------------------------------------------------------------------------
+
+
+class Reading(NamedTuple):
+    """The first rows of a table as one delimiter divides them."""
+
+    delimiter: str
+    rows: Sequence[Row]
+    header: Header
+
+    @property
+    def names(self) -> Row:
+        return self.rows[self.header.row]
+
+    @property
+    def fit(self) -> float:
+        """The fraction of the rows that have a field for each name."""
+        below = [row for row in self.rows[self.header.row + 1 :] if len(row) > 1 or _filled(row)]
+        return statistics.fmean([len(row) == len(self.names) for row in below] or [1])
+
+    @property
+    def is_at_top(self) -> bool:
+        """True if the header is the first row, or the first after a gap."""
+        return self.header.row == 0 or not _filled(self.rows[self.header.row - 1])
+
+    @property
+    def is_table(self) -> bool:
+        """False if the file is better read as one column, whose texts may contain the delimiter."""
+        if len(self.names) < 2:
+            return False
+        if len(self.rows[0]) != 1:
+            return self.fit >= _LEAST_FIT
+        has_title = self.header.is_certain or self.is_at_top
+        return has_title and self.header.row + 1 < len(self.rows) and self.fit >= _LEAST_TITLED_FIT
+
+    @property
+    def rank(self) -> tuple[bool, bool, bool, float]:
+        """Higher for a better reading."""
+        cuts_quotes = any('"' in name for name in self.names)
+        return self.fit == 1, not cuts_quotes, self.is_at_top, self.fit
+
+    @property
+    def is_punctuation(self) -> bool:
+        """True if a space follows each delimiter in the header, as in "price, EUR"."""
+        return all(name.startswith(" ") for name in self.names[1:])
+
+    def beats(self, other: "Reading") -> bool:
+        """True if it is plainly better than a reading that fits the rows as well."""
+        more_names = len(self.names) - len(other.names)
+        if self.is_punctuation != other.is_punctuation:
+            return other.is_punctuation and (more_names >= 0 or self.delimiter == ",")
+        # Pipes often separate the items of a list in one field.
+        return self.delimiter == "," and more_names >= (0 if other.delimiter == "|" else 1)
+
+
+def best_delimiters(readings: Iterable[Reading]) -> list[str]:
+    """The delimiter of a table; none if it has one column, several if they fit equally well."""
+    tables = [reading for reading in readings if reading.is_table]
+    top = max((table.rank for table in tables), default=None)
+    best = [table for table in tables if table.rank == top]
+    winners = [one for one in best if all(one is other or one.beats(other) for other in best)]
+    return [table.delimiter for table in winners or best]

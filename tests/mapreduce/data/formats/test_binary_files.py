@@ -1,0 +1,48 @@
+"""A file that is not text is called what it is, and no encoding is advised for it."""
+
+import io
+import pickle
+
+import numpy
+import pyarrow
+import pytest
+from pyarrow import feather
+
+from mapreduce.errors import BadRecord
+from tests.mapreduce.data.formats.reads import read
+
+
+def written(write):
+    file = io.BytesIO()
+    write(file)
+    return file.getvalue()
+
+
+FILES = {
+    "an Arrow": written(lambda file: feather.write_feather(pyarrow.table({"a": [1]}), file)),
+    "a numpy array": written(lambda file: numpy.save(file, numpy.arange(5))),
+    "a pickle": pickle.dumps({"a": 1}),
+    "a PNG picture": b"\x89PNG\r\n\x1a\n" + bytes(range(256)),
+    "binary data": b"\1\0\0\0" + bytes(range(128, 256)),
+}
+
+
+@pytest.mark.parametrize("name", ["text", "csv:header=yes", "tsv", "jsonlines", "json", "whole"])
+@pytest.mark.parametrize("kind", FILES)
+def test_the_error_names_the_kind_and_the_remedy(name, kind):
+    with pytest.raises(BadRecord, match=f"not text but {kind}.*whole:bytes=yes") as raised:
+        read(name, FILES[kind])
+    assert "latin-1" not in str(raised.value)
+
+
+def test_jobs_that_accept_any_bytes_still_read_them():
+    assert read("text:errors=replace", FILES["a PNG picture"])[0] == (0, "\ufffdPNG")
+    assert read("text", b"GIF89a is a format\n") == [(0, "GIF89a is a format")]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+def test_utf16_without_a_mark_is_named(encoding):
+    for name, text in (("text", "café au lait\n"), ("csv:header=yes", "a,b\n1,2\n")):
+        with pytest.raises(BadRecord, match=f"encoding={encoding}"):
+            read(name, text.encode(encoding))
+        assert len(read(f"{name}:encoding={encoding}", text.encode(encoding))) == 1

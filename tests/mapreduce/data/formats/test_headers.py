@@ -1,0 +1,166 @@
+"""Tables as people save them: other delimiters and line ends, and titles above the header."""
+
+import csv
+import gzip
+import io
+import zipfile
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mapreduce import Dataset
+from mapreduce.data import formats
+from mapreduce.data.formats.ranges import HEAD_BYTES
+from mapreduce.data.slices import Slice
+from mapreduce.errors import BadRecord
+from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded, read
+
+ROWS = [["name", "city", "price, EUR"], ["ann", "Oslo; East", "3,5"], ["bö", "Rome", "4,0"]]
+ITEMS = [dict(zip(ROWS[0], row)) for row in ROWS[1:]]
+TITLES = {
+    "none": [],
+    "blank lines": [[], []],
+    "alone": [["Sales in March"]],
+    "with a gap": [["Sales in March"], []],
+    "padded": [["Sales, March", "", ""], ["", "", ""]],
+    "centred, with a subtitle": [["", "Sales", ""], ["2024", "", ""]],
+}
+
+
+def saved(rows, **dialect):
+    file = io.StringIO()
+    csv.writer(file, **dialect).writerows(rows)
+    return file.getvalue()
+
+
+def items(text, name="csv:header=yes", **options):
+    content = text.encode() if isinstance(text, str) else text
+    return [row for _, row in read(name, content, **options)]
+
+
+@pytest.mark.parametrize("title", TITLES)
+@pytest.mark.parametrize("delimiter", ",;\t|")
+def test_what_the_csv_module_writes_is_read(title, delimiter):
+    for end in ("\n", "\r\n", "\r"):
+        for quoting in (csv.QUOTE_MINIMAL, csv.QUOTE_ALL):
+            rows = TITLES[title] + ROWS
+            text = saved(rows, delimiter=delimiter, lineterminator=end, quoting=quoting)
+            for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+                assert items(text.encode(encoding), block_sizes=[7]) == ITEMS
+                assert items(f"sep={delimiter}{end}{text}".encode(encoding)) == ITEMS
+
+
+@pytest.mark.parametrize(
+    ("name", "delimiter"), [("csv:header=yes:multiline=no", ";"), ("tsv:header=yes", "\t")]
+)
+@pytest.mark.parametrize(("end", "encoding"), [("\n", "utf-8-sig"), ("\r", "utf-8")])
+def test_records_and_tables_do_not_depend_on_cuts(name, delimiter, end, encoding):
+    text = saved(TITLES["padded"] + ROWS, delimiter=delimiter, lineterminator=end)
+    content = text.encode(encoding)
+    whole = read(name, content)
+    assert [row for _, row in whole] == ITEMS
+    assert whole[0][0] == content.index(b"ann")
+    assert read(name, content, range(len(content))) == whole
+    for cut in range(1, len(content)):
+        assert read(name, content, [cut]) == whole
+        parts = Slice("file", 0, cut), Slice("file", cut, len(content), starts_record=False)
+        tables = (formats.reading(name).read_tables(part, BytesReader(content)) for part in parts)
+        assert [row for one in tables for batch in one for row in batch.table.to_pylist()] == ITEMS
+
+
+@pytest.mark.parametrize("end", ["\n", "\r"])
+@pytest.mark.parametrize("cell", ["é", "é" * 30_000, "two\nlines" * 7], ids=len)
+def test_files_may_be_longer_than_their_head(end, cell):
+    rows = [[str(number), cell] for number in range(2 + HEAD_BYTES // len(cell) // 2)]
+    text = saved([["n", "text"], *rows], delimiter=";", lineterminator=end, quoting=csv.QUOTE_ALL)
+    assert items(text) == [{"n": number, "text": cell} for number, cell in rows]
+
+
+def test_files_that_can_be_read_only_once(tmp_path):
+    content = saved(TITLES["padded"] + ROWS, delimiter=";").encode()
+    (tmp_path / "a.csv.gz").write_bytes(gzip.compress(content))
+    with zipfile.ZipFile(tmp_path / "b.zip", "w") as archive:
+        archive.writestr("b.csv", content)
+    assert Dataset.read(tmp_path).collect(runner="inline") == ITEMS * 2
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        ",price\n0,3\n1,4\n",  # pandas' Series
+        ",,price\na,b,3\n",
+        "name,\nann,\nbo,\n",
+        "name,\nann,3\nbo,4\n",
+        "name,\nann,\nbo,late\ncy,\ndi,\n",
+        "a,b,\nx,y,note\nz,w,other\n",
+        "a,b\n,\nx,y\n1,2\n",
+        "tags\na;b\nc;d\n",
+        "a;b\nx\ny\n",
+        'genres\nDrama\n""\nCrime|Drama\nAction|War\nComedy\n',
+        "id,tags\n1,a;b\n2,c;3\n",
+        "id,home|away\n1,2|0\n",
+        "id,size; unit\n1,3; cm\n",
+        "id,name,a;b\n1,ann,x;y\n",
+        'id,"a;b"\n1,"x;y"\n',
+    ],
+)
+def test_the_first_line_and_the_comma_hold_unless_the_rows_show_otherwise(text):
+    assert items(text) == items(text, "csv:header=1:delimiter=comma")
+    assert len(items(text)) == text.count("\n") - 1
+
+
+@given(st.integers(2, 4), st.data())
+def test_whatever_is_below_plain_names_they_are_the_header(width, data):
+    cell = st.text('a1 ,;|\t"\n', max_size=4)
+    rows = data.draw(st.lists(st.lists(cell, min_size=width, max_size=width), max_size=6))
+    text = saved([list("wxyz"[:width]), *rows])
+    assert items(text) == list(csv.DictReader(io.StringIO(text)))
+
+
+@pytest.mark.parametrize(
+    ("text", "wanted"),
+    [
+        ("name;price, EUR\nann;3,5\n", {"name": "ann", "price, EUR": "3,5"}),
+        ("name;price, EUR\nann;3\n", {"name": "ann", "price, EUR": "3"}),
+        ("Sales, March\n\nname;price\nann;3,5\n", {"name": "ann", "price": "3,5"}),
+        ('Sales "Q1\n\nname;n\na;1\n', {"name": "a", "n": "1"}),
+        ("People,,\n,,\nland,2020,2021\nNo,5,6\n", {"land": "No", "2020": "5", "2021": "6"}),
+    ],
+)
+def test_plain_cases(text, wanted):
+    assert items(text) == [wanted]
+
+
+@pytest.mark.parametrize(
+    ("text", "says"),
+    [
+        ("a;b,c\n1;2,3\n", "csv:delimiter=comma or csv:delimiter=semicolon"),
+        (
+            "Staff,\nname,city\nann,Oslo\n",
+            r"header=2 if the names are \['name', 'city'\].*header=1",
+        ),
+        ("name\nSmith, John\nDoe, Jane\n", "title above its header"),
+        ("Account,12,\nMonth,May,\n,,\nday,text,sum\n1,tea,3\n2,jam,4\n", "header=4 if"),
+        ("a,b\n1,2\n\nx,y,z\nq,r,s\nt,u,v\n", "header=4 if"),
+        ("a;b\n1;2\n3\n4;5\n", "names 2 fields, and the row has 1"),
+        ('"a;b"\n"1;2"\n', "single name"),
+    ],
+)
+def test_doubtful_files_are_refused_with_the_choices(text, says):
+    with pytest.raises(BadRecord, match=says):
+        items(text)
+
+
+def test_the_options_settle_a_doubt():
+    text = "Staff;\nname;city\nann;Oslo\n"
+    assert items(text, "csv:header=2") == [{"name": "ann", "city": "Oslo"}]
+    assert items(text, "csv:header=1")[0] == {"Staff": "name", "": "city"}
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("csv:keys=no:header=a;b", "1;2"), ("csv:keys=no:dicts=yes", {"a;b": "1;2"})],
+)
+def test_an_output_is_read_back_with_its_own_delimiter(name, value):
+    assert decoded(name, encoded(name, [(0, value)])) == [(4, {"a;b": "1;2"})]
