@@ -182,6 +182,16 @@ class Unreachable(DynamoError):
     """No node answered before the deadline; a put may or may not have been stored."""
 
 
+class Overtaken(DynamoError):
+    """A write that must keep its time (`dynamo.fencing`) was not stored: the key has a newer one,
+    of `newer_at` in seconds since 1970."""
+
+    def __init__(self, key: str, newer_at: float) -> None:
+        super().__init__(f"{key!r} was not written: it has a write with a later time")
+        self.key = key
+        self.newer_at = newer_at
+
+
 class OutcomeUnknown(Unreachable):
     """A put or delete met a write with a later time, and no node can tell which came first.
 

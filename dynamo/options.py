@@ -36,6 +36,9 @@ class PutOptions(msgspec.Struct, frozen=True):
     ephemeral: bool = False
     if_absent: bool = False
     if_context: Context | None = None
+    written_at: float = 0.0
+    """A time that the write must keep, in seconds since 1970: if a key has a newer write, it fails
+    with `Overtaken`. With 0 the store chooses the time. See `dynamo.fencing`."""
 
     def __post_init__(self) -> None:
         is_number = isinstance(self.ttl_s, int | float)

@@ -12,7 +12,7 @@ from threading import Lock
 
 import msgspec
 
-from dynamo.errors import Conflict, RequestError, TooLarge
+from dynamo.errors import BatchFailed, Conflict, Overtaken, RequestError, TooLarge
 from dynamo.options import PutOptions, ReadOptions, Resolver, check_resolver
 from dynamo.values import versions
 from dynamo.values.versions import Context, Siblings
@@ -264,12 +264,28 @@ class Store:
     def _write_many(
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
+        if options.written_at:
+            return self._write_each(items, options)
         return {
             key: self.delete(key)
             if value is None
             else self.put(key, value, ttl_s=options.ttl_s, ephemeral=options.ephemeral)
             for key, value in items.items()
         }
+
+    def _write_each(
+        self, items: Mapping[str, bytes | None], options: PutOptions
+    ) -> dict[str, Written]:
+        """Write all keys that are not overtaken, as a cluster does."""
+        done, overtaken = {}, {}
+        for key, value in items.items():
+            try:
+                done[key] = self._write(key, value, options)
+            except Overtaken as error:
+                overtaken[key] = error
+        if overtaken:
+            raise BatchFailed("put", done, overtaken)
+        return done
 
 
 def check_key(key: str) -> None:
@@ -349,8 +365,10 @@ class MemoryStore(Store):
             self._check_condition(key, copy, options, now)
             actor = self._actor(copy, options.ephemeral, value)
             context = copy.context if options.if_absent else options.seen
-            written_at = now
-            if newest := versions.overtaken_by(copy, context, value, now):
+            written_at = options.written_at or now
+            if newest := versions.overtaken_by(copy, context, value, written_at):
+                if options.written_at:
+                    raise Overtaken(key, newest)
                 written_at = newest + 2e-6  # the clock was set back
             self._copies[key] = versions.update(
                 copy, context, actor, value, written_at, options.expires_at(now)

@@ -42,6 +42,13 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "dynamo.chunks": ("dynamo.errors", "dynamo.interrupts", "dynamo.store", "dynamo.manifest"),
     "dynamo.catalog": ("dynamo.errors", "dynamo.store", "dynamo.paths", "dynamo.manifest"),
     "dynamo.paths": ("dynamo.errors", "dynamo.store"),
+    "dynamo.fencing": (
+        "dynamo.catalog",
+        "dynamo.errors",
+        "dynamo.values",
+        "dynamo.options",
+        "dynamo.store",
+    ),
     "dynamo.files": (
         "dynamo.catalog",
         "dynamo.errors",
@@ -299,6 +306,7 @@ STORE_DOOR = (
     "dynamo.smallfiles",
     "dynamo.manifest",
     "dynamo.catalog",
+    "dynamo.fencing",
     "dynamo.values.versions",
 )
 """All that mapreduce sees of the store."""

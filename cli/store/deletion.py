@@ -1,8 +1,8 @@
 """`dynamo delete` for files, and `dynamo undelete`."""
 
 import sys
+import time
 from collections.abc import Mapping
-from contextlib import suppress
 
 import click
 
@@ -10,14 +10,17 @@ from dynamo import files, paths
 from dynamo.catalog import calls, moves, naming, trash
 from dynamo.cli.options import config_option, json_option, open_store
 from dynamo.cli.store.file_counter import counting
+from dynamo.cli.store.folder_states import Restoration, Versions, is_success, restoration
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import FileMissing, IsAFolder, RequestError
-from dynamo.manifest import among
+from dynamo.manifest import Manifest, among
 from dynamo.store import Reading, Store
+from mapreduce.data.locations import SUCCESS
 from mapreduce.terminal import safe_name
 
-Versions = Mapping[str, list[tuple[str, trash.Deleted]]]
+_PLAIN_VALUE = Manifest(0, 0.0, ())
+"""Stands for a value at a path that is no file."""
 
 
 def delete_files(
@@ -66,12 +69,13 @@ def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> N
 
 
 def _delete(store: Store, readings: Mapping[str, Reading], purge: bool) -> int:
-    """Returns how many files were purged."""
-    purged = 0
+    """Returns how many files were purged. All get one time, so they are one state of a folder."""
+    purged, now = 0, time.time()
     with counting("deleted") as counter:
         counter.set_size(len(readings))
         for batch in calls.in_batches(readings):
-            gone, failed = naming.remove(store, {p: readings[p] for p in batch}, purge=purge)
+            some = {path: readings[path] for path in batch}
+            gone, failed = naming.remove(store, some, purge=purge, deleted_at=now)
             calls.raise_failed("delete", batch, failed)
             purged += len(gone)
             counter.relative_update(len(batch))
@@ -82,8 +86,9 @@ def _delete(store: Store, readings: Mapping[str, Reading], purge: bool) -> int:
 @click.argument("path")
 @click.option("-l", "--list", "only_list", is_flag=True, help="Only show what can be restored.")
 @click.option("--version", type=click.IntRange(min=1), default=1,
-              help="Which version of each file; 1, the default, is the latest.")  # fmt: skip
-@click.option("--replace", is_flag=True, help="In a folder, restore replaced files too.")
+              help="Which version of the file or folder; 1, the default, is the latest.")  # fmt: skip
+@click.option("--replace", is_flag=True,
+              help="In a folder, restore replaced files and outputs too.")  # fmt: skip
 @click.option("-r", "--recursive", is_flag=True, hidden=True)
 @json_option
 @config_option
@@ -99,7 +104,8 @@ def undelete(
     """Restore the deleted or replaced file PATH, or the deleted files of the folder PATH.
 
     They are kept for keep_deleted_s of cluster.ini, unless space runs out. A file that is at PATH
-    now is replaced, and kept in turn.
+    now is replaced, and kept in turn. Of a folder, the files come back that were there together
+    before its last delete; a job's output never gets the parts of two runs.
 
     \b
     Examples:
@@ -113,40 +119,68 @@ def undelete(
         if only_list:
             _list_deleted(found, as_json)
             return
-        chosen = _chosen(found, path, version)
-        taken = dict(calls.read_all(store, chosen)).keys() - {path}
-        left = set() if replace else taken
-        restored = [name for name in chosen if name not in left]
+        plan = _restoration(store, found, path, version, replace)
+        restored = [record.path for _, record in plan.restored]
         paths.check_writable(store, restored)
+        _remove_outputs(store, plan.removed)
         with counting("restored") as counter:
             counter.set_size(len(restored))
-            moves.undelete(store, [chosen[name] for name in restored], counter.relative_update)
+            for is_last in False, True:  # `_SUCCESS` only appears beside all its parts
+                some = [one for one in plan.restored if is_success(one[1].path) == is_last]
+                moves.undelete(store, some, counter.relative_update)
+    removed = sorted(set(plan.removed).difference(restored))
     if as_json:
-        show.answer(as_json, {"restored": restored, "left": sorted(left)}, ())
+        answer = {"left": plan.left, "earlier": plan.earlier, "removed": removed}
+        show.answer(as_json, {"restored": restored, **answer}, ())
     click.echo(counter, err=True)
-    if left:
-        newer = show.number_of(len(left), "path")
-        click.echo(f"left {newer} with a newer file; --replace restores those too", err=True)
+    for names, unit, note in (
+        (removed, "file", "deleted {} of another run from the output; `undelete` can restore them"),
+        (plan.left, "path", "left {} with a newer file or output; --replace restores those too"),
+        (plan.earlier, "file", "left {} of other states of the folder; --list shows them"),
+    ):
+        if names:
+            click.echo(note.format(show.number_of(len(names), unit)), err=True)
 
 
-def _chosen(found: Versions, path: str, version: int) -> dict[str, tuple[str, trash.Deleted]]:
-    """The wanted version of each path. A name that was a file and a folder is what it was last."""
+def _restoration(
+    store: Store, found: Versions, path: str, version: int, replace: bool
+) -> Restoration:
+    """What to restore of a file or a folder. A name that was both is what it was last."""
     if not found:
         raise RequestError(
             f"no deleted file is kept of {path!r}; `dynamo undelete --list /` shows all. They are "
             "dropped after keep_deleted_s, and when space runs out"
         )
-    chosen: dict[str, tuple[str, trash.Deleted]] = {}
-    folders: set[str] = set()
-    for name in sorted(found, key=lambda name: -found[name][0][1].deleted_at):
-        above = set(paths.parents(name))
-        if name not in folders and chosen.keys().isdisjoint(above):
-            with suppress(IndexError):
-                chosen[name] = found[name][version - 1]
-                folders |= above
-    if not chosen:
+    if max(found, key=lambda name: found[name][0][1].deleted_at) == path:
+        chosen = found[path][version - 1 : version]
+        plan = Restoration(chosen, [], [], []) if chosen else None
+    else:
+        inside = {name: kept for name, kept in found.items() if name != path}
+        plan = restoration(inside, _present(store, inside, path, replace), version, replace)
+    if plan is None:
         raise RequestError(f"no version {version} is kept of {path!r}; --list shows the versions")
-    return dict(sorted(chosen.items()))
+    return plan
+
+
+def _present(store: Store, found: Versions, path: str, replace: bool) -> dict[str, Manifest]:
+    """The files that restoring `found` in the folder `path` could replace, or mix with: those at
+    the same paths, and in the same outputs. `replace` leaves an output around `path` alone."""
+    folders = {folder for name in found for folder in paths.parents(name)}
+    marks = {f"{folder}/{SUCCESS}" for folder in folders}
+    marks = {name for name in marks if not replace or paths.is_below(name, path.rstrip("/"))}
+    outputs = (marks & found.keys()) | dict(calls.read_all(store, sorted(marks))).keys()
+    beside = (name for mark in outputs for name in store.list(mark.removesuffix(SUCCESS)))
+    readings = calls.read_all(store, sorted({*found, *beside}))
+    return {name: next(iter(among(one.values)), _PLAIN_VALUE) for name, one in readings}
+
+
+def _remove_outputs(store: Store, names: list[str]) -> None:
+    """Delete files of outputs, each `_SUCCESS` first."""
+    readings, now = dict(calls.read_all(store, names)), time.time()
+    for is_first in True, False:
+        for batch in calls.in_batches(name for name in readings if is_success(name) == is_first):
+            _, failed = naming.remove(store, {p: readings[p] for p in batch}, deleted_at=now)
+            calls.raise_failed("delete", batch, failed)
 
 
 def _list_deleted(found: Versions, as_json: bool) -> None:

@@ -10,6 +10,7 @@ UPLOAD is 32 hex digits, of which the first 24 are its LEASE. An upload for an o
 and is called OWNER/DIGITS.
 """
 
+import hashlib
 import re
 import secrets
 from collections.abc import Iterable
@@ -71,5 +72,5 @@ def deleted_prefix(path: str) -> str:
     return DELETED + path[:PATH_CHARACTERS]
 
 
-def new_deleted(path: str) -> str:
-    return f"{deleted_prefix(path)}:{secrets.token_hex(8)}"
+def deleted(path: str, record: bytes) -> str:
+    return f"{deleted_prefix(path)}:{hashlib.sha256(record).hexdigest()[:16]}"

@@ -124,12 +124,13 @@ def _in_doubt(path: str, why: str) -> DynamoError:
 
 
 def remove(
-    store: Store, readings: Mapping[str, Reading], *, purge: bool = False
+    store: Store, readings: Mapping[str, Reading], *, purge: bool = False, deleted_at: float = 0.0
 ) -> tuple[set[str], calls.Errors]:
     """Delete the files that were read. Returns the paths that were not kept as deleted files,
-    because of `purge` or of full disks, and the errors of those that failed."""
+    because of `purge` or of full disks, and the errors of those that failed. `deleted_at` is as
+    in `trash.keep`."""
     files = {path: manifests_in(path, reading) for path, reading in readings.items()}
-    records, unkept = ({}, {}) if purge else trash.keep(store, files)
+    records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at)
     failed = {path: error for path, error in unkept.items() if not _is_full(error)}
     written, errors = calls.delete_read(
         store, {path: one for path, one in readings.items() if path not in failed}

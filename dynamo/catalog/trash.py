@@ -28,14 +28,16 @@ Records = dict[str, Deleted]
 """By key."""
 
 
-def keep(store: Store, files: Mapping[str, Iterable[Manifest]]) -> tuple[Records, calls.Errors]:
-    """Record the files that are about to leave their paths. The errors are by path."""
-    now = time.time()
-    records = {
-        keys.new_deleted(path): Deleted(path, now, manifest)
-        for path, manifests in files.items()
-        for manifest in manifests
-    }
+def keep(
+    store: Store, files: Mapping[str, Iterable[Manifest]], deleted_at: float = 0.0
+) -> tuple[Records, calls.Errors]:
+    """Record the files that are about to leave their paths. The errors are by path.
+
+    `deleted_at` is now by default. A repeated call with the same time writes the same records.
+    """
+    deleted_at = deleted_at or time.time()
+    made = (Deleted(path, deleted_at, one) for path in files for one in files[path])
+    records = {keys.deleted(one.path, msgspec.msgpack.encode(one)): one for one in made}
     values = {key: msgspec.msgpack.encode(record) for key, record in records.items()}
     _, failed = calls.attempt(partial(store.multi_put, values), values)
     return records, {records[key].path: error for key, error in failed.items()}

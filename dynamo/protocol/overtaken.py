@@ -14,6 +14,8 @@ key, by the first row that holds:
 Replicas report how long ago they acknowledged a newer write, so no two clocks need to agree. If
 that write was complete before the put began, W replicas had acknowledged it then, and with 2 W > N
 one of them is in the put's quorum.
+
+A put that must keep its time (`dynamo.fencing`) is refused instead of getting a later one.
 """
 
 from collections import defaultdict
@@ -47,8 +49,11 @@ class OvertakenPut:
     `chance` returns a random number from 0 to 1.
     """
 
-    def __init__(self, began_at: float, chance: Callable[[], float]) -> None:
+    def __init__(
+        self, began_at: float, chance: Callable[[], float], keeps_time: bool = False
+    ) -> None:
         self._began_at = began_at
+        self._keeps_time = keeps_time
         self.sent_at = began_at
         """The current round was not sent before this time. A writer whose requests wait in a queue
         sets a later one, which saves rounds."""
@@ -61,6 +66,8 @@ class OvertakenPut:
         """The requests of later rounds."""
         self.unknown: dict[str, float] = {}
         """Key whose outcome is unknown -> by how many seconds it was overtaken."""
+        self.refused: dict[str, float] = {}
+        """Key that would need a later time -> the time of the write that has overtaken it."""
 
     def next_round(self, put: Put, reply: PutReply, now: float, wall: float) -> Put | None:
         """The request to send after `reply`; None when all keys are decided. `put` is the request
@@ -78,7 +85,9 @@ class OvertakenPut:
             self.unknown[item.key] = newest[item.key] - put.written_at
         if again := items[Verdict.REPEAT]:
             self.waiting.append(msgspec.structs.replace(put, items=tuple(again), first_try=False))
-        if later := items[Verdict.REWRITE]:
+        if self._keeps_time:
+            self.refused |= {item.key: newest[item.key] for item in items[Verdict.REWRITE]}
+        elif later := items[Verdict.REWRITE]:
             after = max(newest[item.key] for item in later)
             self.waiting.append(self._rewritten(put, later, after, wall))
         self.sent_at = now

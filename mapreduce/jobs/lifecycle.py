@@ -241,14 +241,17 @@ class Lifecycle:
         yield from requests.ConfirmTerm()  # or two leaders might use the same numbers for attempts
         journals = self._restore(stored)
         decided = stored.decisions.get(run.last.name)
+        winners = [won for journal in journals.values() for won in journal.done]
         if stored.is_retracted:
+            named = (part for result in stored.results.values() for part in result.named_parts)
+            run.visible = (*(part for won in winners for part in won.result.parts), *named)
             reason = yield from self._retract("the output could not be committed")
             decided = End(JobState.FAILED, reason)
         self.is_loading = False
         if isinstance(decided, End):
             self._end(decided, is_decided=True)
-            for won in (won for journal in journals.values() for won in journal.done):
-                self._discard(won.attempt, won.result)
+            for winner in winners:
+                self._discard(winner.attempt, winner.result)
             return
         for subjob, (done, failed) in journals.items():
             if self.hooks.supplies and not done:  # the hooks may not have been asked yet

@@ -33,13 +33,13 @@ class HoldingClient(Client):
 
     hold: Path
 
-    def multi_put(self, items: Mapping[str, bytes], **options: Any) -> dict[str, Written]:
-        held = {key: items[key] for key in items if key.endswith(HELD_FROM)}
+    def _write_many(self, items: Mapping[str, bytes | None], options: Any) -> dict[str, Written]:
+        held = {key: items[key] for key in items if key.endswith(HELD_FROM) and items[key]}
         others = {key: items[key] for key in items.keys() - held.keys()}
-        written = super().multi_put(others, **options)
+        written = super()._write_many(others, options)
         if held:
             wait_until(lambda: not self.hold.exists(), "the end of the hold")
-            written |= super().multi_put(held, **options)
+            written |= super()._write_many(held, options)
         return written
 
 

@@ -157,7 +157,7 @@ def coalesce(
 def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
     """What the operations of a batch have in common; None if this one must be sent alone."""
     request = operation.request
-    if operation.has_many_keys or not isinstance(request, Put | Get):
+    if operation.has_many_keys or operation.keeps_time or not isinstance(request, Put | Get):
         return None
     common = operation.name, operation.timeout_s
     if isinstance(request, Get):

@@ -10,7 +10,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 import msgspec
 
-from dynamo.errors import DynamoError, OutcomeUnknown
+from dynamo.errors import DynamoError, OutcomeUnknown, Overtaken
 from dynamo.interrupts import RemoteResult
 from dynamo.net import wire
 from dynamo.net.transport.failures import failure
@@ -48,6 +48,7 @@ class Operation:
         "call",
         "deadline",
         "failed",
+        "keeps_time",
         "key",
         "name",
         "overtaken",
@@ -60,7 +61,13 @@ class Operation:
     )
 
     def __init__(
-        self, name: str, key: str, request: ClientRequest, timeout_s: float, began_at: float = 0.0
+        self,
+        name: str,
+        key: str,
+        request: ClientRequest,
+        timeout_s: float,
+        began_at: float = 0.0,
+        keeps_time: bool = False,
     ) -> None:
         self.name = name
         self.key = key
@@ -70,6 +77,8 @@ class Operation:
         """The time runs from when the router takes it: a pause before that does not count."""
         self.began_at = began_at or time.monotonic()
         """For a put, the monotonic clock just before it got its time."""
+        self.keeps_time = keeps_time
+        """True for a put that must get no later time, also not that of a batch."""
         self.sent_at = 0.0
         """When the request was first sent; 0.0 while no node can have it."""
         self.tried: set[str] = set()
@@ -101,7 +110,7 @@ class Operation:
         """Take a reply to an overtaken put. True if there is another request, which has `id`."""
         put: Put = self.request  # type: ignore[assignment]
         if self.overtaken is None:
-            self.overtaken = OvertakenPut(self.began_at, random.random), reply
+            self.overtaken = OvertakenPut(self.began_at, random.random, self.keeps_time), reply
         rounds, _ = self.overtaken
         rounds.sent_at = self.sent_at
         following = rounds.next_round(put, reply, time.monotonic(), time.time())
@@ -118,6 +127,7 @@ class Operation:
         failed: dict[str, DynamoError] = {
             key: OutcomeUnknown(self.name, key, later_s) for key, later_s in rounds.unknown.items()
         }
+        failed |= {key: Overtaken(key, newer_at) for key, newer_at in rounds.refused.items()}
         put: Put = self.request  # type: ignore[assignment]
         if isinstance(last, ErrorReply):
             last = failure(last, self.name, put.key)

@@ -200,7 +200,7 @@ class Client(Store):
 
     def _begin_write(self, key: str, value: bytes | None, options: PutOptions) -> "Future[Written]":
         began_at = time.monotonic()
-        request = self._put_request({key: value}, [key], options, time.time())
+        request = self._put_request({key: value}, [key], options, _time_of(options))
         name = "delete" if value is None else "put"
         return self._begin(
             name,
@@ -208,6 +208,7 @@ class Client(Store):
             options.timeout_s,
             lambda done: next(_written(_only(done))),
             began_at,
+            bool(options.written_at),
         )
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
@@ -250,7 +251,7 @@ class Client(Store):
         self, items: Mapping[str, bytes | None], options: PutOptions
     ) -> dict[str, Written]:
         tally = _Tally("delete" if None in items.values() else "put", _written)
-        began_at, now, timeout_s = time.monotonic(), time.time(), options.timeout_s
+        began_at, now, timeout_s = time.monotonic(), _time_of(options), options.timeout_s
 
         def size_bytes(key: str) -> int:
             return len(items[key] or b"")
@@ -259,7 +260,8 @@ class Client(Store):
             return self._put_request(items, batch, options, now)
 
         batches = self._batches(tally.operation, list(items), size_bytes, timeout_s)
-        self._send_all(tally, batches, size_bytes, request, timeout_s, began_at)
+        keeps_time = bool(options.written_at)
+        self._send_all(tally, batches, size_bytes, request, timeout_s, began_at, keeps_time)
         return tally.result(items)
 
     def _get_request(self, batch: Batch, options: ReadOptions) -> Get:
@@ -297,6 +299,7 @@ class Client(Store):
         request: Callable[[Batch], ClientRequest],
         timeout_s: float | None,
         began_at: float = 0.0,
+        keeps_time: bool = False,
     ) -> None:
         """Send a request for each batch; add the outcomes to `tally`.
 
@@ -307,7 +310,9 @@ class Client(Store):
             requests = [(batch[0], request(batch)) for batch in window]
             if again:
                 requests = [(key, repeated(message)) for key, message in requests]
-            return self._begin(tally.operation, requests, timeout_s, lambda done: done, began_at)
+            return self._begin(
+                tally.operation, requests, timeout_s, lambda done: done, began_at, keeps_time
+            )
 
         alone: list[Batch] = []
         for batch, outcome in _in_turn(windows(batches, size_bytes), send):
@@ -335,11 +340,15 @@ class Client(Store):
         timeout_s: float | None,
         finish: Callable[[Sequence[Outcome]], Result],
         began_at: float = 0.0,
+        keeps_time: bool = False,
     ) -> "Future[Result]":
         """Pass requests to the hub, which completes the future by its deadline. Puts need
-        `began_at`: see `Operation`."""
+        `began_at` and `keeps_time`: see `Operation`."""
         limit_s = timeout_s or self._timeout_s
-        operations = [Operation(name, key, request, limit_s, began_at) for key, request in requests]
+        operations = [
+            Operation(name, key, request, limit_s, began_at, keeps_time)
+            for key, request in requests
+        ]
         call = Call(operations, finish)
         self._hub.post(partial(self._router.dispatch, call))
         return call.future
@@ -422,6 +431,10 @@ def _in_turn(
             in_flight.append((window, send(window)))
     for sent, future in in_flight:
         yield from zip(sent, future.result())
+
+
+def _time_of(options: PutOptions) -> float:
+    return options.written_at or time.time()
 
 
 def _condition(options: PutOptions) -> Condition:

@@ -14,6 +14,7 @@ Ousterhout, "In search of an understandable consensus algorithm".
 """
 
 import contextlib
+import functools
 import logging
 import threading
 import time
@@ -137,6 +138,11 @@ class Election:
         """All decisions. A leader has those of all earlier terms."""
         return dict(self._decisions.decided)
 
+    @property
+    def written_at(self) -> float:
+        """The latest time of `confirm_write`; 0 for a single master, which has only one clock."""
+        return self._decisions.written_at
+
     def value_of(self, key: str) -> str:
         """One of `decided`, or ""."""
         return self._decisions.decided.get(key, "")
@@ -152,6 +158,14 @@ class Election:
     def confirm(self, term: int) -> None:
         """Return if no newer term had begun before this call; raises like `decide`."""
         self._replicate(self._decisions.is_present, term)
+
+    def confirm_write(self, term: int, written_at: float) -> None:
+        """Like `confirm`, for a write to the store. Later leaders find its time in `written_at`."""
+        if len(self._names) > 1:
+            confirm = functools.partial(self._decisions.is_present, written_at=written_at)
+            self._replicate(confirm, term)
+        elif term < self._decisions.term:  # no other process can begin a term, so Raft adds nothing
+            raise TermOver(term)
 
     def forget(self, keys: Iterable[str], term: int) -> None:
         """Drop decisions that are no longer needed. Raises like `decide`."""

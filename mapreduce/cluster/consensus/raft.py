@@ -49,6 +49,8 @@ class Replicated(SyncObjConsumer):  # type: ignore[misc]
         self.term = 0
         self.leader = ""
         self.decided: dict[str, str] = {}
+        self.written_at = 0.0
+        """The latest time that a leader has given a write to the store."""
 
     @replicated  # type: ignore[untyped-decorator]
     def raise_term(self, leader: str, at_least: int) -> int:
@@ -57,8 +59,11 @@ class Replicated(SyncObjConsumer):  # type: ignore[misc]
         return self.term
 
     @replicated  # type: ignore[untyped-decorator]
-    def is_present(self, term: int) -> bool:
-        return term >= self.term
+    def is_present(self, term: int, written_at: float = 0.0) -> bool:
+        if term < self.term:
+            return False
+        self.written_at = max(self.written_at, written_at)
+        return True
 
     @replicated  # type: ignore[untyped-decorator]
     def decide(self, key: str, value: str, term: int) -> str | None:

@@ -82,7 +82,6 @@ class ClientService:
         self._check_paths(records.new(spec))
         with self._new(spec.name), self._dispatcher.vault.sealed(spec) as spec:
             spec = self._blocking(records.check, self._store, spec, code)
-            self._dispatcher.decisions.confirm()
             record = self._blocking(records.create, self._store, spec, code, self._term)
             self._records[spec.name] = record
         return record
@@ -102,7 +101,6 @@ class ClientService:
         with self._dispatcher.reserving(name), self._dispatcher.vault.sealed(spec) as spec:
             self._blocking(records.recover_output, self._store, old)
             spec = self._blocking(records.check, self._store, spec, code, old)
-            self._dispatcher.decisions.confirm()
             record = self._blocking(replacement.replace, self._store, old, spec, code, self._term)
             self._records[name] = record
         return record
@@ -121,9 +119,7 @@ class ClientService:
             self._dispatcher.vault.sealed(spec) as spec,
         ):
             arguments = spec, code, run_id, self._scheduler, self._dispatcher.knows_all_jobs
-            planning = gevent.spawn(self._blocking, runs.plan_new, self._store, *arguments)
-            self._dispatcher.decisions.confirm()
-            run = planning.get()
+            run = self._blocking(runs.plan_new, self._store, *arguments)
             record = records.started(records.new(run.spec), run_id, self._term)
             self._blocking(runs.save_new, self._store, run, code, record)
             self._records[spec.name] = record
@@ -271,7 +267,6 @@ class ClientService:
         with self._dispatcher.reserving(name):
             del self._records[name]
             try:
-                self._dispatcher.decisions.confirm()
                 self._blocking(records.remove, self._store, record, with_output)
             except BaseException:
                 self._records[name] = record

@@ -4,6 +4,9 @@ Requests of users (`client_service`) and reports of workers (`worker_service`) b
 Actions go to the workers' mailboxes, to the journal, and to each run's `RunDriver`. All tables are
 used in gevent's hub only, so there are no locks. Calls to the store run in threads, so the hub
 never blocks.
+
+Threads outlast the term, and the process may be paused before any write. So everything is written
+through a `FencedStore`, except the journal and the log: their keys contain the term.
 """
 
 import contextlib
@@ -19,11 +22,12 @@ from gevent.lock import Semaphore
 from gevent.pool import Group
 
 from dynamo.errors import UNDECODABLE, CorruptData, DynamoError
+from dynamo.fencing import FencedStore
 from dynamo.store import Store
 from mapreduce.cluster import records
-from mapreduce.cluster.consensus.election import Election
+from mapreduce.cluster.consensus.election import Election, Undecided
 from mapreduce.cluster.master import replacement, runs, takeover
-from mapreduce.cluster.master.decisions import Decisions
+from mapreduce.cluster.master.decisions import RETRY_S, Decisions
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.mailbox import Mailbox
 from mapreduce.cluster.master.masterlog import MasterLog
@@ -58,7 +62,7 @@ SECOND_LOAD_S = 15.0
 
 class Dispatcher:
     """Jobs and workers of a cluster during one term of its leader. Call `start` before use; it
-    can't be used after `stop`. Every method is called in the hub."""
+    can't be used after `stop`. Every public method is called in the hub."""
 
     def __init__(
         self,
@@ -73,7 +77,7 @@ class Dispatcher:
     ) -> None:
         self.sandboxed = sandboxed
         """True if all workers run tasks in a sandbox."""
-        self.store = store
+        self.store: Store = FencedStore(store, self._confirm_write, election.written_at)
         self.election = election
         self.term = term
         self.scheduler = Scheduler(policy)
@@ -83,7 +87,7 @@ class Dispatcher:
         self.vault = Vault(self.decisions)
         self.master_log = MasterLog(name, term, self.scheduler, store, self.threads)
         self.tracker = Tracker(self.scheduler, self._observe, Reuser)
-        self.cache_keeper = CacheKeeper(store, self.threads, cache_limits or Limits())
+        self.cache_keeper = CacheKeeper(self.store, self.threads, cache_limits or Limits())
         self.fingerprinter = Fingerprinter(self)
         self.records: dict[str, JobRecord] = {}
         self.reserved: set[str] = set()
@@ -110,6 +114,7 @@ class Dispatcher:
         self.libraries_differ = False
         """True if the workers have not all installed the same."""
         self._work = Group()
+        self._is_stopped = False
 
     def start(self) -> None:
         """Load all jobs, continue those that are running, and start the scheduler's clock.
@@ -144,6 +149,7 @@ class Dispatcher:
 
     def stop(self) -> None:
         """End the term. Running jobs stay unchanged in the store."""
+        self._is_stopped = True
         self.journal.stop()
         self._work.kill(block=False)
         self.threads.close()
@@ -190,6 +196,15 @@ class Dispatcher:
         if self.election.leader_info.term != self.term:
             raise TermOver(self.term)
 
+    def _confirm_write(self, written_at: float) -> None:
+        """Raise `TermOver` unless a majority confirms the term. Called in threads."""
+        while not self._is_stopped:
+            self.check_term()
+            with contextlib.suppress(Undecided):
+                return self.election.confirm_write(self.term, written_at)
+            time.sleep(RETRY_S)
+        raise TermOver(self.term)
+
     @contextlib.contextmanager
     def reserving(self, name: str) -> Iterator[None]:
         """Keep other calls from creating, looking up or removing a job during the block."""
@@ -221,7 +236,6 @@ class Dispatcher:
             self._drivers = {run.id: self._drivers[run.id] for run in self.tracker.runs()}
             keys, self._unneeded = self._unneeded, []
             if keys:
-                self.decisions.confirm()  # or a later leader may be reading them
                 with contextlib.suppress(DynamoError):  # they go with the job
                     self.threads.call(self.store.multi_delete, keys, durable=False)
             if self.knows_all_jobs:

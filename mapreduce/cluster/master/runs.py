@@ -18,7 +18,7 @@ from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs.store import sweep as sweep_store
 from mapreduce.data.parallel import in_parallel
-from mapreduce.errors import JobFailed
+from mapreduce.errors import JobFailed, OutputExists, TermOver
 from mapreduce.jobs import effects, store_keys
 from mapreduce.jobs.requests import Publish
 from mapreduce.jobs.run import Run
@@ -110,6 +110,8 @@ def publish(store: Store, run: Run, request: Publish) -> None:
         try:
             effects.publish(store, run, request)
             break
+        except (OutputExists, TermOver):
+            raise
         except (DynamoError, OSError):
             if tries_left:
                 time.sleep(0.5)
@@ -134,7 +136,7 @@ def retract(store: Store, run: Run, reason: str) -> None:
         _restore(store, run, reason)
         return
     try:
-        outputs.open_output("store", run.spec.output, store).retract()
+        outputs.open_output("store", run.spec.output, store).retract(_published_names(run))
     except (DynamoError, OSError) as error:
         raise JobFailed(
             run.spec.name,
@@ -144,12 +146,17 @@ def retract(store: Store, run: Run, reason: str) -> None:
         ) from error
 
 
+def _published_names(run: Run) -> list[str]:
+    """The files that the commit of any leader may have made visible, or may still."""
+    return [*filter(None, [run.merged_name]), *(part.name for part in run.visible)]
+
+
 def _restore(store: Store, run: Run, reason: str) -> None:
     """Put back the output that a failed commit was to replace. Raises `JobFailed`, which says what
     the folder has, unless that is the old output."""
     try:
         output = outputs.open_output("store", run.spec.output, store)
-        output.recover(run.id)
+        output.recover(run.id, _published_names(run))
         is_replaced = output.is_replaced_by(run.id)
     except (DynamoError, OSError) as error:
         raise JobFailed(

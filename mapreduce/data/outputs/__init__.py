@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from dynamo.fencing import FencedStore
 from dynamo.store import Store
 from mapreduce.data.locations import KEYS, Files, is_url
 from mapreduce.data.outputs.contract import Output, PartWriter
@@ -15,6 +16,7 @@ from mapreduce.data.outputs.parts import (
     named_part_name,
     part_name,
 )
+from mapreduce.data.outputs.tree import TreeOutput
 
 __all__ = [
     "Output",
@@ -41,16 +43,21 @@ def open_output(kind: Files, path: str, store: Store, run: str = "") -> Output:
         from mapreduce.data.outputs.keys import KeysOutput
 
         return KeysOutput(store, path, run)
-    if path.startswith(_FILE):
-        kind, path = "local", path.removeprefix(_FILE)
-    elif is_url(path):
-        from mapreduce.data.outputs.url import UrlOutput
-
-        return UrlOutput(path)
-    if kind == "store":
+    if kind == "store" and not (path.startswith(_FILE) or is_url(path)):
         from mapreduce.data.outputs.store import StoreOutput
 
         return StoreOutput(store, path, run)
+    tree = _open_tree(path)
+    if isinstance(store, FencedStore):
+        tree.check_leader = store.confirmed_time
+    return tree
+
+
+def _open_tree(path: str) -> TreeOutput:
+    if is_url(path) and not path.startswith(_FILE):
+        from mapreduce.data.outputs.url import UrlOutput
+
+        return UrlOutput(path)
     from mapreduce.data.outputs.folder import FolderOutput
 
-    return FolderOutput(Path(path))
+    return FolderOutput(Path(path.removeprefix(_FILE)))

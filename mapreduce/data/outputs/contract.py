@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import SUCCESS
-from mapreduce.data.outputs.parts import Part, made_by_commit
+from mapreduce.data.outputs.parts import Part
 from mapreduce.errors import OutputExists
 
 
@@ -67,7 +67,8 @@ class Output(ABC):
         """Make all parts visible, then write `_SUCCESS`.
 
         With `merged`, the parts of the main output are concatenated in the given order into one
-        file with that name. Parts of named outputs keep their names.
+        file with that name. Parts of named outputs keep their names. Raises `OutputExists` if the
+        folder has the `_SUCCESS` of another job.
 
         After a failure the commit can be repeated. In the store, some parts may be visible after a
         failure: if you don't repeat the commit, call `retract`. In a file system they are hidden
@@ -95,11 +96,12 @@ class Output(ABC):
         """True if `replace` has completed the output of `run`."""
         return (self.summary() or {}).get("run") == run
 
-    def recover(self, run: str) -> None:
+    def recover(self, run: str, late: Iterable[str] = ()) -> None:
         """Clean up after a `replace` that may have stopped anywhere. Afterwards the folder has the
-        new output if that was complete, and else the old one. This can be repeated."""
+        new output if that was complete, and else the old one. This can be repeated.
+        `late` is as in `retract`."""
         if not self.exists(SUCCESS):
-            self.restore_backup(run)
+            self.restore_backup(run, late)
         self.drop_backup(run)
 
     @abstractmethod
@@ -108,20 +110,21 @@ class Output(ABC):
         files alone that `run` has published meanwhile."""
 
     @abstractmethod
-    def restore_backup(self, run: str) -> None:
+    def restore_backup(self, run: str, late: Iterable[str] = ()) -> None:
         """Undo `back_up` and an unfinished commit after it, `_SUCCESS` last."""
 
     @abstractmethod
     def drop_backup(self, run: str) -> None:
         """Delete the backup, if there is one."""
 
-    def retract(self) -> None:
+    @abstractmethod
+    def retract(self, late: Iterable[str] = ()) -> None:
         """Delete everything that an unfinished commit has made visible.
 
         The folder was empty when the job started. Files that a commit does not create are kept.
+        `late` are the names of the commit's files: a former leader may still be about to publish
+        them, and in the store that has no effect afterwards.
         """
-        for name in made_by_commit(self.names()):
-            self.remove(name)
 
     @abstractmethod
     def exists(self, name: str) -> bool: ...

@@ -68,17 +68,15 @@ class KeysOutput(StoreOutput):
         """Everyone who may create a job may write all keys that are not reserved."""
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
-        """Put the pairs in their order, so that the last one of a key stays. A master that was
-        paused may still put the one batch that it had begun."""
+        """Put the pairs in their order, so that the last one of a key stays. A successor puts all
+        keys again, so the batch of a former leader loses if it arrives later."""
         done, total = 0, sum(part.records for part in parts)
         try:
-            for batch in (one for part in parts for one in _batches(self.read_part(part))):
-                if self._is_done():
-                    break
-                self.on_progress(done, total)
-                self._store.multi_put({self._prefix + key: batch[key] for key in batch})
-                done += len(batch)  # fewer than its pairs if some have the same key
-            else:
+            if not self._is_done():
+                for batch in (one for part in parts for one in _batches(self.read_part(part))):
+                    self.on_progress(done, total)
+                    self._store.multi_put({self._prefix + key: batch[key] for key in batch})
+                    done += len(batch)  # fewer than its pairs if some have the same key
                 self._store.put(self._done, b"")
         except (DynamoError, *UNDECODABLE) as error:
             if not self._is_done():
@@ -90,8 +88,11 @@ class KeysOutput(StoreOutput):
 
     def _is_done(self) -> bool:
         """True if a master has completed the commit. Users may have changed the keys since, so
-        neither its successor nor a paused predecessor must write them again."""
+        its successor must not write them again."""
         return bool(self._store.get(self._done).values)
+
+    def retract(self, late: Iterable[str] = ()) -> None:
+        """Keys that were written stay."""
 
     def exists(self, name: str) -> bool:
         return False

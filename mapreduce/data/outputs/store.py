@@ -51,22 +51,46 @@ class StoreOutput(Output):
         return StorePartWriter(self._store, name, self._run)
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
+        """All files get the time of `_SUCCESS`, which shows later that they belong together."""
+        success = self._success(summary)
         manifests = {part.name: _manifest(part) for part in parts}
         if merged:
             main_parts = [name for name in manifests if is_main(name)]
             manifests[merged] = files.concatenate([manifests.pop(name) for name in main_parts])
-        # The folder has no older output by now. If another master has run this commit, or some
-        # of it, it has put the same manifests there.
-        visible = {self._path(name): manifest for name, manifest in manifests.items()}
+        # The folder has no older output by now. If another master has begun this commit, all files
+        # are put again, so that its puts lose if they arrive later.
+        visible = {
+            self._path(name): msgspec.structs.replace(manifest, modified_at=success.modified_at)
+            for name, manifest in manifests.items()
+        }
         files.publish_new(self._store, visible)
-        success = files.of_small_file(as_json(summary))
         files.publish_new(self._store, {self._path(SUCCESS): success})
+
+    def _success(self, summary: Mapping[str, Any]) -> Manifest:
+        """The manifest of `_SUCCESS`: that of an earlier try of this commit, or a new one."""
+        found = self.summary()
+        if found is not None and found.get("job") != summary.get("job"):
+            raise OutputExists(self._folder)  # since this job began, another one has ended there
+        if found is not None and as_json(found) == as_json(summary):
+            return files.stat(self._store, self._path(SUCCESS))
+        return files.of_small_file(as_json(summary))
+
+    def retract(self, late: Iterable[str] = ()) -> None:
+        """Deletes without a context make late puts lose, also of files that are not there yet."""
+        self._store.delete(self._path(SUCCESS))
+        for name in made_by_commit(self.names()):
+            self.remove(name)
+        self._store.multi_delete(map(self._path, late))
+
+    def recover(self, run: str, late: Iterable[str] = ()) -> None:
+        self._backup(run).renew_success()
+        super().recover(run, late)
 
     def back_up(self, run: str) -> None:
         self._backup(run).take(made_by_commit(self.names()), lambda: self.is_replaced_by(run))
 
-    def restore_backup(self, run: str) -> None:
-        self._backup(run).restore(made_by_commit(self.names()))
+    def restore_backup(self, run: str, late: Iterable[str] = ()) -> None:
+        self._backup(run).restore({*made_by_commit(self.names()), *late})
 
     def drop_backup(self, run: str) -> None:
         self._backup(run).drop()

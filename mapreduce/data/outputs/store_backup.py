@@ -40,16 +40,24 @@ class StoreBackup:
         self._unlink({n: visible[n] for n, one in saved.items() if one.value in visible[n].values})
 
     def restore(self, names: Iterable[str]) -> None:
-        """Put the old files in the place of the files `names`, `_SUCCESS` last."""
-        visible = self._read(self._folder, names)
+        """Put the old files in the place of the files `names`, `_SUCCESS` last. Those are deleted
+        without a context, so that puts of a former leader lose if they arrive later."""
         saved = {self._folder + name: one.values[0] for name, one in self._saved().items()}
         if self.is_complete():
-            self._unlink(visible)
+            self._store.delete(self._folder + SUCCESS)
+            self._store.multi_delete(self._folder + name for name in names)
             success = saved.pop(self._folder + SUCCESS, None)
             self._store.multi_put(saved)
             if success is not None:
                 self._store.put(self._folder + SUCCESS, success)
             files.Changes.note()
+
+    def renew_success(self) -> None:
+        """Put the old `_SUCCESS` again if it is still there. A former leader may be about to delete
+        it, which is the first step after the backup is complete."""
+        saved = self._store.get(self._prefix + SUCCESS).value
+        if saved is not None and saved == self._store.get(self._folder + SUCCESS).value:
+            self._store.put(self._folder + SUCCESS, saved)
 
     def drop(self) -> None:
         """Delete the backup. Its files that are not back in the folder are kept as deleted ones."""
@@ -59,7 +67,9 @@ class StoreBackup:
         # The collector reads paths before backups, so it must be told of the way back.
         sharing.mark(self._store, (one for name in back for one in among(saved[name].values)))
         old = {self._folder + name: among(saved[name].values) for name in saved if name not in back}
-        records, failed = trash.keep(self._store, old)
+        # With the time of the commit, every leader writes the same records.
+        new = among(visible[SUCCESS].values) if SUCCESS in visible.keys() - back else []
+        records, failed = trash.keep(self._store, old, new[0].modified_at if new else 0.0)
         raise_failed("delete", old, failed)
         self._store.delete(self._prefix)
         self._store.multi_delete(self._prefix + name for name in saved)

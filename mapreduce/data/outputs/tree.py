@@ -13,7 +13,7 @@ import json
 import os
 import uuid
 from abc import abstractmethod
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, BinaryIO
 
@@ -33,6 +33,10 @@ class TreeOutput(Output):
 
     Names are relative to the folder and may contain folders.
     """
+
+    check_leader: Callable[[], object] = staticmethod(lambda: None)
+    """Raises if a master has lost its term. It is called before each change that could harm a later
+    run. A file system can't refuse a late change, so one may still follow a pause."""
 
     @abstractmethod
     def occupied(self) -> bool:
@@ -73,7 +77,7 @@ class TreeOutput(Output):
             if self._content(SUCCESS) != success:
                 raise OutputExists(str(self))  # since this job began, another one has ended there
             if self._is_published(parts):
-                self.remove_folder(TEMPORARY)
+                self.abandon()
                 return  # a failure of the repetition must not hide a complete output
         to_merge = [part for part in parts if merged and is_main(part.name)]
         to_move = [part for part in parts if not (merged and is_main(part.name))]
@@ -86,7 +90,7 @@ class TreeOutput(Output):
         except BaseException:
             self._roll_back(to_move, merged)
             raise
-        self.remove_folder(TEMPORARY)
+        self.abandon()
 
     def back_up(self, run: str) -> None:
         backup = _backup(run)
@@ -97,10 +101,11 @@ class TreeOutput(Output):
             if not self.exists(f"{backup}/{_NAMES}"):
                 self._write(f"{backup}/{_NAMES}", [json.dumps(names).encode()], backup)
             for name in names:
+                self.check_leader()
                 self.move(name, f"{backup}/{name}")
             self.create(f"{backup}/{_COMPLETE}").close()
 
-    def restore_backup(self, run: str) -> None:
+    def restore_backup(self, run: str, late: Iterable[str] = ()) -> None:
         backup = _backup(run)
         if not self.exists(f"{backup}/{_NAMES}"):
             return
@@ -110,9 +115,16 @@ class TreeOutput(Output):
                 self.remove(f"{backup}/{_COMPLETE}")
             for name in reversed(made_by_commit(json.loads(self._content(f"{backup}/{_NAMES}")))):
                 if self.exists(f"{backup}/{name}"):
+                    self.check_leader()
                     self.move(f"{backup}/{name}", name)
 
+    def retract(self, late: Iterable[str] = ()) -> None:
+        for name in made_by_commit(self.names()):
+            self.check_leader()
+            self.remove(name)
+
     def drop_backup(self, run: str) -> None:
+        self.check_leader()
         self.remove(f"{_backup(run)}/{_NAMES}")  # so that half a backup is never restored
         self.remove_folder(_backup(run))
 
@@ -123,6 +135,7 @@ class TreeOutput(Output):
         self.remove(_written(part))
 
     def abandon(self) -> None:
+        self.check_leader()
         self.remove_folder(TEMPORARY)
 
     def _content(self, name: str) -> bytes:
@@ -153,16 +166,19 @@ class TreeOutput(Output):
         with self.create(written) as file:
             for block in blocks:
                 file.write(block)
+        self.check_leader()
         self.move(written, name)
 
     def _roll_back(self, parts: Sequence[Part], merged: str) -> None:
         """Hide the parts of an incomplete output again, as far as possible, `_SUCCESS` first."""
         for name in (SUCCESS, merged):
             with contextlib.suppress(Exception):
+                self.check_leader()
                 self.remove(name)
         for part in parts:
             with contextlib.suppress(Exception):
                 if self.exists(part.name):
+                    self.check_leader()
                     self.move(part.name, _written(part))
 
 

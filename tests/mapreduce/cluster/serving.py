@@ -37,16 +37,16 @@ class OneNode(FolderStore):
     """The folder as the store of a cluster whose only node is "folder". While there is a file
     `hold` beside the folder, commits wait before their second part."""
 
-    def put(self, key: str, value: bytes, **options: Any) -> Written:
-        if re.fullmatch("/out/.*/part-00001", key):
+    def _write(self, key: str, value: bytes | None, options: Any) -> Written:
+        if value is not None and re.fullmatch("/out/.*/part-00001", key):
             wait_until(lambda: not self._hold.exists(), "the end of the hold")
-        return super().put(key, value, **options)
+        return super()._write(key, value, options)
 
     @property
     def _hold(self) -> Path:
         return self._folder.parent / "hold"
 
-    def locate(self, key: str, *, n: int | None = None) -> tuple[str, ...]:
+    def locate(self, key: str, **options: Any) -> tuple[str, ...]:
         return ("folder",)
 
 

@@ -50,11 +50,11 @@ class Gated(MemoryStore):
         self.waiting = 0
         self._open = threading.Event()
 
-    def put(self, key, value, **options):
-        if self.closed_for and key.startswith(self.closed_for):
+    def _write(self, key, value, options):
+        if value is not None and self.closed_for and key.startswith(self.closed_for):
             self.waiting += 1
             assert self._open.wait(DEADLINE_S)
-        return super().put(key, value, **options)
+        return super()._write(key, value, options)
 
     def open(self) -> None:
         self.closed_for = ""
@@ -65,20 +65,18 @@ class Succession:
     """Masters that lead one after the other."""
 
     def __init__(self, store: Store, election: Election) -> None:
-        self._store = store
+        self.store = store
         self._election = election
         self.terms: list[Term] = []
 
     def lead(self, store: Store | None = None) -> Term:
         """The next master begins to lead. With a `store`, it and its successors use that one."""
-        self._store = store or self._store
+        self.store = store or self.store
         if self.terms:
             self._election.raise_above(self._election.leader_info.term)
         number = self.terms[-1].dispatcher.term if self.terms else 0
         yield_until(lambda: self._election.leader_info.term > number, "a new term")
-        dispatcher = Dispatcher(
-            self._store, self._election, self._election.leader_info.term, POLICY
-        )
+        dispatcher = Dispatcher(self.store, self._election, self._election.leader_info.term, POLICY)
         dispatcher.start()
         self.terms.append(Term(dispatcher, ClientService(dispatcher), WorkerService(dispatcher)))
         return self.terms[-1]

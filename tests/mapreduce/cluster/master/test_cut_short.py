@@ -41,17 +41,14 @@ class Mortal(Store):
         self.common = common
         self.writes_left = 10_000
 
-    def get(self, key: str, **options: Any) -> Reading:
-        return self._alive().get(key, **options)
+    def _read(self, key, options) -> Reading:
+        return self._alive()._read(key, options)
 
-    def put(self, key: str, value: bytes, **options: Any) -> Written:
-        return self._after_write().put(key, value, **options)
+    def _write(self, key, value, options) -> Written:
+        return self._after_write()._write(key, value, options)
 
-    def delete(self, key: str, **options: Any) -> Written:
-        return self._after_write().delete(key, **options)
-
-    def list(self, prefix: str, **options: Any) -> Iterator[str]:
-        return self._alive().list(prefix, **options)
+    def _list(self, prefix, after, options) -> Iterator[str]:
+        return self._alive()._list(prefix, after, options)
 
     def locate(self, key: str, **options: Any) -> tuple[str, ...]:
         return self._alive().locate(key)
@@ -161,7 +158,7 @@ def test_a_commit_is_completed_with_the_same_winners(masters: Succession) -> Non
         workers.append(worker)
 
     def commit(term: Term) -> None:
-        store, worker = term.dispatcher.store, workers[-1]
+        store, worker = masters.store, workers[-1]
         assert isinstance(store, Mortal)
         worker.report(term, *(ended(store.common, a, b"first\n") for a in worker.running))
         yield_until(lambda: store.writes_left < 0 or has_closed(term), "the end")

@@ -45,10 +45,10 @@ class Patient(MemoryStore):
         assert self.may_go_on.wait(DEADLINE_S)
         return super().locate(key, **options)
 
-    def put(self, key, value, **options):
-        if self.refused and key.startswith(self.refused):
+    def _write(self, key, value, options):
+        if value is not None and self.refused and key.startswith(self.refused):
             raise QuorumFailed("put", key, 2, [], ["n1", "n2", "n3"], 1.0)
-        return super().put(key, value, **options)
+        return super()._write(key, value, options)
 
 
 @pytest.fixture
@@ -233,11 +233,11 @@ def test_terms_that_end_and_tries_to_begin_one_leave_no_threads(store, tmp_path,
     monkeypatch.setattr("mapreduce.cluster.master.leadership.RETRY_S", 0.001)
     tries = []
 
-    def list_nothing(prefix, **options):
+    def list_nothing(prefix, *_):
         tries.append(len(list(Path("/proc/self/task").iterdir())))
         raise QuorumFailed("list", prefix, 2, [], ["n1", "n2", "n3"], 1.0)
 
-    monkeypatch.setattr(store, "list", list_nothing)
+    monkeypatch.setattr(store, "_list", list_nothing)
     leadership = Leadership("m1", [MasterConfig("m1", "127.0.0.1:1", "", tmp_path)], store)
     leadership.start()
     yield_until(lambda: tries, "the first try")

@@ -82,7 +82,7 @@ def test_only_winners_write_and_no_part_is_left(leaders, store, tmp_path):
             masters.lead()
             yield_until(lambda: store.waiting == 2, "the second master's commit")
         store.open()
-        yield_until(lambda: set(map(state, masters.terms)) == {JobState.SUCCEEDED}, "the end")
+        yield_until(lambda: state(masters.terms[-1]) is JobState.SUCCEEDED, "the end")
         yield_until(lambda: not list(files.chunks_of(store, run)), "the sweep")
     assert written(store) == {"n:a": (b"1",), "n:b": (b"2",)}
 

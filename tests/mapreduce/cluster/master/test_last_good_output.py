@@ -64,11 +64,11 @@ class Failing(MemoryStore):
 
     refusals = 0
 
-    def put(self, key, value, **options):
-        if key.endswith("/_SUCCESS") and self.refusals:
+    def _write(self, key, value, options):
+        if key.endswith("/_SUCCESS") and value and self.refusals:
             self.refusals -= 1
             raise Unreachable("no node answers")
-        return super().put(key, value, **options)
+        return super()._write(key, value, options)
 
 
 @pytest.mark.parametrize("refusals", [1, 2, 1000])
@@ -93,18 +93,18 @@ class Unconfirming(MemoryStore):
     silences = None
     _left = 0
 
-    def put(self, key, value, **options):
-        written = super().put(key, value, **options)
-        if key.endswith("/_SUCCESS") and self.silences is not None:
+    def _write(self, key, value, options):
+        written = super()._write(key, value, options)
+        if key.endswith("/_SUCCESS") and value and self.silences is not None:
             self._left = self.silences
             raise Unreachable("no node answers")
         return written
 
-    def get(self, key, **options):
+    def _read(self, key, options):
         if key.endswith("/_SUCCESS") and self._left:
             self._left -= 1
             raise Unreachable("no node answers")
-        return super().get(key, **options)
+        return super()._read(key, options)
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,7 @@ def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters)
         workers.append(worker)
 
     def commit(term):
-        mortal = term.dispatcher.store
+        mortal = masters.store
         if mortal.writes_left % 2:  # it dies before it can give up the commit
             term.dispatcher.decisions.retract = lambda subjob: None
         work(term, mortal.common, workers[-1], NEW, lambda: mortal.writes_left < 0)

@@ -66,7 +66,7 @@ def test_all_leaders_publish_the_same_parts_and_the_others_are_deleted(leaders, 
             yield_until(lambda: store.waiting == 2, "the second master's commit")
         assert set(files.chunks_of(store, run)) == written
         store.open()
-        yield_until(lambda: set(map(state, masters.terms)) == {JobState.SUCCEEDED}, "the end")
+        yield_until(lambda: state(masters.terms[-1]) is JobState.SUCCEEDED, "the end")
         yield_until(lambda: len(list(files.chunks_of(store, run))) == 2, "the sweep")
     table = pa.concat_tables(pq.read_table(pa.BufferReader(content)) for content in parts(store))
     assert table["value"].to_pylist() == [6, 0.5]

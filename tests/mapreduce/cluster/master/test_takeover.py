@@ -139,7 +139,8 @@ def test_two_masters_in_the_middle_of_one_commit_write_the_same(masters, store):
     yield_until(lambda: store.waiting == 2, "the second master's commit")
     store.open()
     yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
-    yield_until(lambda: state(first) is JobState.SUCCEEDED, "the end of what the first one did")
+    yield_until(lambda: not first.dispatcher.threads._calls, "the end of what the first one did")
+    assert state(first) is JobState.RUNNING
     after = output(store)
     assert list(after.values())[1:] == [b"be\t1\n"] * 2
     summary = json.loads(after["/out/wc/_SUCCESS"])
@@ -295,7 +296,7 @@ def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
 
 def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.jobs.lifecycle.LATE_CLEANUP_S", 0.1)
-    monkeypatch.setattr(store, "locate", lambda key: ("memory", "down"))
+    monkeypatch.setattr(store, "locate", lambda key, **_: ("memory", "down"))
     worker = TaskServer()
     term, orders = begin(masters, worker, reducers=1, slow_start=1.0)
     done, key = mapped(orders)
@@ -316,7 +317,7 @@ def test_what_all_replicas_have_deleted_is_not_looked_for(masters, store, monkey
     store.put(key, b"x", ephemeral=True, ttl_s=600)
     [reduce] = worker.report(term, *done).run
     listed = []
-    monkeypatch.setattr(store, "list", lambda prefix: listed.append(prefix) or iter(()))
+    monkeypatch.setattr(store, "_list", lambda prefix, *_: listed.append(prefix) or iter(()))
     worker.report(term, ended(store, reduce.attempt))
     yield_until(lambda: not store.get(key).values, "the piece to go")
     state_key = store_keys.subjob_state(reduce.attempt.task.job, term.dispatcher.term)

@@ -1,0 +1,120 @@
+"""A store for a writer that may lose its right to write at any moment, such as an elected leader.
+
+No check before a put is enough, as the writer may be paused between the two. So each write gets its
+time first, then the right is confirmed, and then the write is sent *with that time*:
+
+    former leader   time t, confirmed ........ paused ........ the put arrives, and loses
+    successor                           elected, writes after t
+
+A confirmed write is therefore older than all writes of the successors, however late it arrives, and
+was decided without knowledge of any of them. The store orders writes by their times, so it changes
+no key that a successor has put or deleted without a context. Any other key it changes as a write
+does that was delayed in the network: a successor must write all keys that it wants to be sure of.
+"""
+
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+from dynamo.catalog import calls
+from dynamo.errors import BatchFailed, Overtaken
+from dynamo.options import PutOptions, ReadOptions
+from dynamo.store import Reading, Store, Written
+from dynamo.values.versions import Siblings
+
+STEP_S = 2e-6
+"""The store tells times apart that differ by this much."""
+SKEW_LIMIT_S = 60.0
+"""How far the times of a predecessor are followed into the future. Without a limit, one wrong clock
+would move the times of all its successors."""
+TRIES = 4
+"""A write that is overtaken so often in a row meets a key that others write all the time. It counts
+as the earlier of two concurrent writes."""
+
+
+class FencedStore(Store):
+    """`store` as one writer uses it.
+
+    `confirm(written_at)` raises a `DynamoError` unless the writer still had its right after the
+    call began. Each successor gets the latest confirmed time as `after`, so clocks need not agree.
+
+    >>> from dynamo.store import MemoryStore
+    >>> store = MemoryStore()
+    >>> def confirm_and_pause(written_at):
+    ...     if store.get("output").values:
+    ...         raise PermissionError("there is a successor")
+    ...     FencedStore(store, lambda _: None, after=written_at).put("output", b"new")
+    >>> FencedStore(store, confirm_and_pause).put("output", b"old")
+    Traceback (most recent call last):
+    PermissionError: there is a successor
+    >>> store.get("output").values
+    (b'new',)
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        confirm: Callable[[float], None],
+        after: float = 0.0,
+        clock: Callable[[], float] = time.time,
+    ) -> None:
+        self._store = store
+        self._confirm = confirm
+        self._clock = clock
+        self._latest_at = min(after, clock() + SKEW_LIMIT_S)
+        self._lock = threading.Lock()
+
+    def confirmed_time(self, after: float = 0.0) -> float:
+        """The time for one write, later than `after`. Raises if the writer has lost its right."""
+        with self._lock:
+            self._latest_at = max(self._clock(), self._latest_at + STEP_S)
+            written_at = max(self._latest_at, after + STEP_S)
+        self._confirm(written_at)
+        return written_at
+
+    def _write(self, key: str, value: bytes | None, options: PutOptions) -> Written:
+        return self._write_many({key: value}, options)[key]
+
+    def _write_many(
+        self, items: Mapping[str, bytes | None], options: PutOptions
+    ) -> dict[str, Written]:
+        """Only a confirmation gives an overtaken write a later time: the newer one may be that of a
+        successor, or of a user whose clock is ahead."""
+        done: dict[str, Written] = {}
+        failed: calls.Errors = {}
+        left, after = items, 0.0
+        for _ in range(TRIES):
+            if not left:
+                break
+            dated = replace(options, written_at=self.confirmed_time(after))
+            written, errors = calls.attempt(partial(self._store._write_many, left, dated), left)
+            newer = {key: one.newer_at for key, one in errors.items() if isinstance(one, Overtaken)}
+            done |= written
+            failed |= {key: error for key, error in errors.items() if key not in newer}
+            left, after = {key: items[key] for key in newer}, max(newer.values(), default=0.0)
+        done |= dict.fromkeys(left, Written(()))
+        if len(failed) == len(items) == 1:
+            raise next(iter(failed.values()))
+        if failed:
+            raise BatchFailed("delete" if None in items.values() else "put", done, failed)
+        return done
+
+    def _read(self, key: str, options: ReadOptions) -> Reading:
+        return self._store._read(key, options)
+
+    def _read_many(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Reading]:
+        return self._store._read_many(keys, options)
+
+    def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
+        return self._store._read_versions(keys, options)
+
+    def _list(self, prefix: str, after: str, options: ReadOptions) -> Iterator[str]:
+        return self._store._list(prefix, after, options)
+
+    def locate(
+        self, key: str, *, n: int | None = None, timeout_s: float | None = None
+    ) -> tuple[str, ...]:
+        return self._store.locate(key, n=n, timeout_s=timeout_s)
