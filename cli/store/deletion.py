@@ -86,7 +86,7 @@ def _delete(store: Store, readings: Mapping[str, Reading], purge: bool) -> int:
 @click.argument("path")
 @click.option("-l", "--list", "only_list", is_flag=True, help="Only show what can be restored.")
 @click.option("--version", type=click.IntRange(min=1), default=1,
-              help="Which version of the file or folder; 1, the default, is the latest.")  # fmt: skip
+              help="Which version of PATH; 1, the default, is the latest.")  # fmt: skip
 @click.option("--replace", is_flag=True,
               help="In a folder, restore replaced files and outputs too.")  # fmt: skip
 @click.option("-r", "--recursive", is_flag=True, hidden=True)
