@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from dynamo.cli.views import node_view
-from dynamo.errors import BatchFailed, OutcomeUnknown, ReadOnly
+from dynamo.errors import BatchFailed, OutcomeUnknown, ReadOnly, Unreachable
+from dynamo.fencing import FencedStore
 from dynamo.net.client import Client
 from dynamo.net.client.batches import CoalescedOperation
 from dynamo.net.client.calls import Operation
@@ -136,3 +137,23 @@ def test_status_warns_of_clocks_that_differ(cluster, client, days, text):
         found = node_view.statuses(patient, cluster)
     warned = [line[:2] for line in node_view.warnings(found) if f"its clock is {text}" in line]
     assert warned == (["n1", "n2", "n3"] if days else [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("keys", [["fenced"], ["{fenced}1", "{fenced}2", "fenced3"]])
+def test_a_fenced_write_gets_a_later_time_only_if_it_is_confirmed(own_cluster, connect, keys):
+    store, times = connect(own_cluster, "n1"), []
+
+    def confirm_and_pause(written_at):
+        if times:
+            raise Unreachable("there is a successor")
+        times.append(written_at)
+        successor = FencedStore(store, times.append, written_at, lambda: time.time() - 30)
+        successor.multi_put(dict.fromkeys(keys, b"new"), w=3)
+
+    with pytest.raises(Unreachable, match="successor"):
+        FencedStore(store, confirm_and_pause).multi_put(dict.fromkeys(keys, b"old"))
+    assert set(values(store, keys)) == {b"new"}
+    slow = FencedStore(store, times.append, clock=lambda: time.time() - 3600)
+    slow.multi_delete(keys)
+    assert set(values(store, keys)) == {None}
