@@ -245,6 +245,11 @@ class Store:
         nodes answer that this store was given."""
         return Sightings(set(), set())
 
+    def corrupt_keys(self) -> set[str]:
+        """The keys of which a node that answers has found a corrupt copy, and not repaired it yet.
+        Other replicas may be intact."""
+        return set()
+
     def _read(self, key: str, options: ReadOptions) -> Reading:
         raise NotImplementedError
 

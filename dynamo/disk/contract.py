@@ -9,6 +9,7 @@ Keys on disk:
     b"c"                                                     the node's cluster state
     b"d" | partition, 2 bytes | key                          entry of a tombstone: see `tombstones`
     b"p" | partition, 2 bytes                                the partition is being bootstrapped
+    b"mdisk"                                                 the random id of this database
     b"mindexed2"                                             all copies here have an index entry
     b"mlooked"                                               sync marker; the value has no meaning
     b"mscrubbed" | partition, 2 bytes                        end of the partition's last scrub
@@ -154,6 +155,8 @@ def owner_and_key_of_hint(disk_key: bytes) -> tuple[str, str]:
     return owner.decode(), key.decode()
 
 
+DISK_ID = b"mdisk"
+"""The disk key of its id: see `dynamo.net.server.disk_identity`."""
 CLUSTER = b"c"
 """The disk key of the node's cluster state, with a checksum as in `dynamo.disk.record`."""
 

@@ -152,6 +152,11 @@ class Client(Store):
             found.stopped.update(answer["stopped"])
         return found
 
+    def corrupt_keys(self) -> set[str]:
+        arguments = self._addresses, 2.0, self._context, "corrupt_keys"
+        answers = self._hub.call(lambda: statuses_of(*arguments)).values()
+        return {key for answer in answers if not isinstance(answer, str) for key in answer}
+
     def put_async(
         self,
         key: str,

@@ -24,6 +24,7 @@ from dynamo.net import layout, wire
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
 from dynamo.net.server.collecting import collecting, lease_s
+from dynamo.net.server.disk_identity import DiskIdentity, identify
 from dynamo.net.server.loop import OWN, NodeLoop
 from dynamo.net.server.permissions import refusal_for
 from dynamo.net.server.witness import Witness
@@ -57,14 +58,17 @@ Result = TypeVar("Result")
 class NodeService:
     """The calls of a node. zerorpc publishes every public method of this class.
 
-    `exchange`, `witness` and `sightings` are for dynamo's own clients and nodes. The other calls
-    are for zerorpc clients in any language. Values are bytes; strings are stored as UTF-8. An
-    invalid argument raises an error with the reason.
+    `exchange`, `witness`, `sightings` and `corrupt_keys` are for dynamo's own clients and nodes.
+    The other calls are for zerorpc clients in any language. Values are bytes; strings are stored as
+    UTF-8. An invalid argument raises an error with the reason.
     """
 
-    def __init__(self, loop: NodeLoop, witness: Witness, timeout_s: float) -> None:
+    def __init__(
+        self, loop: NodeLoop, witness: Witness, disk: DiskIdentity, timeout_s: float
+    ) -> None:
         self._loop = loop
         self._witness = witness
+        self._disk = disk
         self._timeout_s = timeout_s
 
     def exchange(self, frame: bytes) -> bytearray:
@@ -82,6 +86,10 @@ class NodeService:
     def sightings(self) -> dict[str, Any]:
         """The id of the witness, and the watched clients that don't call."""
         return {"witness": self._witness.id, "stopped": self._witness.stopped()}
+
+    def corrupt_keys(self) -> list[str]:
+        """The keys whose copies this node has found corrupt, and has not repaired yet."""
+        return self._loop.node.corruption.keys
 
     def put(self, key: str, value: bytes | str, ttl_s: float | None = None) -> dict[str, Any]:
         """Store `value` under `key`, replacing older values. It expires after `ttl_s`, if given."""
@@ -112,7 +120,8 @@ class NodeService:
 
     def status(self) -> dict[str, Any]:
         """This node's state and metrics."""
-        return self._loop.status()
+        status = self._loop.status()
+        return {**status, "disk": {**status["disk"], **self._disk._asdict()}}
 
     def last_hour(self) -> list[list[float]]:
         """Puts, gets and latency of this node in each ten seconds; see `Metrics.last_hour`."""
@@ -180,13 +189,14 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         )
     )
     relocation.check_address(config, name, disk)
+    disk_identity = identify(disk, node.data)
     loop = NodeLoop(lambda reason: _node_of(config, name, disk, reason), disk)
     exporter.serve(
         f"node {name}", node.metrics, node_metrics.METRICS, lambda: node_metrics.figures(loop)
     )
     access = access_control(shared(), lambda: _people(loop, config.timeout_s))
     witness = Witness(PATIENCE * lease_s(config))
-    service = NodeService(loop, witness, config.timeout_s)
+    service = NodeService(loop, witness, disk_identity, config.timeout_s)
     rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
     _with_retries(lambda: _listen(rpc, name, node.listen or node.address))
     _set_identity(config, loop)

@@ -80,6 +80,11 @@ class CorruptionRepair(Requester):
         return len(self._waits_for)
 
     @property
+    def keys(self) -> list[str]:
+        """The keys of the copies that are not repaired yet."""
+        return list(self._waits_for)
+
+    @property
     def is_behind(self) -> bool:
         """True if the queue is half full."""
         return 2 * self.waiting >= QUEUE_LIMIT

@@ -61,6 +61,7 @@ def test_a_wrong_argument_is_answered_with_a_readable_error(
 
 def test_only_the_calls_meant_for_it_are_published(plain: zerorpc.Client) -> None:
     assert sorted(plain._zerorpc_list()) == [
+        "corrupt_keys",
         "delete",
         "exchange",
         "get",
