@@ -215,7 +215,7 @@ for command in (
     ("mv", "store.file_commands:mv", "Move or rename files and folders."),
     ("cp", "store.file_commands:cp", "Copy files and folders within the store."),
     ("du", "store.file_commands:du", "Show the sizes of files and folders."),
-    ("check", "store.file_commands:check", "Report missing and unnamed chunks of files."),
+    ("check", "store.check:check", "Report damaged files, and unnamed chunks."),
 ):
     main.add_command(Later(*command))
 

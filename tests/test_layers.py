@@ -40,7 +40,13 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "dynamo.people": ("dynamo.errors", "dynamo.keyfiles", "dynamo.store", "dynamo.update"),
     "dynamo.manifest": ("dynamo.errors", "dynamo.store"),
     "dynamo.chunks": ("dynamo.errors", "dynamo.interrupts", "dynamo.store", "dynamo.manifest"),
-    "dynamo.catalog": ("dynamo.errors", "dynamo.store", "dynamo.paths", "dynamo.manifest"),
+    "dynamo.catalog": (
+        "dynamo.errors",
+        "dynamo.store",
+        "dynamo.paths",
+        "dynamo.manifest",
+        "dynamo.chunks",
+    ),
     "dynamo.paths": ("dynamo.errors", "dynamo.store"),
     "dynamo.fencing": (
         "dynamo.catalog",

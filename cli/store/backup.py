@@ -8,6 +8,7 @@ import click
 from dynamo.backup import quorum, saving, upkeep
 from dynamo.backup.folder import LOCKS, Damaged, Folder
 from dynamo.backup.format import Backup
+from dynamo.backup.inspection import Damage
 from dynamo.backup.lock import locked
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import json_option, load_config, open_store, unread_config_option
@@ -16,10 +17,13 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from dynamo.net.client import Client, admin
 from dynamo.store import Store
+from dynamo.values.cluster import ClusterState
 from mapreduce.data import remote
 from mapreduce.runners.bars import copy_bar
 from mapreduce.terminal import safe_text
 
+NAMED = 100
+"""At most this many damaged and lost things of a backup are listed for people."""
 CELLS: show.Cells = {
     "backup": lambda one: one["backup"],
     "began": lambda one: show.moment(one["began_at"]),
@@ -39,6 +43,11 @@ CELLS: show.Cells = {
     type=click.IntRange(1),
     help="Afterwards, drop all but the N latest backups of this cluster.",
 )
+@click.option(
+    "--repair",
+    is_flag=True,
+    help="Read what this backup shares with earlier ones, and write again what is damaged.",
+)
 @click.option("--list", "lists", is_flag=True, help="Only list the backups at URL.")
 @click.option("--verify", is_flag=True, help="Only read all backups at URL, and report damage.")
 @click.option(
@@ -51,6 +60,7 @@ def backup(
     ctx: click.Context,
     url: str,
     keep: int | None,
+    repair: bool,
     lists: bool,
     verify: bool,
     drop: tuple[int, ...],
@@ -72,6 +82,8 @@ def backup(
     """
     if sum(map(bool, (keep, lists, verify, drop))) > 1:
         raise click.UsageError("give only one of --keep, --list, --verify and --drop")
+    if repair and (lists or verify or drop):
+        raise click.UsageError("--repair takes a backup; give it alone, or with --keep")
     folder = open_folder(url)
     if lists:
         _list(folder, as_json)
@@ -83,7 +95,7 @@ def backup(
             upkeep.drop(folder, numbers, confirm_lock)
         show.answer(as_json, {"dropped": numbers}, _dropped(numbers))
     else:
-        _back_up(folder, load_config(ctx, config), keep, as_json)
+        _back_up(folder, load_config(ctx, config), keep, repair, as_json)
 
 
 def open_folder(url: str) -> Folder:
@@ -125,7 +137,57 @@ def warn_of_unfinished(folder: Folder) -> None:
         warn(f"a later backup at {folder.url} is unfinished, and is ignored")
 
 
-def _back_up(folder: Folder, config: ClusterConfig, keep: int | None, as_json: bool) -> None:
+def warn_of_earlier_cluster(folder: Folder) -> None:
+    """After a loss, the latest backup may be one of the new, empty cluster."""
+    _, others = upkeep.by_cluster(upkeep.readable(folder))
+    if others:
+        remedy = f"`dynamo restore --at {others[0].number}` restores the last of them"
+        warn(f"{_of_earlier_cluster(others)}; {remedy}")
+
+
+def _of_earlier_cluster(backups: Sequence[Backup]) -> str:
+    numbers = ", ".join(str(one.number) for one in reversed(backups))
+    return f"the latest backup is of another cluster, or of other disks, than these: {numbers}"
+
+
+def damage_described(damage: Damage) -> dict[str, Any]:
+    ranges = sorted((one.first, one.last, one.keys) for one in damage.segments)
+    return {
+        "damaged": damage.objects,
+        "lost_files": sorted(damage.files),
+        "lost_ranges": [dict(zip(("first", "last", "keys"), one)) for one in ranges],
+    }
+
+
+def damage_lines(damage: Damage) -> list[str]:
+    """The damaged files in the folder, and what is lost with them."""
+    found = damage_described(damage)
+    ranges = [
+        f"{show.number_of(one['keys'], 'key or file', 'keys and files')} from {one['first']!r} to "
+        f"{one['last']!r}"
+        for one in found["lost_ranges"]
+    ]
+    return [
+        *_first([f"  {name} {problem}" for name, problem in damage.objects.items()]),
+        *_first([f"  lost: {what}" for what in (*ranges, *found["lost_files"])]),
+    ]
+
+
+def _first(lines: list[str]) -> list[str]:
+    rest = f"  and {len(lines) - NAMED:,} more, which --json lists"
+    return lines[:NAMED] + [rest] * (len(lines) > NAMED)
+
+
+def survey(config: ClusterConfig) -> tuple[ClusterState, Client]:
+    """The state of the cluster, and a client that asks all members for their status."""
+    report = admin.survey(config.node_addresses, cluster_name=config.required_name)
+    members = [member.address for member in report.cluster.members.values()]
+    return report.cluster, Client(members, cluster=config.required_name)
+
+
+def _back_up(
+    folder: Folder, config: ClusterConfig, keep: int | None, repair: bool, as_json: bool
+) -> None:
     latest = next(upkeep.readable(folder), None)
     if latest and latest.cluster != config.name:
         raise RequestError(
@@ -137,8 +199,10 @@ def _back_up(folder: Folder, config: ClusterConfig, keep: int | None, as_json: b
         folder.create()
         with locked(folder) as confirm_lock:
             with copy_bar("backup") as progress:
-                saved, written_bytes = saving.save(source, folder, confirm_lock, progress)
-            old = upkeep.older_than(folder, saved, keep) if keep else []
+                saved, written_bytes = saving.save(
+                    source, folder, confirm_lock, progress, repair=repair
+                )
+            old = _surplus(folder, keep) if keep else []
             failure = _try_to_drop(folder, old, confirm_lock) if old else ""
     warn(*saved.warnings)
     found = {**described(saved), "written_bytes": written_bytes, "dropped": [] if failure else old}
@@ -151,6 +215,13 @@ def _back_up(folder: Folder, config: ClusterConfig, keep: int | None, as_json: b
         raise CommandError(f"no backup was dropped, because {failure}")
 
 
+def _surplus(folder: Folder, keep: int) -> list[int]:
+    own, others = upkeep.by_cluster(upkeep.readable(folder))
+    if others:
+        warn(f"{_of_earlier_cluster(others)}: --keep leaves them, --drop NUMBER drops one")
+    return upkeep.surplus(own, keep)
+
+
 def _try_to_drop(folder: Folder, numbers: list[int], confirm_lock: Callable[[], None]) -> str:
     """Returns why that was not possible, or ""."""
     try:
@@ -161,11 +232,10 @@ def _try_to_drop(folder: Folder, numbers: list[int], confirm_lock: Callable[[], 
 
 
 def _source(store: Store, config: ClusterConfig) -> saving.Source:
-    report = admin.survey(config.node_addresses, cluster_name=config.required_name)
-    members = [member.address for member in report.cluster.members.values()]
-    with Client(members, cluster=config.required_name) as asking:
+    cluster, asking = survey(config)
+    with asking:
         settled = quorum.settle(asking.status)
-    return saving.Source(store, config.name, report.cluster.ring_state.cluster_id, settled)
+    return saving.Source(store, config.name, cluster.ring_state.cluster_id, settled)
 
 
 def _dropped(numbers: Sequence[int]) -> list[str]:
@@ -175,6 +245,7 @@ def _dropped(numbers: Sequence[int]) -> list[str]:
 def _list(folder: Folder, as_json: bool) -> None:
     folder.chosen()
     warn_of_unfinished(folder)
+    warn_of_earlier_cluster(folder)
     found = [described(backup) for backup in upkeep.readable(folder)][::-1]
     damaged = set(folder.numbers()) - {one["backup"] for one in found}
     warn(*(f"backup {number} is damaged" for number in sorted(damaged)))
@@ -187,13 +258,12 @@ def _verify(folder: Folder, as_json: bool) -> None:
     with copy_bar("verify") as progress:
         damage = upkeep.verify(folder, folder.numbers(), progress)
     lines = []
-    for number, files in damage.items():
-        lines += [f"backup {number} is {'damaged:' if files else 'whole'}"]
-        lines += [f"  {name} {problem}" for name, problem in files.items()]
-    show.answer(as_json, [{"backup": n, "damaged": files} for n, files in damage.items()], lines)
-    if damaged := [number for number, files in damage.items() if files]:
+    for number, found in damage.items():
+        lines += [f"backup {number} is {'damaged:' if found else 'whole'}", *damage_lines(found)]
+    show.answer(as_json, [{"backup": n, **damage_described(damage[n])} for n in damage], lines)
+    if damaged := [number for number, found in damage.items() if found]:
         raise CommandError(
-            f"{len(damaged)} of {show.number_of(len(damage), 'backup')} damaged. Delete the "
-            "damaged files and take a backup: it writes again what the cluster still has. Then "
-            "`--drop` the backups that are still damaged"
+            f"{len(damaged)} of {show.number_of(len(damage), 'backup')} damaged. `dynamo backup "
+            f"{folder.url} --repair` writes again what the cluster still has; `dynamo restore "
+            "--skip-damaged` restores what is intact"
         )

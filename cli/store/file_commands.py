@@ -1,4 +1,4 @@
-"""`dynamo mv`, `cp`, `du` and `check`."""
+"""`dynamo mv`, `cp` and `du`."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -6,8 +6,7 @@ from typing import Any
 import click
 
 from dynamo import files, paths
-from dynamo.catalog import calls, scan, trash
-from dynamo.cli.errors import CommandError
+from dynamo.catalog import calls, trash
 from dynamo.cli.options import config_option, json_option, open_store
 from dynamo.cli.store.file_counter import counting
 from dynamo.cli.views import show
@@ -15,9 +14,6 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import CorruptData, FileMissing, IsAFolder
 from dynamo.file_system.core import DynamoFileSystem
 from dynamo.store import Reading, Store
-
-NAMED = 100
-"""At most this many damaged files are listed for people."""
 
 
 class _Files(DynamoFileSystem):
@@ -146,53 +142,3 @@ def _size_of(path: str, reading: Reading) -> int:
         return files.newest(path, reading).size_bytes
     except CorruptData:  # a plain value under a path
         return len(reading.values[0])
-
-
-# check -------------------------------------------------------------------------------------------
-
-
-@click.command()
-@json_option
-@config_option
-def check(as_json: bool, config: ClusterConfig) -> None:
-    """Report files whose chunks are missing, and chunks that nothing names. Changes nothing.
-
-    Unnamed chunks are no fault: the nodes delete them by themselves. All nodes must be up. The exit
-    code is 1 if a file lacks chunks.
-
-    \b
-    Example:
-      dynamo check
-    """
-    with open_store(config) as store, counting("checked") as counter:
-        found = scan.Scan(store, progress=counter.relative_update).run()
-        damaged = scan.damaged(store, found.incomplete)
-    kinds = {
-        "of_files": ("of files", found.of_files),
-        "of_deleted_files": ("of deleted files, still kept", found.of_deleted - found.of_files),
-        "in_progress": (
-            "of uploads and jobs that have not ended",
-            found.in_progress - found.of_files - found.of_deleted,
-        ),
-        "of_cache": ("of finished work that is kept for reuse", found.of_cache),
-        "unnamed": ("unnamed, to be collected", found.unnamed),
-    }
-    chunks = {
-        kind: sum(len(found.chunks.get(upload, ())) for upload in uploads)
-        for kind, (_, uploads) in kinds.items()
-    }
-    chunks["missing"] = len(set().union(*damaged.values()))
-    rows = [(f"{chunks[kind]:,}", text) for kind, (text, _) in kinds.items()]
-    view: list[str | show.Table] = [
-        str(counter),
-        show.Table(("chunks", "kind"), [*rows, (f"{chunks['missing']:,}", "missing")]),
-    ]
-    if damaged:
-        lacking = [(len(keys), path) for path, keys in damaged.items()]
-        view += ["", show.Table(("missing", "file"), lacking[:NAMED])]
-    show.answer(as_json, {"files": found.files, "chunks": chunks, "damaged": damaged}, view)
-    if damaged:
-        raise CommandError(
-            f"chunks are missing in {show.number_of(len(damaged), 'file')}: write them again, "
-            "restore them from a backup, or delete them"
-        )

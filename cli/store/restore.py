@@ -1,6 +1,7 @@
 """The command `dynamo restore`."""
 
 from collections import Counter
+from collections.abc import Mapping
 from contextlib import closing
 from functools import partial
 
@@ -8,11 +9,15 @@ import click
 import msgspec
 
 from dynamo import files, keyfiles
+from dynamo.backup import space
+from dynamo.backup.comparing import Found
 from dynamo.backup.format import Backup, Entry, Value
-from dynamo.backup.restoring import Found, Restore
+from dynamo.backup.restoring import Plan, Restore
 from dynamo.backup.saving import SUCCESS
+from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, json_option, open_master, open_store
-from dynamo.cli.store.backup import counted, open_folder, warn, warn_of_unfinished
+from dynamo.cli.store import backup as backups
+from dynamo.cli.store.backup import counted, warn
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import NotPermitted, RequestError
@@ -45,6 +50,8 @@ NAMED = 5
     "--overwrite", is_flag=True, help="Replace keys, files, jobs and outputs that differ."
 )
 @click.option("--keep-existing", is_flag=True, help="Leave those as they are, restore the others.")
+@click.option("--skip-damaged", is_flag=True, help="Restore what is intact of a damaged backup.")
+@click.option("--ignore-space", is_flag=True, help="Begin even if the disks seem too small.")
 @click.option("--dry-run", is_flag=True, help="Check and compare; write nothing.")
 @json_option
 @config_option
@@ -54,14 +61,16 @@ def restore(
     prefixes: tuple[str, ...],
     overwrite: bool,
     keep_existing: bool,
+    skip_damaged: bool,
+    ignore_space: bool,
     dry_run: bool,
     as_json: bool,
     config: ClusterConfig,
 ) -> None:
     """Write a backup from URL into the running cluster, which may have any size and engine.
 
-    It first reads and checks the backup. It writes nothing if that is damaged, or if the cluster
-    has other contents at one of its keys. Other keys of the cluster stay. After an
+    It first reads and checks the backup. It writes nothing if that is damaged or does not fit, or
+    if the cluster has other contents at one of its keys. Other keys of the cluster stay. After an
     interruption, the same command continues.
 
     \b
@@ -71,28 +80,82 @@ def restore(
     """
     if overwrite and keep_existing:
         raise click.UsageError("give either --overwrite or --keep-existing")
-    folder = open_folder(url)
+    folder = backups.open_folder(url)
     backup = folder.backup(folder.chosen(number))
     if number is None:
-        warn_of_unfinished(folder)
+        backups.warn_of_unfinished(folder)
+        backups.warn_of_earlier_cluster(folder)
     warn(*backup.warnings)
     with open_store(config) as store:
         work = Restore(store, folder, backup, prefixes or ("",), partial(_adapted, backup))
         survey = _Survey(prefixes)
         with copy_bar("check", work.size_bytes) as progress:
-            work.check(survey.note, progress)
-        survey.check(backup, may_differ=overwrite or keep_existing or dry_run)
-        title = f"backup {backup.number} of {show.moment(backup.began_at)}"
+            plan = work.check(survey.note, progress)
+        if plan.damage and not skip_damaged:
+            _answer(as_json, backup, plan, {}, "is damaged:")
+            raise CommandError(
+                "the backup is damaged, and nothing was written. --skip-damaged restores the rest; "
+                "--at chooses another backup"
+            )
+        survey.check(backup, plan, may_differ=overwrite or keep_existing or dry_run)
+        needed_bytes, fits = _check_space(
+            config, plan, overwrite, refuse=not (dry_run or ignore_space)
+        )
         if dry_run:
-            found = {"backup": backup.number, **survey.counts}
-            show.answer(as_json, found, [f"{title} is whole: {survey}"])
-            return
-        counts = _write(work, survey, store, config, overwrite)
-    line = f"{title} restored: {counted(counts['files'], counts['keys'])} written"
-    line += f", {counts['same']:,} there already" * bool(counts["same"])
-    line += f", {counts['kept']:,} left as the cluster has them" * bool(counts["kept"])
-    numbers = {name: counts[name] for name in ("files", "keys", "same", "kept")}
-    show.answer(as_json, {"backup": backup.number, **numbers}, [line])
+            found = {**survey.counts, "needed_bytes": needed_bytes, "fits": fits}
+            state = "is damaged" if plan.damage else "is whole"
+            needs = f"it needs about {show.size(needed_bytes)} on the nodes' disks"
+            _answer(as_json, backup, plan, found, f"{state}: {survey}; {needs}")
+        else:
+            counts = _write(work, plan, survey, store, config, overwrite)
+            found = {name: counts[name] for name in ("files", "keys", "same", "kept")}
+            state = "restored in part" if plan.damage else "restored"
+            _answer(as_json, backup, plan, found, f"{state}: {_written(counts)}")
+    if plan.damage:
+        raise CommandError("the backup is damaged, and what it has lost is left out")
+
+
+def _answer(as_json: bool, backup: Backup, plan: Plan, found: Mapping[str, int], text: str) -> None:
+    value: dict[str, object] = {"backup": backup.number, **found}
+    lines = [f"backup {backup.number} of {show.moment(backup.began_at)} {text}"]
+    if plan.damage:
+        value |= {**backups.damage_described(plan.damage), "held_back": sorted(plan.held_back)}
+        lines += backups.damage_lines(plan.damage)
+        lines += [f"  left out with it: {key}" for key in sorted(plan.held_back)]
+    show.answer(as_json, value, lines)
+
+
+def _written(counts: Counter[str]) -> str:
+    text = f"{counted(counts['files'], counts['keys'])} written"
+    text += f", {counts['same']:,} there already" * bool(counts["same"])
+    return text + f", {counts['kept']:,} left as the cluster has them" * bool(counts["kept"])
+
+
+def _check_space(
+    config: ClusterConfig, plan: Plan, overwrite: bool, *, refuse: bool
+) -> tuple[int, bool]:
+    """The bytes of all replicas that the restore writes, and whether they fit. What replaces other
+    contents is no reason to `refuse`: nodes that are short of space drop replaced files."""
+    cluster, asking = backups.survey(config)
+    with asking:
+        statuses = [one for one in asking.status().values() if not isinstance(one, str)]
+    ring = cluster.ring_state.final
+    volumes = space.volumes(statuses, ring.preference_lists, config.reserve_mb << 20)
+    new_bytes = plan.stored_bytes[Found.NOTHING]
+    all_bytes = new_bytes + plan.stored_bytes[Found.OTHER] * overwrite
+    shortage = "; ".join(
+        f"{show.size(one.needed_bytes(all_bytes))} on the disk of {', '.join(one.nodes)}, which "
+        f"has {show.size(one.room_bytes)} free above reserve_mb"
+        for one in space.too_small(volumes, all_bytes)
+    )
+    if refuse and space.too_small(volumes, new_bytes):
+        raise CommandError(
+            f"the backup does not fit, and nothing was written: it needs about {shortage}. Make "
+            "room, add nodes, or restore a part with --prefix; --ignore-space tries anyway"
+        )
+    if shortage:
+        warn(f"the backup may not fit: it needs about {shortage}")
+    return all_bytes * ring.replicas, not shortage
 
 
 class _Survey:
@@ -137,9 +200,9 @@ class _Survey:
         more = ", ..." * (counts["differing"] > NAMED)
         return text + f" ({', '.join(map(repr, self._differing))}{more})" * bool(self._differing)
 
-    def check(self, backup: Backup, *, may_differ: bool) -> None:
+    def check(self, backup: Backup, plan: Plan, *, may_differ: bool) -> None:
         """Raise `RequestError` if the restore must not begin."""
-        if self._unmatched:
+        if self._unmatched and not plan.damage:  # else its keys may be the lost ones
             raise RequestError(
                 f"backup {backup.number} has no key that begins with {min(self._unmatched)!r}; "
                 "nothing was written"
@@ -158,7 +221,7 @@ class _Survey:
 
 
 def _write(
-    work: Restore, survey: _Survey, store: Store, config: ClusterConfig, overwrite: bool
+    work: Restore, plan: Plan, survey: _Survey, store: Store, config: ClusterConfig, overwrite: bool
 ) -> Counter[str]:
     """A job or an output that differs is replaced or kept as a whole, so that runs don't mix."""
     other_jobs = {name for name, found in survey.jobs.items() if found is Found.OTHER}
@@ -176,7 +239,7 @@ def _write(
         return overwrite or (found is Found.NOTHING and not is_of_other_run)
 
     with copy_bar("restore", work.size_bytes) as progress:
-        counts = work.write(is_wanted, progress)
+        counts = work.write(plan, is_wanted, progress)
     if survey.jobs and config.masters:
         with closing(open_master(config)) as master:
             restored_jobs.announce(master, survey.jobs)

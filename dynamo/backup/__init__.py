@@ -5,6 +5,10 @@ folder       reads and writes them
 lock         lets one process at a time change the folder
 quorum       how many replicas a backup reads
 saving       takes a backup
+inspection   finds the damage in a backup, and what it hurts
 upkeep       verifies and drops backups
-restoring    writes a backup into a store
+comparing    compares a backup with a store
+space        whether a restore fits on the disks
+restoring    decides what a restore writes, and in which order
+writing      writes entries into a store
 """

@@ -1,5 +1,6 @@
 """The folder with the backups of a cluster, in a file system of fsspec."""
 
+import errno
 import os
 import re
 import secrets
@@ -28,7 +29,7 @@ class Damaged(CorruptData):
     def __init__(self, url: str, name: str, problem: str) -> None:
         super().__init__(
             f"the backup is damaged: {name} {problem}; `dynamo backup {url} --verify` lists all "
-            "damage, and the backups that are whole"
+            "damage, the files that it hurts, and the backups that are whole"
         )
         self.name = name
         self.problem = problem
@@ -112,6 +113,10 @@ class Folder:
             raise Damaged(self.url, name, "is missing") from None
         except CorruptData as error:
             raise Damaged(self.url, name, str(error)) from None
+        except DynamoError as error:
+            if getattr(error.__cause__, "errno", None) == errno.EIO:  # as from a bad sector
+                raise Damaged(self.url, name, "can't be read from its disk") from None
+            raise
 
     # Files ---------------------------------------------------------------------------------------
 

@@ -80,6 +80,8 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     left_out: tuple[str, ...] = ()
     """Keys of the segments that are not part of the backup."""
     warnings: tuple[str, ...] = ()
+    disks: tuple[str, ...] = ("",)
+    """The ids of the disks that were read; "" for those of a release without such ids."""
 
 
 def manifest_of(key: str, value: bytes) -> Manifest | None:

@@ -9,13 +9,14 @@ process removes it.
 import os
 import secrets
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import msgspec
-import psutil
 
 from dynamo.backup.folder import LOCKS, PARTIAL, Folder
 from dynamo.errors import UNDECODABLE, DynamoError
@@ -23,6 +24,7 @@ from dynamo.errors import UNDECODABLE, DynamoError
 RENEW_S = 20.0
 STALE_S = 180.0
 """A lock that was not renewed for this long is free. Clocks must differ by less."""
+REREAD_S = 1.0
 
 
 class Holder(msgspec.Struct, frozen=True):
@@ -30,10 +32,14 @@ class Holder(msgspec.Struct, frozen=True):
     pid: int
     renewed_at: float
     """Seconds since 1970; 0 after the holder has given up."""
+    pid_namespace: str = ""
+    """Where `pid` has its meaning; "" if that is unknown. A container may have the name of its
+    host, and not see the host's processes."""
 
     @property
     def is_active(self) -> bool:
-        has_ended = self.host == socket.gethostname() and not psutil.pid_exists(self.pid)
+        is_visible = self.pid_namespace and self.pid_namespace == _pid_namespace()
+        has_ended = is_visible and not _exists(self.pid)
         return not has_ended and time.time() - self.renewed_at < STALE_S
 
 
@@ -45,9 +51,8 @@ def locked(folder: Folder) -> Iterator[Callable[[], None]]:
     ended = threading.Event()
 
     def write(renewed_at: float) -> None:
-        folder.write(
-            name, msgspec.json.encode(Holder(socket.gethostname(), os.getpid(), renewed_at))
-        )
+        holder = Holder(socket.gethostname(), os.getpid(), renewed_at, _pid_namespace())
+        folder.write(name, msgspec.json.encode(holder))
 
     def confirm() -> None:
         if name not in folder.names(LOCKS):
@@ -86,12 +91,43 @@ def _take_over(folder: Folder, own: str) -> None:
     """Remove the other locks, or if one is active the own one, and raise."""
     others = [name for name in folder.names(LOCKS) if name != own and not name.endswith(PARTIAL)]
     for name in others:
-        with suppress(FileNotFoundError, *UNDECODABLE):
-            holder = msgspec.json.decode(folder.read(name), type=Holder)
-            if holder.is_active:
-                folder.delete([own])
-                raise DynamoError(
-                    f"process {holder.pid} on {holder.host} is writing to {folder.url}; wait for "
-                    f"its end. If it was killed, the folder is free after {STALE_S:g} s"
-                )
+        if (holder := _holder_of(folder, name)) and holder.is_active:
+            folder.delete([own])
+            raise DynamoError(
+                f"process {holder.pid} on {holder.host} is writing to {folder.url}; wait for "
+                f"its end. If it was killed, the folder is free after {STALE_S:g} s"
+            )
     folder.delete(others)
+
+
+def _holder_of(folder: Folder, name: str) -> Holder | None:
+    """None if the lock is gone, or stays unreadable: on some file systems a lock is incomplete
+    while it is renewed."""
+    for wait_s in (0.0, REREAD_S):
+        time.sleep(wait_s)
+        try:
+            return msgspec.json.decode(folder.read(name), type=Holder)
+        except FileNotFoundError:
+            return None
+        except UNDECODABLE:
+            continue
+    return None
+
+
+def _pid_namespace() -> str:
+    if sys.platform != "linux":
+        return socket.gethostname()
+    try:
+        boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        return f"{boot} {Path('/proc/self/ns/pid').readlink()}"
+    except OSError:
+        return ""
+
+
+def _exists(pid: int) -> bool:
+    """Asks the kernel: /proc may hide the processes of other users."""
+    try:
+        os.kill(pid, 0)
+    except OSError as error:
+        return not isinstance(error, ProcessLookupError)
+    return True

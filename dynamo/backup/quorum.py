@@ -21,6 +21,8 @@ class Quorum(NamedTuple):
     r: int | None
     """None for the cluster's own."""
     warnings: tuple[str, ...]
+    disks: tuple[str, ...]
+    """The ids of the disks that are read."""
 
 
 def settle(ask: Callable[[], Mapping[str, Status | str]], wait_s: float = HINTS_WAIT_S) -> Quorum:
@@ -57,4 +59,5 @@ def _quorum(live: Mapping[str, Status], behind: set[str]) -> Quorum:
         warnings = (
             f"{names} could not be read in full; writes that no other owner has are missing",
         )
-    return Quorum(r if r > replicas // 2 else None, warnings)
+    disks = sorted({status["disk"]["id"] for status in live.values()})
+    return Quorum(r if r > replicas // 2 else None, warnings, tuple(disks))

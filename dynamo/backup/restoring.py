@@ -3,44 +3,64 @@
 `Restore.check` reads all that `Restore.write` will read, and compares it with the store. What the
 store has already is not written again, so an interrupted restore can be repeated.
 
-A file is uploaded anew, under a lease like any upload, so the collector leaves its chunks alone.
+Damage costs more than the keys that it hurts, because some keys form a *unit*: a job, or a folder
+with `_SUCCESS`. A hurt unit is restored without the key which says that it is complete. If the
+store has a complete one in its place, that stays as it is.
 """
 
+import hashlib
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
-from enum import Enum, auto
-from itertools import count
+from dataclasses import dataclass, field
+from itertools import takewhile
+from typing import NamedTuple
 
 import msgspec
 
 from dynamo.backup import format
+from dynamo.backup.comparing import Comparison, Found
 from dynamo.backup.folder import Folder
 from dynamo.backup.format import Backup, Entry, Segment, Value
+from dynamo.backup.inspection import Damage, Inspector
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.saving import JOBS, SUCCESS, is_saved
 from dynamo.backup.upkeep import extents_of
-from dynamo.catalog import calls, keys, leases, naming, sharing
-from dynamo.errors import BatchFailed, RequestError
-from dynamo.manifest import Extent, Manifest
+from dynamo.backup.writing import Writer
+from dynamo.catalog import moves
+from dynamo.errors import DynamoError
+from dynamo.manifest import Manifest, among
 from dynamo.paths import check_writable, parents
 from dynamo.store import Reading, Store
-from dynamo.values.versions import NOTHING_SEEN
 
-NOTHING = Reading((), NOTHING_SEEN)
 GROUP_KEYS = 4000
 GROUP_BYTES = 8 << 20
 """Segments are restored in groups of this size: one alone has too few keys for each partition."""
 
 
-class Found(Enum):
-    """What the store has at the key of an entry."""
+@dataclass
+class Plan:
+    """What `Restore.check` has found out for `Restore.write`."""
 
-    NOTHING = auto()
-    """Or only a part of the entry."""
-    SAME = auto()
-    OTHER = auto()
+    damage: Damage = field(default_factory=Damage)
+    held_back: set[str] = field(default_factory=set)
+    """The intact keys that would call a hurt unit complete."""
+    spared: tuple[str, ...] = ()
+    """The prefixes of the hurt units in whose place the store has complete ones."""
+    originals: dict[str, str] = field(default_factory=dict)
+    """For each copy of a large file, the path of the file whose chunks it will share."""
+    stored_bytes: Counter[Found] = field(default_factory=Counter)
+    """The size of one replica of the entries, by what the store has in their place."""
+
+
+class _Checked(NamedTuple):
+    """What `Restore.check` keeps of an entry."""
+
+    key: str
+    found: Found
+    stored_bytes: int
+    chunks: bytes
+    """The same for large files that share their chunks; empty for other keys."""
 
 
 class Restore:
@@ -59,190 +79,176 @@ class Restore:
         self._folder = folder
         self._prefixes = tuple(prefixes)
         self._adapt = adapt
+        self._comparison = Comparison(store, folder, adapt)
         self._left_out = frozenset(backup.left_out)
         segments = [one for one in backup.segments if _may_have(one, self._prefixes)]
         self._groups = list(_in_groups(segments))
         self.size_bytes = _size_bytes(segments)
         """What `check` and `write` each report as progress."""
 
-    def check(self, seen: Callable[[str, Found], object], progress: Progress = int) -> None:
-        """Call `seen` for each key; change nothing. Raises `Damaged`, and `RequestError` if a file
-        of the backup is a folder in the store, or the reverse."""
-        is_empty = not any(map(is_saved, self._store.list("")))
+    def check(self, seen: Callable[[str, Found], object], progress: Progress = int) -> Plan:
+        """Call `seen` for each key that can be restored; change nothing. Raises `RequestError` if
+        a file of the backup is a folder in the store, or the reverse."""
+        plan, first_paths, completing = Plan(), dict[bytes, str](), dict[str, Found]()
+        for key, found, stored_bytes, chunks in self._check_all(plan.damage, progress):
+            if chunks in first_paths:
+                plan.originals[key] = first_paths[chunks]
+            else:
+                plan.stored_bytes[found] += stored_bytes
+                if chunks and found is not Found.OTHER:  # that one may stay as the store has it
+                    first_paths[chunks] = key
+            if _unit_of(key):
+                completing[key] = found
+            else:
+                seen(key, found)
+        if plan.damage:
+            self._protect_units(plan, completing)
+        for key, found in completing.items():
+            if key not in plan.held_back and not key.startswith(plan.spared):
+                seen(key, found)
+        return plan
 
-        def check_extent(extent: Extent) -> None:
-            self._folder.extent(format.extent_name(extent))
-            progress(extent.size_bytes)
+    def _check_all(self, damage: Damage, progress: Progress) -> Iterator[_Checked]:
+        """The intact entries, in order. The others are added to `damage`."""
+        is_empty = self._is_store_empty()
 
-        def check_group(group: Sequence[Segment]) -> dict[str, Found]:
-            entries = self._entries(group)
-            extents = extents_of(entries)
-            of_extents.run(check_extent, extents)
-            progress(_size_bytes(group) - sum(extent.size_bytes for extent in extents))
-            if is_empty:
-                return dict.fromkeys((entry.key for entry in entries), Found.NOTHING)
-            found, readings = self._compare(entries)
-            new = {one.key for one in entries if not readings[one.key].values and one.manifest}
-            check_writable(self._store, new.difference(*map(parents, new)))
-            return found
+        def check_group(group: Sequence[Segment]) -> tuple[list[_Checked], list[Damage]]:
+            inspected = [inspector.inspect(segment, self._chosen) for segment in group]
+            entries = [entry for one in inspected for entry in one.entries]
+            found = {} if is_empty else self._compare(entries)
+            checked = [
+                _Checked(
+                    entry.key,
+                    found.get(entry.key, Found.NOTHING),
+                    inspector.stored_bytes(entry),
+                    _chunks_of(entry),
+                )
+                for entry in entries
+            ]
+            return checked, [one.damage for one in inspected]
 
-        with Pipeline(4) as of_groups, Pipeline(4) as of_extents:
-            for found in of_groups.map(check_group, self._groups):
-                for key, one in found.items():
-                    seen(key, one)
+        with Pipeline(4) as groups, Pipeline(4) as extents:
+            inspector = Inspector(self._folder, extents, progress)
+            for checked, damages in groups.map(check_group, self._groups):
+                for one in damages:
+                    damage.add(one)
+                yield from checked
+
+    def _is_store_empty(self) -> bool:
+        try:
+            return not any(map(is_saved, self._store.list("")))
+        except DynamoError:  # perhaps for a corrupt chunk, whose file this restore can mend
+            return False
+
+    def _compare(self, entries: Sequence[Entry]) -> dict[str, Found]:
+        found, readings = self._comparison.by_contents(entries)
+        new = {one.key for one in entries if not readings[one.key].values and one.manifest}
+        check_writable(self._store, new.difference(*map(parents, new)))
+        return found
+
+    def _protect_units(self, plan: Plan, completing: Mapping[str, Found]) -> None:
+        """`completing` has the intact keys that complete a unit."""
+        files, segments = plan.damage.files, plan.damage.segments
+        folders = {f"{folder}/" for path in files for folder in ("", *parents(path))}
+        plan.held_back = {
+            key
+            for key in completing
+            if _unit_of(key) in folders or any(_may_have(one, [_unit_of(key)]) for one in segments)
+        }
+        in_store = [key for key in plan.held_back if completing[key] is Found.OTHER]
+        lost = self._store.multi_get(filter(_unit_of, files))
+        in_store += [key for key, reading in lost.items() if reading.values]
+        for segment in segments:
+            in_store += [key for key in self._keys_in_range(segment) if key not in completing]
+        plan.spared = tuple(filter(None, map(_unit_of, in_store)))
+
+    def _keys_in_range(self, segment: Segment) -> Iterator[str]:
+        """The keys of the store from the first to the last of a segment."""
+        first, last = segment.first, segment.last
+        listed = self._store.list(first[:1] if first[0] == last[0] else "", after=first[:-1])
+        return (key for key in takewhile(lambda key: key <= last, listed) if key >= first)
 
     def write(
-        self, is_wanted: Callable[[str, Found], bool], progress: Progress = int
+        self, plan: Plan, is_wanted: Callable[[str, Found], bool], progress: Progress = int
     ) -> Counter[str]:
-        """Write the keys that differ, if `is_wanted`. Returns how many "files" and other "keys"
-        were written, were the "same", and were "kept" as the store has them."""
-        last: list[Entry] = []
+        """Write the intact keys that differ, if `is_wanted`. Returns how many "files" and other
+        "keys" were written, were the "same", and were "kept" as the store has them."""
+        copies: list[Entry] = []
+        completing: list[Entry] = []
 
-        def write(entries: Sequence[Entry]) -> tuple[Counter[str], int]:
-            found, readings = self._compare(entries)
+        def write(entries: Sequence[Entry]) -> Counter[str]:
+            found, readings = self._comparison.by_manifests(entries)
             differing = [entry for entry in entries if found[entry.key] is not Found.SAME]
-            wanted = [self._adapt(one) for one in differing if is_wanted(one.key, found[one.key])]
-            files = writer.write(wanted, readings)
+            wanted = [
+                self._adapt(entry)
+                for entry in differing
+                if is_wanted(entry.key, found[entry.key]) and not entry.key.startswith(plan.spared)
+            ]
+            linked = self._link(wanted, plan.originals, readings)
+            uploaded = [entry for entry in wanted if entry.key not in linked]
+            files = len(linked) + writer.write(uploaded, readings)
+            progress(_extent_bytes(entries) - _extent_bytes(uploaded))
             same, kept = len(entries) - len(differing), len(differing) - len(wanted)
-            counts = Counter(files=files, keys=len(wanted) - files, same=same, kept=kept)
-            return counts, sum(extent.size_bytes for extent in extents_of(wanted))
+            return Counter(files=files, keys=len(wanted) - files, same=same, kept=kept)
 
         def write_group(group: Sequence[Segment]) -> Counter[str]:
-            entries = self._entries(group)
-            last.extend(entry for entry in entries if _completes(entry.key))
-            counts, reported_bytes = write([one for one in entries if not _completes(one.key)])
-            progress(_size_bytes(group) - reported_bytes)
+            entries = self._restorable(group, plan)
+            now: list[Entry] = []
+            for entry in entries:
+                is_copy = entry.key in plan.originals
+                (completing if _unit_of(entry.key) else copies if is_copy else now).append(entry)
+            counts = write(now)
+            progress(_size_bytes(group) - _extent_bytes(entries))
             return counts
 
         with Pipeline(4) as groups, Pipeline(32) as puts, Pipeline(4) as extents:
-            writer = _Writer(self._store, self._folder, puts, extents, progress)
+            writer = Writer(self._store, self._folder, puts, extents, progress)
             counts = sum(groups.map(write_group, self._groups), Counter[str]())
-            for batch in format.in_segments(sorted(last, key=lambda entry: entry.key)):
-                counts += write(batch)[0]
+            for later in (copies, completing):
+                for batch in format.in_segments(sorted(later, key=lambda entry: entry.key)):
+                    counts += write(batch)
         return counts
 
-    def _entries(self, group: Iterable[Segment]) -> list[Entry]:
-        now = time.time()
-        entries = (_as_of(entry, now) for one in group for entry in self._folder.segment(one.name))
+    def _link(
+        self, entries: Iterable[Entry], originals: Mapping[str, str], before: Mapping[str, Reading]
+    ) -> set[str]:
+        """Write the copies among `entries` whose originals the store has, and return their paths.
+        They take no space, as in the cluster of the backup."""
+        copies = {
+            entry.key: entry
+            for entry in entries
+            if entry.key in originals
+            if len(among(before[entry.key].values)) == len(before[entry.key].values)
+        }
+        sources = {originals[path]: entry for path, entry in copies.items()}
+        found, readings = self._comparison.by_manifests(
+            [msgspec.structs.replace(entry, key=source) for source, entry in sources.items()]
+        )
+        links = {
+            path: _link_to(source, readings[source], entry)
+            for path, entry in copies.items()
+            if found[source := originals[path]] is Found.SAME
+        }
+        moves.link(self._store, links)
+        return set(links)
+
+    def _restorable(self, group: Iterable[Segment], plan: Plan) -> list[Entry]:
+        intact = (segment for segment in group if segment not in plan.damage.segments)
         return [
             entry
-            for entry in entries
+            for segment in intact
+            for entry in self._chosen(self._folder.segment(segment.name))
+            if entry.key not in plan.damage.files and entry.key not in plan.held_back
+        ]
+
+    def _chosen(self, entries: Iterable[Entry]) -> list[Entry]:
+        now = time.time()
+        return [
+            entry
+            for entry in (_as_of(one, now) for one in entries)
             if entry.values and entry.key.startswith(self._prefixes)
             if entry.key not in self._left_out
         ]
-
-    def _compare(self, entries: Sequence[Entry]) -> tuple[dict[str, Found], dict[str, Reading]]:
-        readings = self._store.multi_get([entry.key for entry in entries])
-        found = {entry.key: self._found(entry, readings[entry.key]) for entry in entries}
-        same_files = {
-            key: manifest
-            for key, reading in readings.items()
-            if found[key] is Found.SAME and (manifest := format.manifest_of(key, reading.values[0]))
-        }
-        return found | dict.fromkeys(self._lacking_chunks(same_files), Found.NOTHING), readings
-
-    def _lacking_chunks(self, manifests: Mapping[str, Manifest]) -> Iterator[str]:
-        """A file may have kept its manifest when the nodes of a chunk were lost."""
-        small = {path: one for path, one in manifests.items() if format.is_inline(one)}
-        chunks = self._store.multi_get(key for one in small.values() for key in one.chunk_keys)
-        for path, manifest in manifests.items():
-            if path in small:
-                is_whole = all(chunks[key].values for key in manifest.chunk_keys)
-            else:
-                is_whole = not sharing.missing_chunks(self._store, [manifest])
-            if not is_whole:
-                yield path
-
-    def _found(self, entry: Entry, reading: Reading) -> Found:
-        if not reading.values:
-            return Found.NOTHING
-        if manifest := entry.manifest:
-            present = format.manifest_of(entry.key, reading.values[0])
-            is_same = present is not None and _contents(present) == _contents(manifest)
-            return Found.SAME if is_same else Found.OTHER
-        for form in (entry, self._adapt(entry)):
-            values = {value.data for value in form.values}
-            if values.issuperset(reading.values):  # with fewer siblings, a restore was interrupted
-                return Found.SAME if len(values) == len(reading.values) else Found.NOTHING
-        return Found.OTHER
-
-
-class _Writer:
-    """Writes entries in the place of what the store has."""
-
-    def __init__(
-        self, store: Store, folder: Folder, puts: Pipeline, extents: Pipeline, progress: Progress
-    ) -> None:
-        self._store = store
-        self._folder = folder
-        self._puts = puts
-        self._extents = extents
-        self._progress = progress
-
-    def write(self, entries: Sequence[Entry], before: Mapping[str, Reading]) -> int:
-        """Returns how many of them are files."""
-        manifests = {entry.key: manifest for entry in entries if (manifest := entry.manifest)}
-        if manifests:
-            chunks = {entry.key: entry.chunks for entry in entries}
-            self._write_files(manifests, chunks, before)
-        self._write_values([entry for entry in entries if entry.key not in manifests])
-        return len(manifests)
-
-    def _write_files(
-        self,
-        manifests: Mapping[str, Manifest],
-        inline: Mapping[str, Sequence[bytes]],
-        before: Mapping[str, Reading],
-    ) -> None:
-        lease, numbers = keys.new_lease(), count()
-        new = {
-            path: _renamed(manifest, keys.upload_name(lease, next(numbers)))
-            for path, manifest in manifests.items()
-        }
-        with ExitStack() as stack:
-            if keys.uploads_in(new.values()):
-                leases.take(self._store, lease)
-                stack.callback(leases.abandon, [lease])
-            self._store.multi_put(
-                {key: data for path in new for key, data in zip(new[path].chunk_keys, inline[path])}
-            )
-            pairs = [
-                pair
-                for path in new
-                for pair in zip(format.own_extents(manifests[path]), format.own_extents(new[path]))
-            ]
-            self._extents.run(lambda pair: self._write_extent(*pair), pairs)
-            replaced = {path: _files_in(path, before[path]) for path in new}
-            calls.raise_failed("restore", new, naming.publish(self._store, new, replaced))
-
-    def _write_extent(self, saved: Extent, new: Extent) -> None:
-        chunks = self._folder.extent(format.extent_name(saved))
-        self._store.multi_put(dict(zip(new.chunk_keys, chunks, strict=True)))
-        self._progress(saved.size_bytes)
-
-    def _write_values(self, entries: Iterable[Entry]) -> None:
-        """The oldest value of each key replaces what is there; its siblings replace nothing."""
-        alike: dict[tuple[float, bool], dict[str, bytes]] = defaultdict(dict)
-        with_siblings = []
-        for entry in entries:
-            oldest = entry.values[-1]
-            alike[oldest.expires_at, entry.ephemeral][entry.key] = oldest.data
-            if len(entry.values) > 1:
-                with_siblings.append(entry)
-        self._puts.run(lambda kind: self._put_alike(alike[kind], *kind), alike)
-        self._puts.run(self._put_siblings, with_siblings)
-
-    def _put_alike(self, items: Mapping[str, bytes], expires_at: float, ephemeral: bool) -> None:
-        if ephemeral:
-            with suppress(RequestError, BatchFailed):  # refused for a key that had a lasting value
-                self._store.multi_put(items, ttl_s=_ttl_s(expires_at), ephemeral=True, durable=True)
-                return
-        self._store.multi_put(items, ttl_s=_ttl_s(expires_at))
-
-    def _put_siblings(self, entry: Entry) -> None:
-        for value in reversed(entry.values[:-1]):
-            ttl_s = _ttl_s(value.expires_at)
-            self._store.put(entry.key, value.data, context=NOTHING_SEEN, ttl_s=ttl_s)
 
 
 def _may_have(segment: Segment, prefixes: Iterable[str]) -> bool:
@@ -264,9 +270,35 @@ def _size_bytes(segments: Iterable[Segment]) -> int:
     return sum(segment.size_bytes for segment in segments)
 
 
-def _completes(key: str) -> bool:
-    """True for keys which say that an output or a job is complete. They are written last."""
-    return key.endswith(":status") if key.startswith(JOBS) else key.endswith(SUCCESS)
+def _extent_bytes(entries: Iterable[Entry]) -> int:
+    return sum(extent.size_bytes for extent in extents_of(entries))
+
+
+def _unit_of(key: str) -> str:
+    """The prefix of the job or the output of which `key` says that it is complete; "" for all other
+    keys. Such keys are written last.
+
+    >>> _unit_of("/out/_SUCCESS"), _unit_of("job:wc:status"), _unit_of("/out/part-00000")
+    ('/out/', 'job:wc:', '')
+    """
+    ending = ":status" if key.startswith(JOBS) else SUCCESS
+    return key.removesuffix(ending[1:]) if key.endswith(ending) else ""
+
+
+def _chunks_of(entry: Entry) -> bytes:
+    manifest = entry.manifest
+    if not (manifest and format.own_extents(manifest)):
+        return b""
+    return hashlib.sha256(msgspec.msgpack.encode((manifest.extents, manifest.digests))).digest()
+
+
+def _link_to(source: str, reading: Reading, copy: Entry) -> moves.Link:
+    """The file that was read at `source`, with the time of `copy`."""
+    file, saved = (
+        msgspec.msgpack.decode(value, type=Manifest)
+        for value in (reading.values[0], copy.values[0].data)
+    )
+    return moves.Link(source, reading, msgspec.structs.replace(file, modified_at=saved.modified_at))
 
 
 def _as_of(entry: Entry, now: float) -> Entry:
@@ -275,25 +307,3 @@ def _as_of(entry: Entry, now: float) -> Entry:
     if len(live) == len(entry.values):
         return entry
     return msgspec.structs.replace(entry, values=tuple(live))
-
-
-def _ttl_s(expires_at: float) -> float | None:
-    return max(expires_at - time.time(), 1e-6) if expires_at else None
-
-
-def _renamed(manifest: Manifest, upload: str) -> Manifest:
-    """The same file with the chunks of another upload."""
-    extents = (
-        msgspec.structs.replace(extent, route=f"{upload}:{number:05d}")
-        for number, extent in enumerate(manifest.extents)
-    )
-    return msgspec.structs.replace(manifest, extents=tuple(extents))
-
-
-def _contents(manifest: Manifest) -> list[tuple[int, int]]:
-    return [(one.size_bytes, one.crc32) for extent in manifest.extents for one in extent.chunks]
-
-
-def _files_in(path: str, reading: Reading) -> Reading:
-    """What `dynamo undelete` can keep of a reading: files, not plain values."""
-    return reading if all(format.manifest_of(path, one) for one in reading.values) else NOTHING

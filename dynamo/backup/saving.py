@@ -14,20 +14,23 @@ import re
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from itertools import chain, islice, takewhile
 from typing import IO, NamedTuple
 
 import msgspec
 
 from dynamo import files, people
-from dynamo.backup import format
-from dynamo.backup.folder import Folder
+from dynamo.backup import format, inspection
+from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, Entry, Segment, Value
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.quorum import Quorum
+from dynamo.catalog import damage
 from dynamo.catalog import keys as catalog_keys
+from dynamo.catalog.damage import Expected
 from dynamo.errors import CorruptData
-from dynamo.manifest import Chunk, Extent, Manifest
+from dynamo.manifest import Extent, Manifest
 from dynamo.store import Store
 from dynamo.values import versions
 
@@ -63,7 +66,7 @@ class Saved(NamedTuple):
 
 
 class _Unreadable(Exception):
-    """A file lacks a chunk. The arguments are its entry and the reason."""
+    """A chunk of a file can't be read. The arguments are its entry and the reason."""
 
 
 def is_saved(key: str) -> bool:
@@ -72,12 +75,18 @@ def is_saved(key: str) -> bool:
 
 
 def save(
-    source: Source, folder: Folder, confirm_lock: Callable[[], None], progress: Progress = int
+    source: Source,
+    folder: Folder,
+    confirm_lock: Callable[[], None],
+    progress: Progress = int,
+    *,
+    repair: bool = False,
 ) -> Saved:
-    """Add a backup to `folder`, whose lock the caller holds."""
+    """Add a backup to `folder`, whose lock the caller holds. It relies on the objects that are
+    there; with `repair` it reads them first, and writes the damaged ones again."""
     began_at = time.time()
     with Pipeline(2) as reading, Pipeline(4) as segments, Pipeline(4) as extents:
-        saver = _Saver(source, folder, (reading, segments, extents), progress)
+        saver = _Saver(source, folder, (reading, segments, extents), progress, repair)
         saved = saver.jobs()
         of_files, left_out = saver.files()
         saved += of_files + saver.other_keys()
@@ -93,6 +102,7 @@ def save(
         segments=tuple(saved),
         left_out=left_out,
         warnings=(*source.quorum.warnings, *unsettled),
+        disks=source.quorum.disks,
     )
     confirm_lock()
     folder.add_backup(backup)
@@ -101,13 +111,20 @@ def save(
 
 class _Saver:
     def __init__(
-        self, source: Source, folder: Folder, pipelines: Sequence[Pipeline], progress: Progress
+        self,
+        source: Source,
+        folder: Folder,
+        pipelines: Sequence[Pipeline],
+        progress: Progress,
+        repair: bool,
     ) -> None:
         self._store, self._r = source.store, source.quorum.r
         self._folder = folder
         self._reading, self._segments, self._extents = pipelines
         self._progress = progress
         self._present = {*folder.names(SEGMENTS), *folder.names(EXTENTS)}
+        self._doubted = set(self._present) if repair else set()
+        """The objects that must be read before this backup relies on them."""
         self.written: dict[str, int] = {}
         """The size of each object that this backup has added."""
         self._successes: dict[str, tuple[Value, ...]] = {}
@@ -202,17 +219,21 @@ class _Saver:
     def _write_segment(self, entries: list[Entry]) -> tuple[Segment, list[str]]:
         manifests = {entry: manifest for entry in entries if (manifest := entry.manifest)}
         extents = [
-            (entry, one) for entry in manifests for one in format.own_extents(manifests[entry])
+            (entry, extent, expected)
+            for entry, manifest in manifests.items()
+            for extent, expected in inspection.chunks_by_extent(manifest)
         ]
-        self._extents.run(lambda pair: self._save_extent(*pair), extents)
+        self._extents.run(lambda each: self._save_extent(*each), extents)
         name = format.segment_name(entries)
-        if name not in self._present:
+        if not self._has(
+            name, lambda: all(map(inspection.has_intact_chunks, self._folder.segment(name)))
+        ):
             self._add(name, format.encode_segment(self._with_chunks(entries, manifests)))
         self._successes.update({e.key: e.values for e in manifests if e.key.endswith(SUCCESS)})
         size_bytes = sum(manifest.size_bytes for manifest in manifests.values())
         plain = [entry for entry in entries if entry not in manifests] if manifests else entries
         size_bytes += sum([len(value.data) for entry in plain for value in entry.values])
-        self._progress(size_bytes - sum(extent.size_bytes for _, extent in extents))
+        self._progress(size_bytes - sum(extent.size_bytes for _, extent, _ in extents))
         keys = [entry.key for entry in entries]
         return Segment(name, keys[0], keys[-1], len(keys), len(manifests), size_bytes), keys
 
@@ -222,7 +243,7 @@ class _Saver:
         self, entries: list[Entry], manifests: Mapping[Entry, Manifest]
     ) -> list[Entry]:
         wanted = {
-            entry: _chunks_of(manifest.extents)
+            entry: inspection.keyed_chunks(manifest)
             for entry, manifest in manifests.items()
             if format.is_inline(manifest)
         }
@@ -231,37 +252,42 @@ class _Saver:
         stored = self._read_chunks(wanted)
         return [msgspec.structs.replace(one, chunks=stored.get(one, ())) for one in entries]
 
-    def _save_extent(self, entry: Entry, extent: Extent) -> None:
+    def _save_extent(self, entry: Entry, extent: Extent, expected: Sequence[Expected]) -> None:
         name = format.extent_name(extent)
-        if name not in self._present:
-            wanted, chunks = _chunks_of([extent]), list[bytes]()
-            for start in range(0, len(wanted), files.WINDOW_CHUNKS):
-                window = wanted[start : start + files.WINDOW_CHUNKS]
+        if not self._has(name, lambda: inspection.checked_extent(self._folder, extent, expected)):
+            chunks: list[bytes] = []
+            for start in range(0, len(expected), files.WINDOW_CHUNKS):
+                window = expected[start : start + files.WINDOW_CHUNKS]
                 chunks += self._read_chunks({entry: window})[entry]
             self._add(name, format.encode_extent(chunks))
         self._progress(extent.size_bytes)
 
     def _read_chunks(
-        self, wanted: Mapping[Entry, Sequence[tuple[str, Chunk]]]
+        self, wanted: Mapping[Entry, Sequence[Expected]]
     ) -> dict[Entry, tuple[bytes, ...]]:
         """The chunks of each file as the store has them, checked against its manifest."""
-        readings = files.read_chunks(self._store, dict(chain.from_iterable(wanted.values())))
-        if missing := [key for key, reading in readings.items() if not reading.values]:
-            readings |= self._store.multi_get(missing, r=self._r)
+        found, problems = damage.read(self._store, [*chain(*wanted.values())], self._r)
         for entry, chunks in wanted.items():
-            try:
-                for key, chunk in chunks:
-                    files.checked(key, chunk, readings[key])
-            except CorruptData as error:
-                raise _Unreadable(entry, str(error).partition(": ")[0]) from None
-        return {
-            entry: tuple(readings[key].values[0] for key, _ in chunks)
-            for entry, chunks in wanted.items()
-        }
+            for key in (one.key for one in chunks if one.key in problems):
+                raise _Unreadable(entry, f"its chunk {key} {problems[key]}")
+        return {entry: tuple(found[one.key] for one in wanted[entry]) for entry in wanted}
+
+    # Objects -------------------------------------------------------------------------------------
+
+    def _has(self, name: str, is_intact: Callable[[], object]) -> bool:
+        """True if this backup can rely on an object in the folder."""
+        if name in self._doubted:
+            with suppress(Damaged):
+                if is_intact():
+                    self._doubted.discard(name)
+        return name in self._present and name not in self._doubted
 
     def _add(self, name: str, contents: bytes) -> None:
+        if name in self._doubted:  # some file systems refuse to rename onto a file
+            self._folder.delete([name])
         self._folder.add_object(name, contents)
         self._present.add(name)
+        self._doubted.discard(name)
         self.written[name] = len(contents)
 
 
@@ -275,11 +301,6 @@ def entry_of(key: str, copy: versions.Siblings) -> Entry | None:
         live = live[:1] if format.manifest_of(key, live[0].value or b"") else live
     values = tuple([Value(version.value or b"", version.expires_at) for version in live])
     return Entry(key, values, versions.is_ephemeral(copy))
-
-
-def _chunks_of(extents: Iterable[Extent]) -> list[tuple[str, Chunk]]:
-    """Those that have a key of their own."""
-    return [pair for extent in extents for pair in extent.keyed_chunks if not pair[1].stored]
 
 
 def _end_of(prefix: str) -> str:

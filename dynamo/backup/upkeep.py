@@ -1,44 +1,38 @@
 """Verifies backups, and drops them."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 
 from dynamo.backup import format
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, Entry, Segment
+from dynamo.backup.inspection import Damage, Inspector
 from dynamo.backup.pipeline import Pipeline, Progress
+from dynamo.errors import DynamoError
 from dynamo.manifest import Extent
 
 
-def verify(
-    folder: Folder, numbers: Iterable[int], progress: Progress = int
-) -> dict[int, dict[str, str]]:
-    """Read all files of these backups, each once. Returns for each backup its damaged files, with
-    what is wrong."""
-    damage: dict[str, dict[str, str]] = {}
-    """What is damaged of each object that was read, and of the objects that it names."""
+def verify(folder: Folder, numbers: Iterable[int], progress: Progress = int) -> dict[int, Damage]:
+    """Read all files of these backups, each once. Returns the damage of each backup."""
+    of_segment: dict[str, Damage] = {}
 
-    def check_extent(extent: Extent) -> dict[str, str]:
-        name = format.extent_name(extent)
-        if name not in damage:
-            damage[name] = _damage(lambda: folder.extent(name))
-            progress(extent.size_bytes)
-        return damage[name]
+    def check_segment(segment: Segment) -> Damage:
+        if segment.name not in of_segment:
+            of_segment[segment.name] = inspector.inspect(segment).damage
+        return of_segment[segment.name]
 
-    def check_segment(segment: Segment) -> dict[str, str]:
-        if segment.name not in damage:
-            extents: list[Extent] = []
-            found = _damage(lambda: extents.extend(extents_of(folder.segment(segment.name))))
-            damage[segment.name] = _union([found, *of_extents.map(check_extent, extents)])
-            progress(segment.size_bytes - sum(extent.size_bytes for extent in extents))
-        return damage[segment.name]
+    def check_backup(number: int) -> Damage:
+        try:
+            backup = folder.backup(number)
+        except Damaged as damaged:
+            return Damage({damaged.name: damaged.problem})
+        damage = Damage()
+        for found in segments.map(check_segment, backup.segments):
+            damage.add(found)
+        return damage
 
-    def check_backup(number: int) -> dict[str, str]:
-        segments: list[Segment] = []
-        found = _damage(lambda: segments.extend(folder.backup(number).segments))
-        return _union([found, *of_segments.map(check_segment, segments)])
-
-    with Pipeline(4) as of_segments, Pipeline(4) as of_extents:
+    with Pipeline(4) as segments, Pipeline(4) as extents:
+        inspector = Inspector(folder, extents, progress)
         return {number: check_backup(number) for number in numbers}
 
 
@@ -54,13 +48,27 @@ def readable(folder: Folder) -> Iterator[Backup]:
             yield folder.backup(number)
 
 
-def older_than(folder: Folder, latest: Backup, keep: int) -> list[int]:
-    """All but the `keep` latest backups of the cluster of `latest`.
+def by_cluster(backups: Iterable[Backup]) -> tuple[list[Backup], list[Backup]]:
+    """Of `backups`, the latest first: those of the cluster of the latest, and the others.
 
-    A new cluster must not push out the backups of the one that was lost. At the same addresses it
-    has the same id, so empty backups don't count either.
+    A cluster that was built again at the same addresses has the id of the lost one, but none of its
+    disks. A cluster that replaces its disks one by one shares some with each earlier backup.
     """
-    own = [one for one in readable(folder) if one.cluster_id == latest.cluster_id]
+    own: list[Backup] = []
+    others: list[Backup] = []
+    disks: set[str] = set()
+    for backup in backups:
+        if not own or (backup.cluster_id == own[0].cluster_id and disks & set(backup.disks)):
+            own.append(backup)
+            disks.update(backup.disks)
+        else:
+            others.append(backup)
+    return own, others
+
+
+def surplus(own: Sequence[Backup], keep: int) -> list[int]:
+    """The numbers of all but the `keep` latest backups of one cluster. Empty ones push out no
+    others: they may follow a loss."""
     kept = {one.number for one in own[:keep]}
     kept.update([one.number for one in own if one.segments][:keep])
     return [one.number for one in own if one.number not in kept]
@@ -69,7 +77,10 @@ def older_than(folder: Folder, latest: Backup, keep: int) -> list[int]:
 def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], None]) -> None:
     """Delete these backups, and all objects that no other one needs. Raises `Damaged`, and deletes
     nothing, if it can't tell what the others need."""
-    kept = [number for number in folder.numbers() if number not in numbers]
+    listed = folder.numbers()
+    if unlisted := sorted(set(numbers).difference(listed)):  # then others may be hidden too
+        raise DynamoError(f"{folder.url} no longer lists backup {unlisted[0]}; nothing was dropped")
+    kept = [number for number in listed if number not in numbers]
     segments = {segment.name for number in kept for segment in folder.backup(number).segments}
     needed = {*map(format.backup_name, kept), *segments}
     with Pipeline(4) as pipeline:
@@ -80,15 +91,3 @@ def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], No
             confirm_lock()
             pipeline.run(lambda name: folder.delete([name]), unneeded)
             folder.sync(kind)
-
-
-def _damage(read: Callable[[], object]) -> dict[str, str]:
-    try:
-        read()
-    except Damaged as damaged:
-        return {damaged.name: damaged.problem}
-    return {}
-
-
-def _union(found: Iterable[dict[str, str]]) -> dict[str, str]:
-    return {name: problem for one in found for name, problem in one.items()}

@@ -21,7 +21,8 @@ from typing import BinaryIO, NamedTuple
 from msgspec.structs import replace
 
 from dynamo import files
-from dynamo.errors import FileMissing, RequestError
+from dynamo.catalog import damage
+from dynamo.errors import DynamoError, FileMissing, RequestError
 from dynamo.manifest import Manifest, digest_of
 from dynamo.store import Store
 from mapreduce.cluster.records import may_read
@@ -131,8 +132,10 @@ def _unnamed_copies(
 
 def upload(store: Store, inputs: Inputs, shown: bool = True) -> list[Copy]:
     """Upload the files that are not in the store yet, and return them. Their paths name their
-    contents, so a file that is there is the same, unless another person has replaced it."""
+    contents, so a file that is there is the same, unless another person has replaced it, or it
+    is damaged."""
     stored = _stored(store, [*(copy.path for copy in inputs.copies), *inputs.lists])
+    stored = _undamaged(store, stored)
     present = [copy for copy in inputs.copies if _has_size(copy, stored)]
     if provenance.has_other_writers(store, person=""):
         present = _unchanged(present, stored, shown)
@@ -161,6 +164,14 @@ def _stored(store: Store, paths: Iterable[str]) -> dict[str, Manifest]:
     """The manifests of those files that exist."""
     readings = store.multi_get(paths)
     return {path: files.newest(path, one) for path, one in readings.items() if one.values}
+
+
+def _undamaged(store: Store, stored: Mapping[str, Manifest]) -> dict[str, Manifest]:
+    try:
+        damaged = damage.suspects(store, stored)
+    except DynamoError:  # in doubt, a file is uploaded again
+        return {}
+    return {path: manifest for path, manifest in stored.items() if path not in damaged}
 
 
 def _has_size(copy: Copy, stored: Mapping[str, Manifest]) -> bool:

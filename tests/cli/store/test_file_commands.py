@@ -9,6 +9,7 @@ from dynamo import files
 from dynamo.catalog import keys, leases, naming
 from dynamo.smallfiles import write_many
 from tests.cli.conftest import done, failed
+from tests.dynamo.backup.stores import with_own_crc
 from tests.dynamo.file_systems import collected, contents
 
 A, B, C = b"a" * 1000, b"b" * 2000, b"c"
@@ -140,10 +141,20 @@ def test_check_reports_missing_and_unnamed_chunks(dynamo, store):
     counts = {"of_files": 0, "of_deleted_files": 1, "in_progress": 1, "unnamed": 1, "missing": 1}
     assert json.loads(result.stdout) == {
         "files": 2,
-        "chunks": counts | {"of_cache": 0},
+        "chunks": counts | {"of_cache": 0, "corrupt": 0},
         "damaged": {"/d/a": lost},
+        "corrupt_keys": [],
     }
     assert "/d/a" in dynamo("check").stdout
+
+
+def test_check_with_read_finds_a_chunk_with_other_contents_and_the_same_crc(dynamo, store):
+    write_many(store, {"/state": with_own_crc(b"good" * 500)})
+    done(dynamo("check", "--read"))
+    (key,) = files.stat(store, "/state").chunk_keys
+    store.put(key, with_own_crc(b"junk" * 500))
+    result = dynamo("check", "--read", "--json")
+    assert (result.exit_code, json.loads(result.stdout)["damaged"]) == (1, {"/state": [key]})
 
 
 def test_a_plain_value_in_a_folder_does_not_keep_its_files_from_being_deleted(dynamo, store):

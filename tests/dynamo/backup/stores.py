@@ -2,6 +2,7 @@
 
 import io
 import random
+import zlib
 
 import fsspec
 
@@ -11,7 +12,8 @@ from dynamo.backup.folder import Folder
 from dynamo.backup.lock import locked
 from dynamo.backup.quorum import Quorum
 from dynamo.backup.restoring import Restore
-from dynamo.errors import CorruptData
+from dynamo.errors import BatchFailed, CorruptData
+from dynamo.store import MemoryStore
 
 MIB = 1 << 20
 OWN = ("file:{", "file-meta:", "piece:", "access:people", "job:.workers")
@@ -58,14 +60,43 @@ def contents(store, prefix=""):
     return found
 
 
-def back_up(store, folder, cluster_id="one", progress=int):
+def back_up(store, folder, cluster_id="one", progress=int, disks=("d1",), repair=False):
     folder.create()
     with locked(folder) as confirm:
-        source = saving.Source(store, "dynamo", cluster_id, Quorum(None, ()))
-        return saving.save(source, folder, confirm, progress)
+        source = saving.Source(store, "dynamo", cluster_id, Quorum(None, (), disks))
+        return saving.save(source, folder, confirm, progress, repair=repair)
 
 
 def restore(folder, store, number=None, prefixes=("",), progress=int):
     work = Restore(store, folder, folder.backup(folder.chosen(number)), prefixes)
-    work.check(lambda key, found: None)
-    return work.write(lambda key, found: True, progress)
+    return work.write(work.check(lambda key, found: None), lambda key, found: True, progress)
+
+
+def check(folder, store):
+    """The plan for the latest backup, and what the store has at each key that can be restored."""
+    found = {}
+    return Restore(store, folder, folder.backup(folder.chosen())).check(found.__setitem__), found
+
+
+def with_own_crc(body):
+    """All such contents of one size have the same CRC-32."""
+    return body + zlib.crc32(body).to_bytes(4, "little")
+
+
+class Rotting(MemoryStore):
+    """Like a node, it lists the `rotten` keys, and knows those that somebody has tried to read."""
+
+    def __init__(self):
+        super().__init__()
+        self.rotten, self.known = set(), set()
+        self.error = CorruptData("the copy is corrupt")
+
+    def _read_many(self, keys, options):
+        done = super()._read_many([key for key in keys if key not in self.rotten], options)
+        if failed := self.rotten.intersection(keys):
+            self.known |= failed
+            raise BatchFailed("get", done, dict.fromkeys(failed, self.error))
+        return done
+
+    def corrupt_keys(self):
+        return set(self.known)

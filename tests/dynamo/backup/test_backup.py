@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import fsspec
+import msgspec
 import pytest
 
 from dynamo import files
@@ -21,7 +22,7 @@ from dynamo.catalog.collector import Collector
 from dynamo.errors import CorruptData, DynamoError, RequestError
 from dynamo.store import MemoryStore
 from dynamo.values import versions
-from tests.dynamo.backup.stores import MIB, back_up, contents, fill, local, restore, write
+from tests.dynamo.backup.stores import MIB, back_up, check, contents, fill, local, restore, write
 
 DOCS = Path(__file__).parents[3] / "docs"
 
@@ -76,15 +77,18 @@ def restored(folder, number=None, **options):
     return contents(store)
 
 
+def surplus(folder, keep):
+    return upkeep.surplus(upkeep.by_cluster(upkeep.readable(folder))[0], keep)
+
+
+def damaged_objects(folder):
+    return {number: one.objects for number, one in upkeep.verify(folder, folder.numbers()).items()}
+
+
 @pytest.fixture
 def full():
     fill(store := Watched())
     return store
-
-
-@pytest.fixture
-def folder(tmp_path):
-    return local(tmp_path / "backups")
 
 
 def test_a_restore_has_all_values_siblings_times_and_files(full, folder):
@@ -171,9 +175,9 @@ def test_dropping_frees_what_only_old_backups_of_this_cluster_need(folder):
     store = MemoryStore()
     for number, cluster in enumerate(["lost", "one", "one", "one"]):
         write(store, "/a", bytes([number]) * MIB)
-        latest = back_up(store, folder, cluster).backup
+        back_up(store, folder, cluster)
     Path(folder.url, "extents", "README").write_text("not ours")
-    old = upkeep.older_than(folder, latest, keep=2)
+    old = surplus(folder, keep=2)
     assert old == [2]
     upkeep.drop(folder, old, lambda: None)
     assert len(folder.names("extents")) == len(folder.names("segments")) == 3
@@ -184,8 +188,48 @@ def test_dropping_frees_what_only_old_backups_of_this_cluster_need(folder):
 def test_backups_of_an_empty_cluster_push_out_no_other(full, folder):
     back_up(full, folder)
     for _ in range(2):
-        latest = back_up(MemoryStore(), folder).backup
-    assert upkeep.older_than(folder, latest, keep=1) == [2]
+        back_up(MemoryStore(), folder)
+    assert surplus(folder, keep=1) == [2]
+
+
+@pytest.mark.parametrize(
+    ("disks", "dropped"),
+    [
+        (["ab", "ab", "cd", "cd"], [3]),  # built again at the same addresses
+        (["ab", "bc", "cd", "d"], [3, 2, 1]),  # its disks are replaced one by one
+        (["ab", "cd", "cd", "ab"], [1]),  # it ran on empty folders for a while
+    ],
+)
+def test_only_backups_that_share_disks_push_each_other_out(folder, disks, dropped):
+    (store := MemoryStore()).put("probe", b"1")
+    for ids in disks:
+        back_up(store, folder, disks=tuple(ids))
+    assert surplus(folder, keep=1) == dropped
+
+
+@pytest.mark.parametrize(("disks", "dropped"), [(("", "new"), [1]), (("new",), [])])
+def test_a_record_without_disks_is_of_a_cluster_that_is_older_than_their_ids(
+    folder, disks, dropped
+):
+    (store := MemoryStore()).put("probe", b"1")
+    record = msgspec.to_builtins(back_up(store, folder).backup)
+    del record["disks"]
+    text, name = msgspec.json.encode(record), format.backup_name(1)
+    sealed = {"format": 1, "sha256": format.checksum(name, text).hex(), "backup": msgspec.Raw(text)}
+    folder.write(name, msgspec.json.encode(sealed))
+    back_up(store, folder, disks=disks)
+    assert surplus(folder, keep=1) == dropped
+
+
+def test_nothing_is_dropped_when_the_records_are_not_listed(full, folder):
+    back_up(full, folder)
+    back_up(full, folder)
+    records = Path(folder.url, "backups")
+    away = records.rename(records.with_name("away"))
+    with pytest.raises(DynamoError, match="nothing was dropped"):
+        upkeep.drop(folder, [1], lambda: None)
+    away.rename(records)
+    assert damaged_objects(folder) == {1: {}, 2: {}}
 
 
 # Interruptions and damage ------------------------------------------------------------------------
@@ -236,13 +280,13 @@ def test_an_interrupted_restore_shows_no_complete_output_and_continues(full, fol
     assert contents(store) == contents(full)
 
 
-def test_any_damage_is_found_and_nothing_is_written(folder):
+def test_any_damage_is_found(folder):
     store, chance = MemoryStore(), random.Random(3)
     store.put("colour", b"green")
     for size in (5000, 300_000):
         write(store, f"/{size}", chance.randbytes(size))
     back_up(store, folder)
-    assert upkeep.verify(folder, [1]) == {1: {}}
+    assert damaged_objects(folder) == {1: {}}
     paths = sorted(Path(folder.url).glob("*/*"))
     for path in paths:
         whole = path.read_bytes()
@@ -251,10 +295,13 @@ def test_any_damage_is_found_and_nothing_is_written(folder):
         flipped = [whole[:at] + bytes([whole[at] ^ 4]) + whole[at + 1 :] for at in places]
         for damaged in (*flipped, *others, whole[:-1], whole[:10], b"", whole + b"x"):
             path.write_bytes(damaged)
-            with pytest.raises(Damaged, match=path.name):
-                restore(folder, target := MemoryStore())
-            assert not list(target.list(""))
-            assert list(upkeep.verify(folder, [1])[1]) == [f"{path.parent.name}/{path.name}"]
+            name = f"{path.parent.name}/{path.name}"
+            assert list(damaged_objects(folder)[1]) == [name]
+            if path.suffix == ".json":
+                with pytest.raises(Damaged, match=name):
+                    check(folder, MemoryStore())
+            else:
+                assert list(check(folder, MemoryStore())[0].damage.objects) == [name]
         path.write_bytes(whole)
 
 
@@ -269,9 +316,9 @@ def test_a_later_format_is_refused(folder):
 def test_the_next_backup_writes_a_missing_object_again(full, folder):
     back_up(full, folder)
     folder.delete([lost := folder.names("extents")[0]])
-    assert upkeep.verify(folder, [1]) == {1: {lost: "is missing"}}
+    assert damaged_objects(folder) == {1: {lost: "is missing"}}
     back_up(full, folder)
-    assert upkeep.verify(folder, [1, 2]) == {1: {}, 2: {}}
+    assert damaged_objects(folder) == {1: {}, 2: {}}
 
 
 def test_nothing_is_dropped_while_a_kept_backup_is_unreadable(full, folder):
@@ -382,6 +429,7 @@ def statuses(down=(), hints=(), read_only=()):
             "members": dict.fromkeys(nodes, True),
             "ring": {"replicas": 3},
             "anti_entropy": {"filling": {}},
+            "disk": {"id": f"disk of {name}"},
             "read_only": "full" * (name in read_only),
             "hints": {owner: {"age_s": 1e6} for owner in hints},
         }
@@ -391,7 +439,7 @@ def statuses(down=(), hints=(), read_only=()):
 
 def test_a_backup_waits_for_the_hints_of_live_owners_and_reads_all_of_them():
     answers = iter([statuses(hints=["n2"]), statuses()])
-    assert quorum.settle(answers.__next__) == (3, ())
+    assert quorum.settle(answers.__next__) == (3, (), ("disk of n1", "disk of n2", "disk of n3"))
     assert next(answers, None) is None
 
 

@@ -1,0 +1,146 @@
+"""The command `dynamo check`."""
+
+from collections.abc import Collection, Mapping
+from functools import partial
+
+import click
+
+from dynamo.catalog import damage, keys, scan
+from dynamo.catalog.damage import Problem, Problems
+from dynamo.cli.errors import CommandError
+from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.store.file_counter import counting
+from dynamo.cli.views import show
+from dynamo.config import ClusterConfig
+from dynamo.errors import DynamoError
+from dynamo.store import Store
+from mapreduce.runners.bars import copy_bar
+
+NAMED = 100
+"""At most this many damaged files, and as many keys, are listed for people."""
+KINDS = {
+    "of_files": "of files",
+    "of_deleted_files": "of deleted files, still kept",
+    "in_progress": "of uploads and jobs that have not ended",
+    "of_cache": "of finished work that is kept for reuse",
+    "unnamed": "unnamed, to be collected",
+    "missing": "missing",
+    "corrupt": "corrupt",
+}
+
+Damaged = dict[str, Problems]
+"""By path."""
+
+
+@click.command()
+@click.option("--read", is_flag=True, help="Also read all files, and verify their checksums.")
+@json_option
+@config_option
+def check(read: bool, as_json: bool, config: ClusterConfig) -> None:
+    """Report files with missing or corrupt chunks, and chunks that nothing names. Changes nothing.
+
+    Without --read it finds the corruption that nodes have met since their start. Unnamed chunks are
+    no fault: the nodes delete them by themselves. All nodes must be up. The exit code is 1 if a
+    file or a key can't be read.
+
+    \b
+    Examples:
+      dynamo check
+      dynamo check --read
+    """
+    with open_store(config) as store:
+        try:
+            with counting("checked") as counter:
+                found = scan.Scan(store, progress=counter.relative_update).run()
+        except DynamoError as error:
+            _blame_corruption(store, error, as_json)
+            raise
+        damaged = _read_files(store) if read else {}
+        corrupt = damage.unreadable(store, store.corrupt_keys())
+        missing = scan.damaged(store, found.incomplete)
+        for path, problems in _files_with(store, corrupt).items():
+            damaged.setdefault(path, {}).update(problems)
+    for path, chunk_keys in missing.items():
+        damaged.setdefault(path, {}).update(dict.fromkeys(chunk_keys, Problem.MISSING))
+    chunks = _count_chunks(found, damaged)
+    counts = show.Table(("chunks", "kind"), [(f"{chunks[one]:,}", KINDS[one]) for one in KINDS])
+    value = {"files": found.files, "chunks": chunks, **_described(damaged, corrupt)}
+    show.answer(as_json, value, [str(counter), counts, *_view(damaged, corrupt)])
+    if faults := _faults(damaged, [key for key in corrupt if not keys.upload_of(key)]):
+        raise CommandError(faults)
+
+
+def _read_files(store: Store) -> Damaged:
+    with copy_bar("read") as progress:
+        return damage.in_all_files(store, partial(damage.by_reading, store, progress=progress))
+
+
+def _files_with(store: Store, corrupt: Collection[str]) -> Damaged:
+    if not any(map(keys.upload_of, corrupt)):
+        return {}
+    return damage.in_all_files(store, partial(damage.among_keys, corrupt))
+
+
+def _blame_corruption(store: Store, error: DynamoError, as_json: bool) -> None:
+    """A small value without an intact copy fails each listing that would include it. If nodes know
+    such values, report them and their files, and raise."""
+    try:
+        corrupt = damage.unreadable(store, store.corrupt_keys())
+    except DynamoError:  # `error` is the one to tell
+        return
+    if not corrupt:
+        return
+    try:
+        damaged = _files_with(store, corrupt)
+    except DynamoError:  # a manifest is among them
+        damaged = {}
+    show.answer(as_json, _described(damaged, corrupt), _view(damaged, corrupt))
+    raise CommandError(f"{_faults(damaged, corrupt)}. The rest was not checked: {error}")
+
+
+def _count_chunks(found: scan.Findings, damaged: Damaged) -> dict[str, int]:
+    uploads = {
+        "of_files": found.of_files,
+        "of_deleted_files": found.of_deleted - found.of_files,
+        "in_progress": found.in_progress - found.of_files - found.of_deleted,
+        "of_cache": found.of_cache,
+        "unnamed": found.unnamed,
+    }
+    counts = {
+        kind: sum(len(found.chunks.get(upload, ())) for upload in uploads[kind]) for kind in uploads
+    }
+    problems = {key: problem for one in damaged.values() for key, problem in one.items()}
+    counts["missing"], counts["corrupt"] = _missing_and_corrupt(problems)
+    return counts
+
+
+def _missing_and_corrupt(problems: Mapping[str, Problem]) -> tuple[int, int]:
+    missing = list(problems.values()).count(Problem.MISSING)
+    return missing, len(problems) - missing
+
+
+def _described(damaged: Damaged, corrupt: Collection[str]) -> dict[str, object]:
+    by_path = {path: sorted(damaged[path]) for path in sorted(damaged)}
+    return {"damaged": by_path, "corrupt_keys": sorted(corrupt)}
+
+
+def _view(damaged: Damaged, corrupt: Collection[str]) -> show.View:
+    if damaged:
+        rows = [(*_missing_and_corrupt(damaged[path]), path) for path in sorted(damaged)[:NAMED]]
+        yield from ("", show.Table(("missing", "corrupt", "file"), rows))
+    if corrupt:
+        named = [(key,) for key in sorted(corrupt)[:NAMED]]
+        yield from ("", show.Table(("key without an intact copy",), named))
+
+
+def _faults(damaged: Damaged, corrupt: Collection[str]) -> str:
+    """What can't be read, with the remedies; "" if nothing."""
+    of_files = (
+        f"chunks are missing or corrupt in {show.number_of(len(damaged), 'file')}: write them "
+        "again, restore them from a backup, or delete them"
+    )
+    of_keys = (
+        f"no intact copy is left of {show.number_of(len(corrupt), 'key')}: `dynamo give-up KEY` "
+        "drops each"
+    )
+    return "; ".join([of_files] * bool(damaged) + [of_keys] * bool(corrupt))

@@ -1,0 +1,47 @@
+"""Whether new data fits on the disks of a cluster.
+
+It is an estimate: the data is taken to spread evenly over the partitions, and the engines' own
+compression and overhead are left out.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+
+class Volume(NamedTuple):
+    """A file system, with the nodes that have their folders on it."""
+
+    nodes: tuple[str, ...]
+    copies: float
+    """The bytes that it gets for each byte of new data."""
+    room_bytes: int
+    """What is free above the reserve."""
+
+    def needed_bytes(self, new_bytes: int) -> int:
+        return round(self.copies * new_bytes)
+
+
+def volumes(
+    statuses: Iterable[Mapping[str, Any]],
+    preference_lists: Sequence[Sequence[str]],
+    reserve_bytes: int,
+) -> list[Volume]:
+    """The volumes of the nodes that have these `statuses`."""
+    partitions = Counter(node for nodes in preference_lists for node in nodes)
+    free_bytes: dict[str, dict[str, int]] = defaultdict(dict)
+    for status in statuses:
+        if status["name"] in partitions:
+            free_bytes[status["disk"]["volume"]][status["name"]] = status["disk"]["free_bytes"]
+    return [
+        Volume(
+            tuple(sorted(by_node)),
+            sum(partitions[node] for node in by_node) / len(preference_lists),
+            max(min(by_node.values()) - reserve_bytes, 0),
+        )
+        for by_node in free_bytes.values()
+    ]
+
+
+def too_small(volumes: Iterable[Volume], new_bytes: int) -> list[Volume]:
+    return sorted(one for one in volumes if one.needed_bytes(new_bytes) > one.room_bytes)

@@ -1,0 +1,120 @@
+"""Writes the entries of a backup into a store.
+
+A file is uploaded anew, under a lease like any upload, so the collector leaves its chunks alone.
+"""
+
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from itertools import count
+
+import msgspec
+
+from dynamo.backup import format
+from dynamo.backup.folder import Folder
+from dynamo.backup.format import Entry
+from dynamo.backup.pipeline import Pipeline, Progress
+from dynamo.catalog import calls, keys, leases, naming
+from dynamo.errors import BatchFailed, RequestError
+from dynamo.manifest import Extent, Manifest
+from dynamo.store import Reading, Store
+from dynamo.values.versions import NOTHING_SEEN
+
+NOTHING = Reading((), NOTHING_SEEN)
+
+
+class Writer:
+    """Writes entries in the place of what the store has."""
+
+    def __init__(
+        self, store: Store, folder: Folder, puts: Pipeline, extents: Pipeline, progress: Progress
+    ) -> None:
+        self._store = store
+        self._folder = folder
+        self._puts = puts
+        self._extents = extents
+        self._progress = progress
+
+    def write(self, entries: Sequence[Entry], before: Mapping[str, Reading]) -> int:
+        """Returns how many of them are files."""
+        manifests = {entry.key: manifest for entry in entries if (manifest := entry.manifest)}
+        if manifests:
+            chunks = {entry.key: entry.chunks for entry in entries}
+            self._write_files(manifests, chunks, before)
+        self._write_values([entry for entry in entries if entry.key not in manifests])
+        return len(manifests)
+
+    def _write_files(
+        self,
+        manifests: Mapping[str, Manifest],
+        inline: Mapping[str, Sequence[bytes]],
+        before: Mapping[str, Reading],
+    ) -> None:
+        lease, numbers = keys.new_lease(), count()
+        new = {
+            path: _renamed(manifest, keys.upload_name(lease, next(numbers)))
+            for path, manifest in manifests.items()
+        }
+        with ExitStack() as stack:
+            if keys.uploads_in(new.values()):
+                leases.take(self._store, lease)
+                stack.callback(leases.abandon, [lease])
+            self._store.multi_put(
+                {key: data for path in new for key, data in zip(new[path].chunk_keys, inline[path])}
+            )
+            pairs = [
+                pair
+                for path in new
+                for pair in zip(format.own_extents(manifests[path]), format.own_extents(new[path]))
+            ]
+            self._extents.run(lambda pair: self._write_extent(*pair), pairs)
+            replaced = {path: _files_in(path, before[path]) for path in new}
+            calls.raise_failed("restore", new, naming.publish(self._store, new, replaced))
+
+    def _write_extent(self, saved: Extent, new: Extent) -> None:
+        chunks = self._folder.extent(format.extent_name(saved))
+        self._store.multi_put(dict(zip(new.chunk_keys, chunks, strict=True)))
+        self._progress(saved.size_bytes)
+
+    def _write_values(self, entries: Iterable[Entry]) -> None:
+        """The oldest value of each key replaces what is there; its siblings replace nothing."""
+        alike: dict[tuple[float, bool], dict[str, bytes]] = defaultdict(dict)
+        with_siblings = []
+        for entry in entries:
+            oldest = entry.values[-1]
+            alike[oldest.expires_at, entry.ephemeral][entry.key] = oldest.data
+            if len(entry.values) > 1:
+                with_siblings.append(entry)
+        self._puts.run(lambda kind: self._put_alike(alike[kind], *kind), alike)
+        self._puts.run(self._put_siblings, with_siblings)
+
+    def _put_alike(self, items: Mapping[str, bytes], expires_at: float, ephemeral: bool) -> None:
+        if ephemeral:
+            with suppress(RequestError, BatchFailed):  # refused for a key that had a lasting value
+                self._store.multi_put(items, ttl_s=_ttl_s(expires_at), ephemeral=True, durable=True)
+                return
+        self._store.multi_put(items, ttl_s=_ttl_s(expires_at))
+
+    def _put_siblings(self, entry: Entry) -> None:
+        for value in reversed(entry.values[:-1]):
+            ttl_s = _ttl_s(value.expires_at)
+            self._store.put(entry.key, value.data, context=NOTHING_SEEN, ttl_s=ttl_s)
+
+
+def _ttl_s(expires_at: float) -> float | None:
+    return max(expires_at - time.time(), 1e-6) if expires_at else None
+
+
+def _renamed(manifest: Manifest, upload: str) -> Manifest:
+    """The same file with the chunks of another upload."""
+    extents = (
+        msgspec.structs.replace(extent, route=f"{upload}:{number:05d}")
+        for number, extent in enumerate(manifest.extents)
+    )
+    return msgspec.structs.replace(manifest, extents=tuple(extents))
+
+
+def _files_in(path: str, reading: Reading) -> Reading:
+    """What `dynamo undelete` can keep of a reading: files, not plain values."""
+    return reading if all(format.manifest_of(path, one) for one in reading.values) else NOTHING
