@@ -1,8 +1,11 @@
 """Reads the libraries that a job requires, in the format of pip's requirements files.
 
-A job has the text, not the path, as workers have other files than the user. Local wheels, and what
-`--find-links` and `-c` name by a relative path, are sent as side files. A line that names something
-local gets a comment with its digest, so the text changes whenever the content does.
+A job has the text, not the path, as workers have other files than the user. Local packages, and
+what `--find-links` and `-c` name by a relative path, are sent as side files. A line that names
+something local gets a comment with its digest, so the text changes whenever the content does.
+
+    sent line = ["--find-links " | "--constraint "] path comment
+              | name [extras] " @ file://" quoted-path [fragment] [marker] [options] comment
 """
 
 import hashlib
@@ -11,6 +14,7 @@ import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
+from urllib.parse import quote, unquote
 
 from mapreduce.errors import JobError
 
@@ -19,10 +23,20 @@ Declared = str | os.PathLike[str] | Sequence[str]
 
 _COMMENT = re.compile(r"(^|\s)#.*")
 _INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
-_LOCAL_OPTION = re.compile(r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*(?://|\$\{))(\S+)")
-_WHEEL = re.compile(r"(?!.*://)([^-\s].*\.whl)")
+_LOCAL_OPTION = re.compile(r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*\$\{)(\S+)")
+_PACKAGE = re.compile(
+    r"""(?!-) (?: (?P<name>[\w.-]+) \s* (?P<extras>\[[^]]*\])? \s*@\s* )?
+    (?P<place>[^;]+? (?:\.whl|\.tar\.gz|\.zip)) (?P<later_extras>\[[^]]*\])? (?P<fragment>\#\S+)?
+    \s* (?P<rest>;.*|(?<=\s)--.*)?""",
+    re.VERBOSE,
+)
+_FILE_URL = re.compile(r"file:(?://(?:localhost)?(?=/)|(?!//))(.*)")
 _FIND_LINKS, _CONSTRAINT = "--find-links ", "--constraint "
-_SENT = re.compile(rf"^({_FIND_LINKS}|{_CONSTRAINT}|)(/.*)(?=  # sent, sha256 )", re.MULTILINE)
+_SENT = re.compile(
+    rf"^(?:(?P<option>{_FIND_LINKS}|{_CONSTRAINT}|)(?P<path>/.*)"
+    r"|(?P<name>\S+ @ file://)(?P<quoted>[^\s#]+)(?P<rest>.*))(?=  # sent, sha256 )",
+    re.MULTILINE,
+)
 _PACKAGES = (".whl", ".tar.gz", ".zip")
 _PROJECT = re.compile(r"-e\b.*|--editable\b.*|[./].*")
 
@@ -45,7 +59,7 @@ def read(declared: Declared) -> str:
 
 def sent_files(text: str) -> list[str]:
     """The files that a job sends for a result of `read`."""
-    return [path for _, path in _SENT.findall(text)]
+    return list(dict.fromkeys(map(_sent_path, _SENT.finditer(text))))
 
 
 def has_local_files(text: str) -> bool:
@@ -60,12 +74,18 @@ def with_files_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -
     """
 
     def moved(line: re.Match[str]) -> str:
-        option, path = line[1], Path(path_of(Path(line[2]).name))
+        option, path = line["option"], Path(path_of(Path(_sent_path(line)).name))
+        if line["name"]:
+            return line["name"] + quote(str(path)) + line["rest"]
         if not option:
             return str(path)
         return option + shlex.quote(str(path.parent if option == _FIND_LINKS else path))
 
     return _SENT.sub(moved, text)
+
+
+def _sent_path(line: re.Match[str]) -> str:
+    return line["path"] or unquote(line["quoted"])
 
 
 def _of_file(path: Path, including: tuple[Path, ...]) -> Iterator[str]:
@@ -83,10 +103,10 @@ def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) ->
     for line in filter(None, (_COMMENT.sub("", line).strip() for line in lines)):
         if included := _INCLUDE.fullmatch(line):
             yield from _of_file(folder / included[1], including)
-        elif option := _LOCAL_OPTION.fullmatch(line):
-            yield from _local(_FIND_LINKS if "-f" in option[1] else _CONSTRAINT, folder, option[2])
-        elif _WHEEL.fullmatch(line):
-            yield _sent("", (folder / line).absolute())
+        elif (option := _LOCAL_OPTION.fullmatch(line)) and (name := _path(option[2], folder)):
+            yield from _local(_FIND_LINKS if "-f" in option[1] else _CONSTRAINT, folder, name)
+        elif (package := _PACKAGE.fullmatch(line)) and (name := _path(package["place"], folder)):
+            yield _sent_package(package, (folder / name).absolute())
         elif _PROJECT.fullmatch(line):
             raise JobError(
                 f"the requirement {line!r} is a project in a folder, or editable: build a wheel "
@@ -94,6 +114,28 @@ def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) ->
             )
         else:
             yield line
+
+
+def _path(place: str, folder: Path) -> str:
+    """The local path for a path or a URL. "" for other URLs, and for a file: URL of something that
+    is not here, as the workers may have it."""
+    if url := _FILE_URL.fullmatch(place):
+        return unquote(url[1]) if (folder / unquote(url[1])).exists() else ""
+    return "" if "://" in place or "${" in place else place
+
+
+def _sent_package(line: re.Match[str], path: Path) -> str:
+    """The line for a wheel or a source archive, however it was written."""
+    is_wheel = path.suffix == ".whl"
+    if is_wheel and line[0] == line["place"]:
+        return _sent("", path)
+    in_file_name = path.name.partition("-")[0] if is_wheel else path.name.rpartition("-")[0]
+    if not (name := line["name"] or in_file_name):
+        raise JobError(f"the requirement {line[0]!r} has no name: write `NAME @ {line['place']}`")
+    extras = "".join((line["extras"] or line["later_extras"] or "").split())
+    url = f"file://{quote(str(path))}{line['fragment'] or ''}"
+    written = f"{name}{extras} @ {url} {line['rest'] or ''}".rstrip()
+    return f"{written}  # sent, sha256 {_digest(path)}"
 
 
 def _local(option: str, folder: Path, name: str) -> list[str]:

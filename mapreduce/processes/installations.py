@@ -114,10 +114,11 @@ def _remove(folder: Path) -> None:
 
 def _locked(path: Path, kind: int) -> BinaryIO:
     """The file, locked with flock(2). If it was deleted meanwhile, that lock is worth nothing, and
-    a new file is made."""
+    a new file is made. On NFS a shared lock needs a file that is open for reading, and an exclusive
+    one a file that is open for writing."""
     while True:
         with contextlib.ExitStack() as closing:
-            file = closing.enter_context(path.open("ab"))
+            file = closing.enter_context(path.open("a+b"))
             fcntl.flock(file, kind)
             with contextlib.suppress(FileNotFoundError):
                 if os.path.samestat(os.fstat(file.fileno()), path.stat()):

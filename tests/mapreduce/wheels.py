@@ -1,5 +1,6 @@
 """Wheels for tests, which need no index. The format is that of PEP 427."""
 
+import os
 import zipfile
 from pathlib import Path
 
@@ -7,7 +8,7 @@ from pathlib import Path
 def wheel(folder: Path, name: str, version: str, code: str = "", requires: str = "") -> Path:
     """A wheel with the module `name`, and a program of that name which prints its version."""
     info = f"{name}-{version}.dist-info"
-    needs = f"Requires-Dist: {requires}\n" if requires else ""
+    needs = f"Provides-Extra: fast\nRequires-Dist: {requires}\n" if requires else ""
     files = {
         f"{name}.py": f"__version__ = {version!r}\ndef main(): print(__version__)\n{code}\n",
         f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{needs}",
@@ -21,3 +22,11 @@ def wheel(folder: Path, name: str, version: str, code: str = "", requires: str =
         for member, text in files.items():
             archive.writestr(zipfile.ZipInfo(member), text)
     return path
+
+
+def without_settings(monkeypatch) -> None:
+    """Hide this machine's settings from pip and uv."""
+    for name in [name for name in os.environ if name.startswith(("PIP_", "UV_"))]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("PIP_CONFIG_FILE", os.devnull)
+    monkeypatch.setenv("UV_NO_CONFIG", "1")

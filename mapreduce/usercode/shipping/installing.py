@@ -7,7 +7,6 @@ Installers run the code of packages, so this belongs in a task's process. The re
 import compileall
 import contextlib
 import functools
-import importlib.util
 import os
 import shutil
 import site
@@ -23,6 +22,8 @@ from mapreduce.jobs.specs import JobSpec
 from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.processes import installations
 from mapreduce.processes.installations import LIBRARIES, Installation
+from mapreduce.usercode.shipping import installers
+from mapreduce.usercode.shipping.installers import Installer
 from mapreduce.usercode.shipping.ownership import location_of, unload
 
 Tell = Callable[[str], None]
@@ -30,10 +31,6 @@ Tell = Callable[[str], None]
 LocalFile = Callable[[str], str | os.PathLike[str]]
 """The path of a side file of the job, by its name."""
 ERROR_LINES = 30
-_OFFLINE = {
-    "uv": ["--no-index", "--offline", "--no-cache"],
-    "pip": ["--no-index", "--no-cache-dir"],
-}
 _IN_SANDBOX = (
     "The installer runs in that sandbox too, so it can't reach an index. Send the packages with "
     "the job: `pip download -r requirements.txt -d wheels`, and add the line `--find-links wheels` "
@@ -88,11 +85,13 @@ def _complete(installation: Installation, spec: JobSpec, local_file: LocalFile, 
         if lock is not None:
             shutil.rmtree(building, ignore_errors=True)
             try:
-                name, command = _prepared(spec, local_file, building)
-                if name == "uv" and requirements.has_local_files(spec.requirements):
-                    command.append("--refresh")  # it takes a wheel of a known name from its cache
-                tell(f"installing them with {name} into {installation.folder}")
-                _run(name, command, tell, [lock])
+                installer = installers.for_machine(spec.requirements)
+                arguments = _arguments(spec, local_file, building)
+                if installer.name == "uv" and requirements.has_local_files(spec.requirements):
+                    # It takes a wheel of a known name from its cache. `--refresh` fails offline.
+                    arguments.append("--reinstall")
+                tell(f"installing them with {installer.name} into {installation.folder}")
+                _run(installer, arguments, tell, [lock])
                 building.rename(installation.folder)
             finally:
                 shutil.rmtree(building, ignore_errors=True)
@@ -103,57 +102,46 @@ def in_sandbox(
     spec: JobSpec, local_file: LocalFile, folder: Path, tell: Tell, limits: WorkerLimits
 ) -> None:
     """Install into `folder`, in the sandbox of a worker with these `limits`. Raises `JobError`."""
-    name, command = _prepared(spec, local_file, folder)
-    tell(f"installing them with {name} in a sandbox")
+    installer, arguments = installers.offline(), _arguments(spec, local_file, folder)
+    tell(f"installing them with {installer.name} in a sandbox")
     try:
-        _run(name, [*command, *_OFFLINE[name]], tell)
+        _run(installer, arguments, tell)
     except JobError as error:
         raise JobError(f"{error}\n{limits.closed}. {_IN_SANDBOX}") from None
     compileall.compile_dir(folder / LIBRARIES, quiet=2)  # tasks can't save their bytecode
 
 
-def _prepared(spec: JobSpec, local_file: LocalFile, folder: Path) -> tuple[str, list[str]]:
-    """The name of the installer, and its command to install into `folder`."""
+def _arguments(spec: JobSpec, local_file: LocalFile, folder: Path) -> list[str]:
+    """Prepare `folder`, and return what tells an installer to install into it."""
     target, listed = folder / LIBRARIES, folder / "requirements.txt"
     target.mkdir(parents=True)
-    text = requirements.with_files_at(spec.requirements, local_file)
-    listed.write_text(text + "\n", encoding="utf-8")
-    name, command = _installer()
-    return name, [*command, "--target", str(target), "-r", str(listed)]
-
-
-def _installer() -> tuple[str, list[str]]:
-    folders = os.pathsep.join([str(Path(sys.executable).parent), *os.get_exec_path()])
-    if uv := shutil.which("uv", path=folders):
-        return "uv", [uv, "pip", "install", "--no-progress", "--python", sys.executable]
-    if importlib.util.find_spec("pip"):
-        quiet = "--disable-pip-version-check", "--no-input", "--progress-bar=off"
-        return "pip", [sys.executable, "-P", "-u", "-m", "pip", "install", *quiet]
-    raise JobError(
-        f"the job has requirements, but {sys.executable} has no pip, and uv is not in the PATH: "
-        "install one of them there"
+    text = requirements.with_files_at(
+        spec.requirements, lambda name: Path(local_file(name)).absolute()
     )
+    listed.write_text(text + "\n", encoding="utf-8")
+    return ["--target", str(target), "-r", str(listed)]
 
 
-def _run(name: str, command: list[str], tell: Tell, locks: Sequence[int] = ()) -> None:
+def _run(installer: Installer, arguments: list[str], tell: Tell, locks: Sequence[int] = ()) -> None:
     """The installer inherits `locks`: if it outlives this process, nobody writes beside it."""
     last: deque[str] = deque(maxlen=ERROR_LINES)
+    fixed = {"PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "no", "NO_COLOR": "1"}
     with subprocess.Popen(
-        command,
-        env={**os.environ, "PIP_ROOT_USER_ACTION": "ignore", "PIP_USER": "no", "NO_COLOR": "1"},
+        [*installer.command, *arguments],
+        env={**installer.variables, **os.environ, **fixed},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         pass_fds=locks,
         errors="replace",
-    ) as installer:
-        for line in filter(None, map(str.strip, installer.stdout or ())):
+    ) as process:
+        for line in filter(None, map(str.strip, process.stdout or ())):
             last.append(line)
             tell(line)
-    if installer.returncode:
-        said = "\n".join(f"  {line}" for line in last)
+    if process.returncode:
+        name, said = installer.name, "\n".join(f"  {line}" for line in last)
         raise JobError(
-            f"{name} could not install the job's requirements (exit code {installer.returncode}); "
+            f"{name} could not install the job's requirements (exit code {process.returncode}); "
             f"correct them, or the settings of {name} on this machine. It said:\n{said}"
         )
 

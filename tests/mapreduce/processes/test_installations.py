@@ -1,6 +1,7 @@
 """The cache of requirements: what is deleted, and how sandboxes get their libraries."""
 
 import contextlib
+import fcntl
 import io
 import os
 import socket
@@ -89,6 +90,19 @@ def test_a_killed_installation_is_deleted_and_one_that_runs_is_not():
         (cache_folder() / "runs.building").mkdir()
         installations.trim(cache_folder())
         assert cached() == ["runs.building"]
+
+
+def test_each_lock_has_the_access_that_nfs_requires(monkeypatch):
+    flock, modes = fcntl.flock, set()
+
+    def noting(file, kind):
+        modes.add(fcntl.fcntl(file, fcntl.F_GETFL) & os.O_ACCMODE)
+        flock(file, kind)
+
+    monkeypatch.setattr(fcntl, "flock", noting)
+    installed("old", 2 * KEPT_S)
+    installations.trim(cache_folder())
+    assert (modes, cached()) == ({os.O_RDWR}, [])
 
 
 # Sandboxes ---------------------------------------------------------------------------------------

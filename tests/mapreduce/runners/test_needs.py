@@ -16,8 +16,8 @@ from mapreduce import Job, Step
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import requirements
 from mapreduce.processes.installations import cache_folder
-from mapreduce.usercode.shipping import installing
-from tests.mapreduce.wheels import wheel
+from mapreduce.usercode.shipping import installers
+from tests.mapreduce.wheels import wheel, without_settings
 from tests.waiting import DEADLINE_S, wait_until
 
 slow = pytest.mark.slow
@@ -149,6 +149,32 @@ def test_only_what_has_a_relative_path_is_sent(tmp_path):
     ]
 
 
+WHEEL = "my_lib-1-py3-none-any.whl"
+
+
+@pytest.mark.parametrize(
+    ("line", "on_worker"),
+    [
+        ("my-lib @ file://{here}/a%20b/{wheel}", "my-lib @ {there}"),
+        ("my-lib [a, b]@file://localhost{here}/a%20b/{wheel}", "my-lib[a,b] @ {there}"),
+        ("file:a%20b/{wheel}#sha256=1f", "my_lib @ {there}#sha256=1f"),
+        ("./a b/{wheel}[a];os_name=='posix'", "my_lib[a] @ {there} ;os_name=='posix'"),
+        ("{here}/a b/{wheel} --hash=sha256:1f", "my_lib @ {there} --hash=sha256:1f"),
+    ],
+)
+def test_a_local_wheel_is_sent_however_it_is_named(line, on_worker, tmp_path):
+    path = wheel(tmp_path / "a b", "my_lib", "1")
+    text = requirements.read([line.format(here=tmp_path, wheel=WHEEL)])
+    assert requirements.sent_files(text) == [str(path)]
+    moved = requirements.with_files_at(text, "/on worker/{}".format).partition("  #")[0]
+    assert moved == on_worker.format(there=f"file:///on%20worker/{WHEEL}")
+
+
+def test_what_is_not_here_is_left_to_the_installer():
+    lines = [f"a @ https://host/{WHEEL}", f"a @ file:///workers/{WHEEL}", "jaraco.zip>=1"]
+    assert requirements.read(lines).splitlines() == lines
+
+
 @pytest.mark.parametrize(
     ("text", "error"),
     [("-r gone.txt", "gone.txt: No such"), ("-r r.txt", "includes itself"), ("-e .", "a wheel")],
@@ -160,10 +186,11 @@ def test_wrong_requirements_are_refused(text, error):
 
 @pytest.fixture(params=["pip", "uv"])
 def installer(request, monkeypatch):
+    without_settings(monkeypatch)
     which = shutil.which
     if request.param == "pip":  # new processes look for uv again, so only the inline runner obeys
         monkeypatch.setattr(shutil, "which", lambda name, **kw: name != "uv" and which(name, **kw))
-    elif installing._installer()[0] != "uv":
+    elif installers.offline().name != "uv":
         pytest.skip("uv is not installed")
     return request.param
 
@@ -182,6 +209,44 @@ def test_requirements_are_installed_once_for_each_content(installer, tmp_path, c
     assert result(1) == (pairs, "")
     assert result(2)[0] == [("1.0", 2)]
     assert "greet" not in sys.modules
+
+
+@slow
+@pytest.mark.parametrize(
+    "line",
+    [
+        "front[fast] @ {url}",
+        "my wheels/{name}[fast] ; python_version >= '3.11'",
+    ],
+)
+def test_a_rebuilt_wheel_is_used_with_its_extras_offline(line, installer, tmp_path, monkeypatch):
+    monkeypatch.setenv("UV_OFFLINE", "1")
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    monkeypatch.setenv("UV_FIND_LINKS", str(tmp_path))  # so that uv is not passed over
+    absent = wheel(tmp_path, "absent", "1", requires="unknown")
+    for edition in "1", "2":
+        wheel(tmp_path / "links", "greet", edition, f"EDITION = {edition}")
+        path = wheel(tmp_path / "my wheels", "front", "1", "", f"greet=={edition}; extra == 'fast'")
+        lines = [line.format(url=path.as_uri(), name=path.name), f"{absent} ; os_name == 'none'"]
+        lines.append(f"-f {(tmp_path / 'links').as_uri()}")
+        job = Job("needs", mapper=version_of_greet, requirements=lines)
+        assert list(job.run("in.txt", runner="inline")) == [(edition, int(edition))]
+
+
+@slow
+@pytest.mark.parametrize("has_pip", [True, False])
+def test_packages_come_from_where_the_settings_of_pip_say(has_pip, tmp_path, monkeypatch, capfd):
+    without_settings(monkeypatch)
+    monkeypatch.setenv("UV_OFFLINE", "1")
+    wheel(tmp_path / "private", "greet", "7.0")
+    Path("pip.conf").write_text(f"[install]\nno-index = yes\nfind-links = {tmp_path}/private")
+    if not has_pip:
+        monkeypatch.setattr(installers, "_pip", lambda: None)
+    monkeypatch.setattr(installers, "_pip_files", lambda: [tmp_path / "pip.conf"])
+    monkeypatch.setenv("PIP_CONFIG_FILE", str(tmp_path / "pip.conf"))
+    job = Job("needs", mapper=version_of_greet, requirements=["greet"])
+    assert list(job.run("in.txt", runner="inline")) == [("7.0", 1)]
+    assert f"with {'pip' if has_pip else 'uv'} into" in capfd.readouterr().err
 
 
 @slow
