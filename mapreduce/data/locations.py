@@ -12,6 +12,7 @@ import os
 import re
 from pathlib import Path
 from typing import Literal
+from urllib.parse import unquote
 
 from mapreduce.data.slices import Source
 from mapreduce.errors import JobError
@@ -29,7 +30,7 @@ RUNS = "_runs"
 JOBS = "_jobs"
 """`_runs` and `_jobs` are folders at the top of the store: data between steps, and side files."""
 
-_UNCHAINED = re.compile(r"(file|local|memory|dynamo|https?|s3a?|gs|gcs|abfss?|az|hdfs)://")
+_UNCHAINED = re.compile(r"(file|local|memory|dynamo|https?|s?ftp|s3a?|gs|gcs|abfss?|az|hdfs)://")
 """Protocols that store files themselves. Others, such as zip and caches, may be chained to them."""
 _OPEN_FILE = re.compile(r"/dev/(stdin|fd/\d+)$|/proc/(self|\d+)/fd/\d+$")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*(://|::.*://)")
@@ -84,15 +85,18 @@ def is_uploaded(path: str) -> bool:
 
 
 def file_name(path: str) -> str:
-    """The name of the file itself: of a URL without its query, and without the archive around it.
+    """The name of the file itself: without the archive around it, and of a web URL decoded and
+    without its query.
 
+    >>> file_name("https://host/year%3D2024/a.csv#top")
+    'https://host/year=2024/a.csv'
     >>> file_name("https://host/a.gz?version=2"), file_name("zip://a.gz::file:///all.zip")
     ('https://host/a.gz', 'zip://a.gz')
     """
     if not is_url(path):
         return path
     innermost = next((part for part in links(path) if "://" in part), path)
-    return innermost.partition("?")[0] if innermost.startswith("http") else innermost
+    return unquote(re.split("[?#]", innermost)[0]) if innermost.startswith("http") else innermost
 
 
 def links(url: str) -> list[str]:

@@ -34,9 +34,7 @@ def is_hidden(path: str) -> bool:
     return _HIDDEN.search(path) is not None
 
 
-def split_glob(
-    path: str, exists: Callable[[str], bool], wildcards: str = WILDCARDS
-) -> tuple[str, str]:
+def split_glob(path: str, exists: Callable[[str], bool]) -> tuple[str, str]:
     """Split `path` into a literal path and the glob after it, if any. `exists` is called for names
     that may be either.
 
@@ -47,7 +45,7 @@ def split_glob(
     """
     parts = path.split("/")
     for count, part in enumerate(parts):
-        if set(part) & set(wildcards) and not exists("/".join(parts[: count + 1])):
+        if set(part) & set(WILDCARDS) and not exists("/".join(parts[: count + 1])):
             return "/".join(parts[:count]), "/".join(parts[count:])
     return path, ""
 

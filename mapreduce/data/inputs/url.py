@@ -1,29 +1,32 @@
-"""Input from fsspec URLs: files, folders and globs of remote file systems."""
+"""Input from fsspec URLs: files, folders and globs of remote file systems.
 
+What a server says about a file is a hint for planning; what arrives decides. A read that reaches
+the reported end goes on to the real one. A file that is not cut is read whole, however long it is.
+Any other difference fails the read, so that no job succeeds with a part of its input.
+"""
+
+import contextlib
 import functools
-import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
-from urllib.parse import unquote
 
 from dynamo.errors import DynamoError
 from dynamo.manifest import Manifest
 from mapreduce.data import remote
-from mapreduce.data.codecs import SUFFIXES, Codec, codec_of, decompress
-from mapreduce.data.inputs.local_walk import files_below, real_path
-from mapreduce.data.inputs.naming import WILDCARDS, may_name, select, split_glob
-from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
-from mapreduce.data.locations import anchored, file_name, links
-from mapreduce.data.remote import FileSystem
+from mapreduce.data.inputs.local_walk import real_path
+from mapreduce.data.inputs.sources import Extent, InputFile, changed
+from mapreduce.data.inputs.url_listing import files_at
+from mapreduce.data.locations import anchored, links
+from mapreduce.data.remote import FileSystem, buckets, versions
 from mapreduce.data.slices import Slice
-from mapreduce.errors import InputMissing, JobError
+from mapreduce.errors import InputChanged, InputMissing, JobError
 
 RANGE_BYTES = 4 << 20
 """The size of each read."""
-
-Infos = dict[str, tuple[str, dict[str, Any]]]
-"""`InputFile.name` -> the path in the file system, and fsspec's info."""
+SETTLE_S = 2.0
+"""After this time a file that was just written is no longer recent, but a generated page is."""
 
 
 class File(NamedTuple):
@@ -32,6 +35,16 @@ class File(NamedTuple):
     fs: FileSystem
     path: str
     size_bytes: int | None
+    version: str
+    is_encoded: bool
+
+    @classmethod
+    def of(cls, fs: FileSystem, path: str, info: dict[str, Any]) -> "File":
+        return cls(fs, path, info.get("size"), versions.version_of(info), buckets.is_encoded(info))
+
+    def looked_up_again(self) -> "File":
+        self.fs.invalidate_cache()
+        return self.of(self.fs, self.path, self.fs.info(self.path))
 
 
 class UrlSource:
@@ -51,20 +64,26 @@ class UrlSource:
         with remote.job_errors(path, "looked up", "the input "):
             try:
                 fs, inside = remote.opened(path, refresh=True)
-                list_files = _local_infos if remote.is_local(fs) else _infos
-                infos = list_files(fs, inside, path)
+                infos = files_at(fs, inside, path)
+                files = {name: File.of(fs, *found) for name, found in infos.items()}
+                files = _settled(files, split_bytes)
             except FileNotFoundError as error:
                 reason = error.__cause__ or f"there is nothing at {error.filename or error}"
                 raise InputMissing(path, str(reason)) from error
-        # Each web server decides for each file; other file systems are asked once.
-        any_serves = functools.cache(lambda: _serves_ranges(_largest(fs, infos)))
+
+        @functools.cache
+        def any_serves_ranges() -> bool:
+            plain = (file for file in files.values() if not file.is_encoded)
+            return _serves_ranges(max(plain, key=lambda file: file.size_bytes or 0))
 
         def in_ranges(file: File) -> bool:
-            if remote.is_http(fs):
+            if file.is_encoded or versions.is_recent(file.version):
+                return False
+            if remote.is_http(fs):  # each web server decides for each file
                 return (file.size_bytes or 0) > split_bytes and _serves_ranges(file)
-            return not remote.is_archive(fs) and any_serves()
+            return any_serves_ranges()
 
-        return (_input_file(path, fs, name, *found, in_ranges) for name, found in infos.items())
+        return (_input_file(path, name, file, in_ranges) for name, file in files.items())
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         self._files, self._versions = {}, {}
@@ -72,19 +91,18 @@ class UrlSource:
             url = anchored(part.path, self._folder)
             outermost = links(url)[-1]
             is_new = outermost not in self._versions
-            self._files[part.path], version = _look_up(part, url, refresh=is_new)
-            check_version(part, version)
+            file = self._files[part.path] = _look_up(part, url, refresh=is_new)
+            _check_version(part, part.version, file.version)
             if is_new:
-                self._versions[outermost] = (
-                    version if url == outermost else _version(part, outermost)
-                )
+                outer = file if url == outermost else _look_up(part, outermost)
+                self._versions[outermost] = outer.version
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         # The last block waits for the check, as formats stop reading once they have all bytes.
         last = b""
         try:
             with remote.job_errors(part.path, "read", ""):
-                for block in self._read(part, start, stop):
+                for block in _read(self._files[part.path], part, start, stop):
                     if last:
                         yield last
                     last = block
@@ -97,72 +115,71 @@ class UrlSource:
 
     def _check_unchanged(self, part: Slice) -> None:
         outermost = links(anchored(part.path, self._folder))[-1]
-        if _version(part, outermost) != self._versions[outermost]:
-            raise changed(part)
-
-    def _read(
-        self, part: Slice, start: int, stop: int, *, is_resumed: bool = False
-    ) -> Iterator[bytes]:
-        file = self._files[part.path]
-        if start and (file.size_bytes is None or start >= file.size_bytes):
-            return
-        position = start
-        end = math.inf if file.size_bytes is None else min(stop, file.size_bytes)
-        with _opened(file, start, by_range=is_resumed) as stream:
-            _check_opened(part, stream)
-            if codec := _transfer_codec(stream, part.path):
-                yield from decompress(codec, iter(lambda: stream.read(RANGE_BYTES), b""), part.path)
-                return
-            try:
-                while position < end and (
-                    block := stream.read(int(min(RANGE_BYTES, end - position)))
-                ):
-                    position += len(block)
-                    yield block
-            except Exception:
-                if start or is_resumed or not _can_resume(file):
-                    raise
-                check_version(part, remote.version_of(file.fs.info(file.path)))
-                yield from self._read(part, position, stop, is_resumed=True)
-                return
-        if position < end < math.inf:
-            missing = end - position
-            raise JobError(f"{part.path!r} was cut off: the last {missing:,} bytes did not arrive")
+        _check_version(part, self._versions[outermost], _look_up(part, outermost).version)
 
 
-def _look_up(part: Slice, url: str, *, refresh: bool) -> tuple[File, str]:
-    """The file at `url`, which has the bytes of `part`, and its version."""
-    with remote.job_errors(part.path, "read"):
+# Planning ----------------------------------------------------------------------------------------
+
+
+def _settled(files: dict[str, File], split_bytes: int) -> dict[str, File]:
+    """A file with a recent version is not cut, because two requests may get two contents. Wait for
+    those that were only just written, so that their splits don't depend on the time."""
+    recent = {
+        name: file
+        for name, file in files.items()
+        if versions.is_recent(file.version)
+        and (file.size_bytes or 0) > split_bytes
+        and _serves_ranges(file)
+    }
+    if recent:
+        time.sleep(SETTLE_S)
+    return files | {name: file.looked_up_again() for name, file in recent.items()}
+
+
+def _input_file(given: str, name: str, file: File, in_ranges: Callable[[File], bool]) -> InputFile:
+    """A file of the input `given`."""
+    url = remote.url_of(given, file.path)
+    with remote.job_errors(url, "read", ""):
+        if file.size_bytes == 0 and _is_empty(file):
+            return InputFile(url, name, file.version, ())
+    if not file.size_bytes:
+        # The length is unknown until the file is read. Any extent marks it as not empty.
+        return InputFile(url, name, file.version, (Extent(0, 1),), in_ranges=False)
+    real = real_path(Path(file.path)) if remote.is_local(file.fs) else ""
+    return InputFile(url, name, file.version, (Extent(0, file.size_bytes),), in_ranges(file), real)
+
+
+def _is_empty(file: File) -> bool:
+    """For a file of the reported size 0, which is also that of links and of generated content."""
+    if remote.has_buckets(file.fs) or remote.is_archive(file.fs) or remote.is_http(file.fs):
+        return True  # the lookup has seen the content
+    if remote.is_local(file.fs) and Path(file.path).is_fifo():
+        raise JobError(f"{file.path!r} is a pipe: name it by its plain path, not by a URL")
+    with file.fs.open(file.path, "rb") as stream:
+        return not stream.read(1)
+
+
+def _serves_ranges(file: File) -> bool:
+    """True if a file can be read from the middle. Some servers always send all of it."""
+    if remote.is_archive(file.fs) or file.size_bytes is None:
+        return False
+    try:
+        return len(b"".join(_blocks(file, 1, 2, by_range=True))) == 1
+    except Exception:
+        return False
+
+
+# Reading -----------------------------------------------------------------------------------------
+
+
+def _look_up(part: Slice, url: str, *, refresh: bool = True) -> File:
+    """The file at `url`, which has the bytes of `part`."""
+    with remote.job_errors(part.path, "read", ""):
         try:
             fs, inside = remote.opened(url, refresh=refresh)
-            info = fs.info(inside)
+            return File.of(fs, inside, fs.info(inside))
         except FileNotFoundError as error:
             raise _gone(part, error) from error
-    return File(fs, inside, info.get("size")), remote.version_of(info)
-
-
-def _version(part: Slice, url: str) -> str:
-    return _look_up(part, url, refresh=True)[1]
-
-
-def _check_opened(part: Slice, stream: Any) -> None:
-    """An open file of `dynamo://` knows its version. A look before and after the read would miss
-    one that was replaced and put back."""
-    own = getattr(stream, "manifest", None)
-    if isinstance(own, Manifest):
-        check_version(part, remote.version_of({"size": own.size_bytes, "etag": own.version}))
-
-
-def _transfer_codec(stream: Any, path: str) -> Codec | None:
-    """The codec with which a web server compressed the file for the transfer, if any."""
-    headers = stream.r.headers if hasattr(stream, "r") else {}
-    encoding = headers.get("Content-Encoding", "").lower().removeprefix("x-")
-    if encoding in ("", "identity") or codec_of(file_name(path)) == encoding:
-        return None
-    codec = next((codec for codec in SUFFIXES.values() if codec == encoding), None)
-    if codec is None:
-        raise JobError(f"{path!r} can't be read: its server sends it in the encoding {encoding!r}")
-    return codec
 
 
 def _gone(part: Slice, error: FileNotFoundError) -> JobError:
@@ -173,122 +190,88 @@ def _gone(part: Slice, error: FileNotFoundError) -> JobError:
     return JobError(f"{part.path!r} can't be read: {reason}")
 
 
-def _local_infos(fs: FileSystem, inside: str, url: str) -> Infos:
-    """Like `_infos`. The path may also be percent-encoded, as in a URL."""
-    try:
-        return _infos(fs, inside, url)
-    except (FileNotFoundError, InputMissing):
-        if "%" not in inside:
-            raise
-        return _infos(fs, unquote(inside), url)
+def _check_version(part: Slice, earlier: str, later: str) -> None:
+    if earlier and not versions.is_same(earlier, later):
+        raise changed(part)
 
 
-def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
-    """The files that an input names. `inside` is the URL's path in `fs`."""
-    is_http = remote.is_http(fs)  # there ? begins a query
-    folder, pattern = split_glob(inside, fs.exists, "*[" if is_http else WILDCARDS)
-    if not pattern and not links(url)[0].endswith("/"):
-        info = fs.info(inside)
-        redirects_to_folder = is_http and info.get("url", "").endswith("/")
-        if info["type"] != "directory" and not redirects_to_folder:
-            return {"": (inside, info)}
-    if remote.is_local(fs):  # fsspec follows no links
-        root = Path(folder or "/")
-        paths = map(str, files_below(url, root, pattern))
-        return {_name_below(str(root), path): (path, fs.info(path)) for path in paths}
-    below = _files_below(fs, folder, pattern)
-    if below and all(path.endswith("/") for path in below):
-        return {}  # object stores represent an empty folder in this way
-    by_name = {
-        _name_below(folder, path): (path, info)
-        for path, info in below.items()
-        if not path.endswith("/")
-    }
-    if is_http:  # skip links that sort the listing
-        by_name = {name: file for name, file in by_name.items() if "/?" not in f"/{name}"}
-    names = select(url, by_name, unquote(pattern) if is_http else pattern)
-    return {  # a listing of a web server has no sizes
-        name: (path, info if info.get("size") is not None else fs.info(path))
-        for name, (path, info) in zip(names, map(by_name.__getitem__, names))
-    }
-
-
-def _files_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, dict[str, Any]]:
-    """All files in a folder, down to the depth that the pattern can match."""
-    depth = pattern.count("/") + 1 if pattern and "**" not in pattern else None
-    if depth is None and remote.has_buckets(fs):  # a single listing, however many folders there are
-        infos = fs.find(folder, detail=True)
-        return {path: info for path, info in infos.items() if info["type"] == "file"}
-    root = folder.rstrip("/") + "/" if remote.is_http(fs) else folder
-    # `find` would silently skip a folder that can't be listed.
-    walk = fs.walk(root, maxdepth=depth, detail=True, on_error="raise")
-    entries = {info["name"]: info for _, _, infos in walk for info in infos.values()}
-    for path, info in entries.items():
-        is_link = info["type"] == "link" or (info["type"] == "other" and info.get("islink"))
-        if is_link and may_name(pattern, _name_below(folder, path)):
+def _read(file: File, part: Slice, start: int, stop: int) -> Iterator[bytes]:
+    if file.is_encoded:
+        yield from () if start else [buckets.read_encoded(file.fs, file.path)]
+        return
+    size_bytes = file.size_bytes or 0
+    if start and start >= min(stop, size_bytes):
+        return
+    position = start
+    for block in _resumed(file, part, start, stop if stop < size_bytes else None):
+        position += len(block)
+        if position > size_bytes and part.in_ranges:  # no slice has the records there
             raise JobError(
-                f"{path!r} is a link, which this file system does not follow: name its target and "
-                "the other files as inputs"
+                f"{part.path!r} is longer than the {size_bytes:,} bytes that its server reports; "
+                "run the job on a copy"
             )
-    return {path: info for path, info in entries.items() if info["type"] == "file"}
+        yield block
 
 
-def _name_below(folder: str, path: str) -> str:
-    name = path.removeprefix(folder.rstrip("/")).lstrip("/")
-    if "://" not in path:
-        return name
-    # The path is a link from a web page.
-    return "/".join(unquote(part) for part in name.split("/") if part != ".")
-
-
-def _largest(fs: FileSystem, infos: Infos) -> File:
-    files = (File(fs, path, info.get("size")) for path, info in infos.values())
-    return max(files, key=lambda file: file.size_bytes or 0)
-
-
-def _input_file(
-    given: str,
-    fs: FileSystem,
-    name: str,
-    path: str,
-    info: dict[str, Any],
-    in_ranges: Callable[[File], bool],
-) -> InputFile:
-    """A file of the input `given`."""
-    url, version = remote.url_of(given, path), remote.version_of(info)
-    file = File(fs, path, info.get("size"))
-    if file.size_bytes is None:
-        # The length is unknown until the file is read. Any extent marks it as not empty.
-        return InputFile(url, name, version, (Extent(0, 1),), in_ranges=False)
-    if not file.size_bytes:
-        return InputFile(url, name, version, ())
-    real = real_path(Path(path)) if remote.is_local(fs) else ""
-    return InputFile(url, name, version, (Extent(0, file.size_bytes),), in_ranges(file), real)
+def _resumed(file: File, part: Slice, start: int, stop: int | None) -> Iterator[bytes]:
+    """The bytes up to `stop` or the real end. Reading continues after a lost connection while it
+    makes progress: a server may close one that is idle because the mapper is slow."""
+    position, by_range = start, start > 0
+    end = (file.size_bytes or 0) if stop is None else stop
+    while True:
+        began = position
+        try:
+            for block in _blocks(file, position, stop, by_range=by_range, part=part):
+                position += len(block)
+                yield block
+            if position >= end:
+                return
+            missing = end - position
+            raise JobError(f"{part.path!r} was cut off: the last {missing:,} bytes did not arrive")
+        except InputChanged:
+            raise
+        except Exception:
+            is_stuck = position >= end or (by_range and position == began)
+            if is_stuck or not _can_resume(file):
+                raise
+        by_range = True
 
 
 def _can_resume(file: File) -> bool:
-    """True if reading can continue after a lost connection. A web server may close a connection
-    that is idle because the mapper is slow."""
-    return remote.is_http(file.fs) and file.size_bytes is not None and _serves_ranges(file)
+    return _serves_ranges(file) and file.looked_up_again().version == file.version
 
 
-def _serves_ranges(file: File) -> bool:
-    """True if a file can be read from the middle. Some servers always send all of it."""
-    try:
-        with _opened(file, 1) as stream:
-            return len(stream.read(1)) == 1
-    except Exception:
-        return False
+def _blocks(
+    file: File, start: int, stop: int | None, *, by_range: bool, part: Slice | None = None
+) -> Iterator[bytes]:
+    """What one request returns, up to `stop` or the real end."""
+    if not remote.is_http(file.fs):
+        blocks = _stream(file, start, stop, part)
+    elif by_range:
+        size_bytes = file.size_bytes
+        blocks = file.fs.download_range(file.path, start, stop or size_bytes, size_bytes)
+    else:
+        blocks = file.fs.download(file.path)
+    with contextlib.closing(blocks):
+        for block in blocks:
+            if stop is not None and start + len(block) >= stop:
+                yield block[: stop - start]
+                return
+            start += len(block)
+            yield block
 
 
-def _opened(file: File, start: int, *, by_range: bool = False) -> Any:
-    """A stream at the position `start`. It does not read ahead."""
-    if not start and not by_range and remote.is_http(file.fs):
-        return file.fs.open(file.path, "rb", block_size=0)  # one request, which needs no ranges
-    stream = file.fs.open(file.path, "rb", cache_type="none")
-    try:
+def _stream(file: File, start: int, stop: int | None, part: Slice | None) -> Generator[bytes]:
+    with file.fs.open(file.path, "rb", cache_type="none") as stream:  # it does not read ahead
+        # An open file of dynamo:// knows its version. A look before and after the read would miss
+        # one that was replaced and put back.
+        if part and isinstance(own := getattr(stream, "manifest", None), Manifest):
+            version = versions.version_of({"size": own.size_bytes, "etag": own.version})
+            _check_version(part, part.version, version)
         stream.seek(start)
-    except BaseException:
-        stream.close()
-        raise
-    return stream
+        while stop is None or start < stop:
+            block = stream.read(RANGE_BYTES if stop is None else min(RANGE_BYTES, stop - start))
+            if not block:
+                return
+            start += len(block)
+            yield block

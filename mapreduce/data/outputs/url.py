@@ -13,6 +13,7 @@ from typing import Any, BinaryIO, cast
 from mapreduce.data import remote
 from mapreduce.data.locations import TEMPORARY
 from mapreduce.data.outputs.tree import TreeOutput, partitions_around
+from mapreduce.data.remote import buckets
 from mapreduce.errors import JobError
 
 _BLOCK_BYTES = 4 << 20
@@ -77,9 +78,7 @@ class UrlOutput(TreeOutput):
                 self._fs.mv(self._path(name), self._path(to))
                 self._remove_empty_partitions(name)
                 return
-            # `mv` makes more requests, and ignores a file that can't be deleted.
-            self._fs.cp_file(self._path(name), self._path(to))
-            self._fs.rm_file(self._path(name))
+            buckets.move(self._fs, self._path(name), self._path(to))
 
     def remove(self, name: str) -> None:
         with contextlib.suppress(FileNotFoundError), remote.job_errors(self._url, "written to"):

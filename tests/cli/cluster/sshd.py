@@ -28,15 +28,17 @@ StrictModes no
 UsePAM no
 PasswordAuthentication no
 PermitRootLogin prohibit-password
+Subsystem sftp internal-sftp
 """
 
 
 class SshServer:
     """One that runs; `section` describes a host that is reached through it."""
 
-    def __init__(self, folder: Path, port: int) -> None:
+    def __init__(self, folder: Path, port: int, pid: int) -> None:
         self._folder = folder
         self.port = port
+        self.pid = pid
 
     def section(self, host: str, place: Path, **others: str) -> str:
         """[host HOST] whose folder is `place`, and which runs this very package."""
@@ -88,7 +90,7 @@ def ssh_server(folder: Path, bashrc: str = "") -> Iterator[SshServer]:
                 pytest.skip(
                     f"sshd does not start here: {log.read_text() if log.exists() else 'no right'}"
                 )
-            yield SshServer(folder, port)
+            yield SshServer(folder, port, server.pid)
         finally:
             server.terminate()
 

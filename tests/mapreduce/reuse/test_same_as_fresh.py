@@ -378,6 +378,6 @@ def test_a_file_at_a_url_counts_by_the_version_that_its_server_tells(
 def test_a_file_at_a_url_without_a_version_is_never_reused(
     runs: Runs, in_memory: Callable[[bytes], str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("mapreduce.data.remote._VERSION_FIELDS", ())
+    monkeypatch.setattr("mapreduce.data.remote.versions._FIELDS", ())
     runs.run(in_memory(b"to\n"))
     assert "a change of memory:///reused.txt would not" in runs.run(in_memory(b"be\n")).notes

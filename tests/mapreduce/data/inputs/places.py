@@ -17,7 +17,7 @@ import fsspec
 from dynamo import files
 from dynamo.store import MemoryStore
 from mapreduce.data.locations import Files
-from tests.mapreduce import s3
+from tests.mapreduce import logins, s3
 
 
 class StorePlace:
@@ -140,8 +140,8 @@ class S3Place(StorePlace):
         self.fs.rm_file(self.path(name))
 
 
-class HttpPlace(LocalPlace):
-    """Files of a web server."""
+class ServedPlace(LocalPlace):
+    """Files of a web, SFTP or FTP server."""
 
     def __init__(self, folder: Path, address: str) -> None:
         super().__init__(folder)
@@ -185,8 +185,23 @@ class WithoutLength(WithoutRanges):
             super().send_header(keyword, value)
 
 
-SERVERS = {"http": WithRanges, "http-whole": WithoutRanges, "http-endless": WithoutLength}
-KINDS = ["store", "keys", "local", "file", "zip", "memory", "s3", *SERVERS]
+class WrongHead(WithRanges):
+    """Its answer to HEAD has the length `size_bytes`, whatever the file's is."""
+
+    size_bytes = 0
+
+    def send_header(self, keyword: str, value: str) -> None:
+        is_wrong = (self.command, keyword) == ("HEAD", "Content-Length")
+        super().send_header(keyword, str(self.size_bytes) if is_wrong else value)
+
+
+SERVERS = {
+    "http": WithRanges,
+    "http-whole": WithoutRanges,
+    "http-endless": WithoutLength,
+    "http-empty-head": WrongHead,
+}
+KINDS = ["store", "keys", "local", "file", "zip", "memory", "s3", *SERVERS, *logins.KINDS]
 
 
 @contextmanager
@@ -194,7 +209,11 @@ def place_of(kind: str, folder: Path) -> Iterator[StorePlace]:
     """A place of that kind, empty; `folder` is for its files."""
     if kind in SERVERS:
         with served(SERVERS[kind], folder) as address:
-            yield HttpPlace(folder, address)
+            yield ServedPlace(folder, address)
+        return
+    if kind in logins.KINDS:
+        with logins.server(kind) as server:
+            yield ServedPlace(folder, f"{server.address}{folder}")
         return
     made = {"store": StorePlace, "keys": KeyPlace, "memory": MemoryUrlPlace, "s3": S3Place}
     here = {"local": LocalPlace, "file": FileUrlPlace, "zip": ZipPlace}

@@ -31,7 +31,7 @@ def check_fails_before_the_last_byte(blocks, received=0):
 
 
 @pytest.mark.parametrize("change", CHANGES)
-@pytest.mark.parametrize("kind", ["local", "file", "memory", "http", "zip"])
+@pytest.mark.parametrize("kind", ["local", "file", "memory", "http", "zip", "sftp", "ftp"])
 def test_a_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
     with place_of(kind, tmp_path) as place:
         place.put("day.log", OLD)
@@ -42,7 +42,7 @@ def test_a_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
         place.remove("day.log")
 
 
-@pytest.mark.parametrize("kind", ["local", "file", "http", "store"])
+@pytest.mark.parametrize("kind", ["local", "file", "http", "store", "sftp", "ftp"])
 def test_a_file_that_is_removed_before_its_turn_fails_the_read(kind, tmp_path):
     with place_of(kind, tmp_path) as place:
         place.put("day.log", OLD)

@@ -144,7 +144,7 @@ def test_names_are_looked_up_before_they_are_taken_for_patterns(place: StorePlac
         assert read_names(place, "100%25.txt") == read_names(place, "100%*") == ["100%25.txt"]
 
 
-@pytest.mark.parametrize("kind", ["store", "local", "file", "s3", "http"])
+@pytest.mark.parametrize("kind", ["store", "local", "file", "s3", "http", "sftp", "ftp"])
 def test_colons_in_names_mean_nothing(kind: str, tmp_path: Path) -> None:
     with place_of(kind, tmp_path) as place:
         place.put("std::map.txt.gz", gzip.compress(b"line"))

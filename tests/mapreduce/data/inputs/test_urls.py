@@ -115,6 +115,7 @@ def test_a_slice_asks_for_its_own_bytes_only(tmp_path: Path) -> None:
             super().do_GET()
 
     (tmp_path / "a.txt").write_bytes(b"line\n" * 200)
+    os.utime(tmp_path / "a.txt", (1e9, 1e9))
     with served(Noting, tmp_path) as address:
         splits = plan(f"{address}/a.txt", split_bytes=400)
         assert asked == ["bytes=1-1"]  # whether it has ranges

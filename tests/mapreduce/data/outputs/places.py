@@ -6,6 +6,7 @@ import os
 import threading
 import uuid
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -19,9 +20,11 @@ from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.data.outputs.tree import TreeOutput
 from mapreduce.data.outputs.url import UrlOutput
-from tests.mapreduce import s3
+from tests.mapreduce import logins, s3
 
-KINDS = ["store", "folder", "file", "memory", "s3"]
+KINDS = ["store", "folder", "file", "memory", "s3", *logins.KINDS]
+QUICK_KINDS = KINDS[:4]
+"""For tests that let each operation fail in turn."""
 
 
 class Faults:
@@ -110,14 +113,16 @@ class FaultyStore(MemoryStore):
 class TreePlace:
     """A folder of a file system: of this machine, or at a URL."""
 
-    def __init__(self, kind: str, folder: Path) -> None:
+    def __init__(self, kind: str, folder: Path, address: str = "") -> None:
         self.kind = kind
         urls = {"file": f"file://{folder}", "memory": f"memory://{uuid.uuid4().hex}"}
         if kind == "s3":
             urls["s3"] = s3.new_folder()
+        if address:
+            urls[kind] = f"{address}{folder}"
         self.path = urls.get(kind, str(folder)) + "/out"
         self.fs: Any
-        self.fs, self.root = fsspec.core.url_to_fs(self.path)
+        self.fs, self.root = fsspec.core.url_to_fs(f"{folder}/out" if address else self.path)
         if kind == "s3":
             self.fs = s3.client()
         self.tree = UrlOutput(self.path) if kind in urls else FolderOutput(Path(self.path))
@@ -221,3 +226,13 @@ Place = StorePlace | TreePlace
 def place_of(kind: str, folder: Path) -> Place:
     """An output of that kind, with nothing in it; `folder` is for its files."""
     return StorePlace() if kind == "store" else TreePlace(kind, folder)
+
+
+@contextmanager
+def served_place(kind: str, folder: Path) -> Iterator[Place]:
+    """The same for all kinds: some have a server, which ends with the block."""
+    if kind not in logins.KINDS:
+        yield place_of(kind, folder)
+        return
+    with logins.server(kind) as server:
+        yield TreePlace(kind, folder, server.address)

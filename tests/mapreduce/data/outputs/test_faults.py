@@ -9,7 +9,7 @@ import pytest
 from dynamo.errors import DynamoError
 from dynamo.manifest import SMALL_BYTES
 from mapreduce.data.outputs import Part
-from tests.mapreduce.data.outputs.places import KINDS, Place, StorePlace, place_of
+from tests.mapreduce.data.outputs.places import QUICK_KINDS, Place, StorePlace, place_of
 
 FAILURES = (OSError, DynamoError)
 CONTENTS = {
@@ -28,7 +28,7 @@ EXPECTED = {"": CONTENTS, "merged.tsv": MERGED}
 
 
 # Without S3: there each of thousands of operations takes milliseconds.
-@pytest.fixture(params=[kind for kind in KINDS if kind != "s3"])
+@pytest.fixture(params=QUICK_KINDS)
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Place:
     return place_of(request.param, tmp_path)
 

@@ -16,12 +16,13 @@ from mapreduce.data.outputs import Output, Part
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
-from tests.mapreduce.data.outputs.places import KINDS, Place, StorePlace, place_of
+from tests.mapreduce.data.outputs.places import KINDS, Place, StorePlace, place_of, served_place
 
 
 @pytest.fixture(params=KINDS)
-def place(request: pytest.FixtureRequest, tmp_path: Path) -> Place:
-    return place_of(request.param, tmp_path)
+def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:
+    with served_place(request.param, tmp_path) as place:
+        yield place
 
 
 def blocks(*texts: bytes) -> Iterator[tuple[bytes, int]]:
@@ -78,10 +79,9 @@ def test_a_commit_may_be_repeated(place: Place) -> None:
         assert json.loads(place.visible()["_SUCCESS"]) == {"records": 1}
 
 
-@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "store"])
-def test_the_outputs_of_two_jobs_are_not_mixed(kind: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("place", [kind for kind in KINDS if kind != "store"], indirect=True)
+def test_the_outputs_of_two_jobs_are_not_mixed(place: Place) -> None:
     """Both began when the folder was empty. In the store, the master prevents this."""
-    place = place_of(kind, tmp_path)
     slow = [place.output.write(f"part-0000{n}", "reduce.1", blocks(b"a\n")) for n in range(2)]
     place.output.commit([place.output.write("part-00000", "reduce.1", blocks(b"b\n"))], {"job": 2})
     seen = place.visible()

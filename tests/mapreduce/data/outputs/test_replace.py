@@ -9,7 +9,13 @@ from dynamo.manifest import SMALL_BYTES
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
 from tests.dynamo.file_systems import collected
-from tests.mapreduce.data.outputs.places import KINDS, StorePlace, place_of
+from tests.mapreduce.data.outputs.places import (
+    KINDS,
+    QUICK_KINDS,
+    StorePlace,
+    place_of,
+    served_place,
+)
 
 OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
 NEW = {"part-00000": b"n" * 2 * SMALL_BYTES, "part-00001": b"new"}
@@ -47,7 +53,7 @@ def is_cut(place, number, forever, method, *arguments):
 @pytest.mark.parametrize("then", ["repeat", "recover"])
 @pytest.mark.parametrize("forever", [False, True])
 @pytest.mark.parametrize("merged", EXPECTED)
-@pytest.mark.parametrize("kind", [kind for kind in KINDS if kind != "s3"])
+@pytest.mark.parametrize("kind", QUICK_KINDS)
 def test_a_failure_of_any_write_loses_nothing(kind, merged, forever, then, tmp_path):
     place = place_of(kind, tmp_path)
     for number in count():
@@ -75,9 +81,13 @@ def test_a_failure_of_any_write_loses_nothing(kind, merged, forever, then, tmp_p
     assert number > 8
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_other_files_stay_and_the_output_of_another_job_is_refused(kind, tmp_path):
-    place = place_of(kind, tmp_path)
+@pytest.fixture(params=KINDS)
+def place(request, tmp_path):
+    with served_place(request.param, tmp_path) as place:
+        yield place
+
+
+def test_other_files_stay_and_the_output_of_another_job_is_refused(place):
     parts = prepared(place)
     place.occupy()
     with pytest.raises(OutputExists):

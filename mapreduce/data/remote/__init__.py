@@ -1,16 +1,22 @@
-"""Access to remote file systems (s3://, http://, zip:// ...). Only this module imports fsspec.
+"""Access to remote file systems (s3://, http://, zip:// ...). Only this package imports fsspec.
+
+    web                 HTTP and HTTPS
+    logins, sftp, ftp   servers with one connection, which threads share
+    buckets             object stores
+    versions            what tells one content of a file from another
 
 Credentials and options come from fsspec's own configuration: files in ~/.config/fsspec, environment
 variables such as FSSPEC_S3_KEY, and whatever each protocol's library reads itself. Every machine
 that runs tasks needs this configuration.
 
-The import is slow, so other modules import this one only when they meet a URL.
+The import is slow, so other modules import this package only when they meet a URL.
 """
 
 import contextlib
+import functools
+import os
 from collections.abc import Iterator
-from datetime import datetime
-from typing import Any
+from typing import Any, cast
 
 from fsspec import get_filesystem_class
 from fsspec.archive import AbstractArchiveFileSystem
@@ -19,25 +25,28 @@ from fsspec.implementations.local import LocalFileSystem
 
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import links
+from mapreduce.data.remote.buckets import has_buckets as has_buckets
+from mapreduce.data.remote.buckets import protocols_of
+from mapreduce.data.remote.ftp import FtpLogin
+from mapreduce.data.remote.logins import Login
+from mapreduce.data.remote.sftp import SftpLogin
 from mapreduce.errors import JobError
 
 FileSystem = Any
 """An `fsspec.AbstractFileSystem`; fsspec has no type hints."""
+Opened = tuple[FileSystem, str]
 
-_VERSION_FIELDS = (
-    # Fields of a file's info that change with its content, the most reliable first.
-    *("ETag", "etag", "md5Hash", "Content-MD5", "Digest", "CRC", "generation", "Last-Modified"),
-    *("LastModified", "last_modified", "updated", "mtime", "modify", "created", "date_time"),
-)
-
-READ_TIMEOUT_S = 300
-"""A web server has failed if it sends nothing for this long while we wait for data."""
-_BUCKETS = {"s3", "gs", "gcs", "abfs", "az", "oss"}
-_LIBRARIES = {"s3": "s3fs", "s3a": "s3fs", "http": "aiohttp", "https": "aiohttp"}
+_WEB = {"http", "https"}
+_LOGINS: dict[str, type[Login]] = {"sftp": SftpLogin, "ssh": SftpLogin, "ftp": FtpLogin}
+_LIBRARIES = {
+    **dict.fromkeys(("s3", "s3a"), "s3fs"),
+    **dict.fromkeys(_WEB, "aiohttp"),
+    **dict.fromkeys(("sftp", "ssh"), "paramiko"),
+}
 """Protocol -> the library that it needs."""
 
 
-def opened(url: str, *, refresh: bool = False) -> tuple[FileSystem, str]:
+def opened(url: str, *, refresh: bool = False) -> Opened:
     """The file system of a URL, and the path of the URL in it.
 
     fsspec caches file systems, and some of them cache listings. `refresh` clears the listings. An
@@ -60,32 +69,35 @@ def opened(url: str, *, refresh: bool = False) -> tuple[FileSystem, str]:
     return fs, str(path)
 
 
-def _open(url: str) -> tuple[FileSystem, Any]:
-    schemes = {part.partition("://")[0] for part in links(url)}
-    options = {scheme: {"get_client": _http_client} for scheme in schemes & {"http", "https"}}
-    if "::" not in url or len(links(url)) > 1:
-        result: tuple[FileSystem, Any] = url_to_fs(url, **options)
-        return result
-    # The path contains "::", which `url_to_fs` would take for a chained URL.
-    (scheme,) = schemes
+def _open(url: str) -> Opened:
+    scheme, _, location = url.partition("://")
+    if len(links(url)) > 1:
+        is_web = any(part.partition("://")[0] in _WEB for part in links(url))
+        return cast(Opened, url_to_fs(url, **(_web_options() if is_web else {})))
+    if scheme in _WEB:
+        from mapreduce.data.remote import web  # it needs aiohttp
+
+        return web.WebFileSystem(**web.OPTIONS), url
+    if scheme in _LOGINS:
+        server, _, path = location.partition("/")  # in which ? and # mean nothing
+        return _login(scheme, server, os.getpid()), "/" + path.strip("/")
+    if "::" not in url:
+        return cast(Opened, url_to_fs(url))
+    # `url_to_fs` would take this path for a chained URL.
     kind: Any = get_filesystem_class(scheme)
-    fs = kind(**kind._get_kwargs_from_urls(url), **options.get(scheme, {}))
-    return fs, kind._strip_protocol(url)
+    return kind(**kind._get_kwargs_from_urls(url)), kind._strip_protocol(url)
 
 
-async def _http_client(**options: Any) -> Any:
-    """An aiohttp session with the options of fsspec's configuration and two other defaults.
+def _web_options() -> dict[str, dict[str, Any]]:
+    from mapreduce.data.remote import web
 
-    By default aiohttp ends every request after 300 s, even while data arrives, but a mapper may
-    take longer for a file. It also decompresses a .gz file if the server sends it with
-    `Content-Encoding: gzip`.
-    """
-    from aiohttp import ClientSession, ClientTimeout
+    return {scheme: dict(web.OPTIONS) for scheme in _WEB}
 
-    timeout = ClientTimeout(total=None, sock_connect=30, sock_read=READ_TIMEOUT_S)
-    headers = {"Accept-Encoding": "identity", **options.pop("headers", {})}
-    defaults = {"timeout": timeout, "auto_decompress": False}
-    return ClientSession(**{**defaults, **options}, headers=headers)
+
+@functools.cache
+def _login(scheme: str, server: str, pid: int) -> Login:
+    """`pid` keeps a forked process from using the connection of its parent."""
+    return _LOGINS[scheme](f"{scheme}://{server}")
 
 
 def _remedy(url: str) -> str:
@@ -119,30 +131,16 @@ def url_of(url: str, path: str) -> str:
 
 
 def is_http(fs: FileSystem) -> bool:
-    return "http" in (fs.protocol if isinstance(fs.protocol, tuple) else (fs.protocol,))
+    return "http" in protocols_of(fs)
 
 
 def is_local(fs: FileSystem) -> bool:
     return isinstance(fs, LocalFileSystem)
 
 
-def has_buckets(fs: FileSystem) -> bool:
-    """True for object stores, whose paths begin with a bucket. They have no folders and no rename.
-    Don't call `makedirs` there: if the bucket's name is mistyped, that creates a bucket."""
-    return bool(_BUCKETS & set(fs.protocol if isinstance(fs.protocol, tuple) else (fs.protocol,)))
-
-
 def is_archive(fs: FileSystem) -> bool:
     """True for zip, tar and similar, whose members can only be read from their beginning."""
     return isinstance(fs, AbstractArchiveFileSystem)
-
-
-def version_of(info: dict[str, Any]) -> str:
-    """A string that changes when the file does, as far as its file system reports it."""
-    version = next((info[field] for field in _VERSION_FIELDS if info.get(field)), "")
-    if isinstance(version, datetime):  # the same file system may return seconds in a listing
-        version = version.timestamp()
-    return f"{info.get('size')}:{version}"
 
 
 @contextlib.contextmanager

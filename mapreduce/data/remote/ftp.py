@@ -1,0 +1,125 @@
+"""FTP servers, through ftplib."""
+
+import contextlib
+import errno
+import ftplib
+import io
+import os
+import posixpath
+from collections.abc import Iterator
+from typing import Any
+
+from mapreduce.data.remote.logins import Connection, Download, Login
+
+_SEND_BYTES = 64 << 10
+
+
+class FtpLogin(Login):
+    protocol = "ftp"
+
+    def info(self, path: str, **_: Any) -> dict[str, Any]:
+        if path == "/":
+            return {"name": path, "size": 0, "type": "directory"}
+        for entry in self.ls(posixpath.dirname(path)):
+            if entry["name"] == path:
+                return dict(entry)
+        raise _missing(path)
+
+    def cat_file(self, path: str, start: int | None = None, end: int | None = None) -> bytes:
+        if start or end is not None:
+            return super().cat_file(path, start, end)
+
+        def read(connection: Connection) -> bytes:  # without a login of its own
+            blocks: list[bytes] = []
+            connection.ftp.retrbinary(f"RETR {path}", blocks.append)
+            return b"".join(blocks)
+
+        return self._request(path, read)
+
+    def _disconnect(self, connection: Connection) -> None:
+        connection.ftp.close()
+
+    def _is_refusal(self, connection: Connection, error: BaseException) -> bool:
+        return isinstance(error, ftplib.error_perm | FileNotFoundError)
+
+    def _refusal(self, connection: Connection, error: BaseException, path: str) -> OSError:
+        return _refusal(connection, error, path)
+
+    def _list(self, connection: Connection, path: str) -> list[dict[str, Any]]:
+        connection.invalidate_cache()
+        entries = connection.ls(path, detail=True)
+        if not entries:  # fsspec also says so if the listing has failed
+            connection.ftp.dir(path, lambda line: None)
+        return [{**one, "type": "link", "size": 0} if _is_link(one) else one for one in entries]
+
+    def _write(self, connection: Connection, path: str, offset: int, data: bytes) -> None:
+        source = io.BytesIO(data)
+        connection.ftp.storbinary(f"STOR {path}", source, _SEND_BYTES, rest=offset or None)
+
+    def _download(self, path: str) -> Download:
+        return _Download(self._connect(), path)
+
+
+class _Download(Download):
+    """It has a connection of its own: a transfer occupies one, and servers differ in how they
+    reply if it is aborted."""
+
+    def __init__(self, connection: Connection, path: str) -> None:
+        self._connection = connection
+        self._path = path
+        self._data: io.BufferedReader | None = None
+        self._has_ended = False
+
+    def read(self, size: int = -1) -> bytes:
+        if self._has_ended or not size:
+            return b""
+        with self._os_errors():
+            self._data = self._data or self._begin()
+            block = self._data.read(size)
+            if size < 0 or len(block) < size:
+                self._data.close()
+                self._connection.ftp.voidresp()  # only this reply tells the end from a failure
+                self._has_ended = True
+        return block
+
+    def close(self) -> None:
+        if self._data:
+            self._data.close()
+        self._connection.ftp.close()
+        super().close()
+
+    def _begin(self) -> io.BufferedReader:
+        client: ftplib.FTP = self._connection.ftp
+        client.voidcmd("TYPE I")
+        with client.transfercmd(f"RETR {self._path}", self.position or None) as data:
+            return data.makefile("rb")
+
+    @contextlib.contextmanager
+    def _os_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except ftplib.error_perm as error:
+            raise _refusal(self._connection, error, self._path) from None
+        except (ftplib.Error, EOFError) as error:
+            raise ConnectionError(f"the transfer of {self._path!r} broke off: {error}") from error
+
+
+def _is_link(entry: dict[str, Any]) -> bool:
+    """The size in a link's entry is not that of its file."""
+    return "link" in entry["type"].lower() or entry.get("unix.mode", "").startswith("l")
+
+
+def _refusal(connection: Connection, error: BaseException, path: str) -> OSError:
+    """The reply 550 stands for a missing file and for a forbidden one."""
+    connection.invalidate_cache()
+    try:
+        connection.info(path)
+    except FileNotFoundError:
+        return _missing(path)
+    except ftplib.all_errors:
+        pass
+    return OSError(f"the server refused {path!r}: {error}")
+
+
+def _missing(path: str) -> FileNotFoundError:
+    return FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)

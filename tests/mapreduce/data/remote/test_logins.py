@@ -1,0 +1,113 @@
+"""SFTP and FTP: threads share one connection, and servers drop it, refuse or break off."""
+
+import random
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from dynamo.cli.store.backup import open_folder
+from dynamo.store import MemoryStore
+from mapreduce import Job
+from mapreduce.data import remote
+from mapreduce.data.outputs import open_output
+from mapreduce.errors import JobError
+from tests.dynamo.backup import stores
+from tests.mapreduce import logins
+from tests.mapreduce.logins import FTPHandler
+
+
+@pytest.fixture(params=logins.KINDS)
+def server(request):
+    with logins.server(request.param) as server:
+        yield server
+
+
+def read(url):
+    return [line for _, line in Job("read", reducers=0, max_attempts=1).run(url, runner="inline")]
+
+
+def test_threads_get_their_own_replies(server, tmp_path):
+    fs, folder = remote.opened(f"{server.address}{tmp_path}")
+
+    def write_and_read(number):
+        fs.makedirs(f"{folder}/a/b")
+        fs.pipe_file(f"{folder}/a/b/{number}", b"%d" % number * 10_000)
+        return fs.cat_file(f"{folder}/a/b/{number}")
+
+    with ThreadPoolExecutor(16) as threads:
+        contents = list(threads.map(write_and_read, range(32)))
+    assert contents == [b"%d" % number * 10_000 for number in range(32)]
+
+
+def test_an_output_outlives_its_connections(server, tmp_path):
+    content = random.Random(1).randbytes(9 << 20)
+    output = open_output("local", f"{server.address}{tmp_path}/out", MemoryStore())
+    writer = output.open("part-00000", "reduce.1")
+    for block in content, b"end":
+        writer.write(block, 1)
+        server.drop_connections()
+    part = writer.close()
+    server.drop_connections()
+    output.commit([part], {})
+    assert (tmp_path / "out/part-00000").read_bytes() == content + b"end"
+
+
+def test_a_full_disk_fails_the_write(server):
+    fs, path = remote.opened(f"{server.address}/dev/full")
+    with pytest.raises(OSError, match=r"refused|failed"):
+        fs.pipe_file(path, bytes(200_000))
+    assert fs.exists("/dev/full")
+
+
+@pytest.mark.slow
+def test_a_backup_is_written_and_restored(server, tmp_path):
+    store, folder = MemoryStore(), open_folder(f"{server.address}{tmp_path}/backups")
+    stores.fill(store)
+    stores.back_up(store, folder)
+    stores.restore(folder, restored := MemoryStore())
+    assert stores.contents(restored) == stores.contents(store)
+
+
+def test_a_wrong_login_is_not_taken_for_a_missing_input(server):
+    address = server.address.replace("://", "://other")
+    with pytest.raises(JobError, match=r"connection to 127\.0\.0\.1 failed: .*Authentication"):
+        read(f"{address}/a.txt")
+
+
+def test_a_file_whose_size_is_reported_as_0_is_read():
+    with logins.sftp_server() as server:
+        assert read(f"{server.address}/proc/sys/kernel/ostype") == ["Linux"]
+
+
+def test_an_ftp_folder_that_can_not_be_listed_is_not_skipped(tmp_path):
+    class Closed(FTPHandler):
+        def process_command(self, command, *arguments, **options):
+            if command in ("MLSD", "LIST") and arguments[0].endswith("/closed"):
+                self.respond("550 Permission denied.")
+            else:
+                super().process_command(command, *arguments, **options)
+
+    (tmp_path / "closed").mkdir()
+    (tmp_path / "a.txt").write_text("line")
+    with logins.ftp_server(Closed) as server, pytest.raises(JobError, match="closed': 550 Perm"):
+        read(f"{server.address}{tmp_path}")
+
+
+@pytest.mark.parametrize("resumes", [True, False])
+def test_an_ftp_transfer_that_ends_early_is_resumed_or_fails(resumes, tmp_path):
+    class Short(FTPHandler):
+        def push_dtp_data(self, data, isproducer=False, file=None, cmd=None):
+            if cmd == "RETR":
+                data, isproducer = file.read(1000), False
+            super().push_dtp_data(data, isproducer, file, cmd)
+
+        def ftp_REST(self, line):  # noqa: N802
+            return super().ftp_REST(line) if resumes else self.respond("502 Not implemented.")
+
+    (tmp_path / "a.txt").write_text("line\n" * 500)
+    with logins.ftp_server(Short) as server:
+        if resumes:
+            assert read(f"{server.address}{tmp_path}/a.txt") == ["line"] * 500
+        else:
+            with pytest.raises(JobError, match="the last 1,500 bytes did not arrive"):
+                read(f"{server.address}{tmp_path}/a.txt")

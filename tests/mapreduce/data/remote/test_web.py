@@ -1,0 +1,163 @@
+"""Web servers that say what is not so, check signatures, or are behind a proxy."""
+
+import itertools
+import os
+import time
+import zipfile
+
+import pytest
+
+from mapreduce import Job
+from mapreduce.data.inputs import url as url_source
+from mapreduce.errors import JobError
+from tests.mapreduce.data.inputs.places import WithoutRanges, WithRanges, WrongHead, served
+from tests.mapreduce.data.inputs.test_urls import plan
+
+LINES = [f"line {number:04}" for number in range(500)]
+TEXT = "".join(f"{line}\n" for line in LINES).encode()
+
+
+@pytest.fixture(autouse=True)
+def old_file(tmp_path):
+    (tmp_path / "a.txt").write_bytes(TEXT)
+    os.utime(tmp_path / "a.txt", (1e9, 1e9))
+
+
+def read(url):
+    job = Job("read", reducers=0, split_bytes=2000, max_attempts=1)
+    return [line for _, line in job.run(url, runner="inline")]
+
+
+@pytest.mark.parametrize("reported", [0, 1, 10, 2500, len(TEXT) - 1])
+def test_a_file_is_read_whole_if_head_says_less(reported, tmp_path):
+    class Wrong(WrongHead):
+        size_bytes = reported
+
+    with served(Wrong, tmp_path) as address:
+        assert read(f"{address}/a.txt") == LINES
+
+
+def test_a_file_fails_if_head_says_more(tmp_path):
+    class Wrong(WrongHead):
+        size_bytes = len(TEXT) + 7
+
+    with served(Wrong, tmp_path) as address, pytest.raises(JobError, match="last 7 bytes"):
+        read(f"{address}/a.txt")
+
+
+def test_a_cut_file_fails_if_more_arrives_than_its_ranges_promise(tmp_path):
+    class Longer(WithRanges):
+        def do_GET(self):  # noqa: N802
+            if not self.headers.get("Range", "").endswith(f"-{len(TEXT) - 1}"):
+                return super().do_GET()
+            start = int(self.headers["Range"].removeprefix("bytes=").partition("-")[0])
+            self.send_response(206)
+            self.send_header("Content-Range", f"bytes {start}-{len(TEXT) - 1}/{len(TEXT)}")
+            self.end_headers()
+            return self.wfile.write(TEXT[start:] + b"more\n")
+
+    with served(Longer, tmp_path) as address, pytest.raises(JobError, match="longer than the 5,0"):
+        read(f"{address}/a.txt")
+
+
+@pytest.mark.parametrize("sent", ["short", "shifted"])
+def test_only_the_range_that_was_asked_for_is_used(sent, tmp_path):
+    class Own(WithRanges):
+        def do_GET(self):  # noqa: N802
+            if self.headers.get("Range", "bytes=1-1") != "bytes=1-1":
+                start, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
+                ends = (start, min(last, start + 700)) if sent == "short" else (0, last - start)
+                self.headers.replace_header("Range", "bytes={}-{}".format(*ends))
+            super().do_GET()
+
+    with served(Own, tmp_path) as address:
+        if sent == "short":
+            assert read(f"{address}/a.txt") == LINES
+        else:
+            with pytest.raises(JobError, match="its server sent bytes 0-"):
+                read(f"{address}/a.txt")
+
+
+@pytest.mark.parametrize("status", [202, 206])
+def test_a_response_that_is_not_the_file_is_not_read(status, tmp_path):
+    class Other(WithoutRanges):
+        def send_response(self, code, message=None):
+            super().send_response(status)
+
+    with served(Other, tmp_path) as address, pytest.raises(JobError, match=f"answered {status}"):
+        read(f"{address}/a.txt")
+
+
+def with_clock(modified_at):
+    """A server whose clock advances with each request. `modified_at` gets that time."""
+    seconds = itertools.count(2_000_000_000)
+
+    class Clocked(WithRanges):
+        def send_header(self, keyword, value):
+            if keyword == "Date":
+                self.now = next(seconds)
+                value = self.date_time_string(self.now)
+            elif keyword == "Last-Modified":
+                value = self.date_time_string(modified_at(self.now))
+            super().send_header(keyword, value)
+
+    return Clocked
+
+
+@pytest.mark.parametrize(
+    ("modified_at", "splits"), [(lambda now: now, 1), (lambda now: 2_000_000_000, 3)]
+)
+def test_a_generated_page_is_one_split_and_a_new_file_is_cut(
+    modified_at, splits, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(url_source, "SETTLE_S", 0)
+    with served(with_clock(modified_at), tmp_path) as address:
+        assert len(plan(f"{address}/a.txt", 2000)) == splits
+        assert read(f"{address}/a.txt") == LINES
+
+
+def test_a_new_file_that_is_replaced_later_has_changed(tmp_path):
+    def replaces(line):
+        os.utime(tmp_path / "a.txt", (time.time() - 100,) * 2)
+        return []
+
+    os.utime(tmp_path / "a.txt")
+    (tmp_path / "b.txt").symlink_to("a.txt")
+    job = Job("read", mapper=replaces, max_attempts=1)
+    with served(WithoutRanges, tmp_path) as address, pytest.raises(JobError, match="was changed"):
+        job.run(f"{address}/", runner="inline")
+
+
+@pytest.mark.parametrize("query", ["?type=text%2Fplain&at=00%3a00&x=%7E", "?key=*[a/b]/"])
+@pytest.mark.parametrize("form", ["{}", "zip://a.txt::{}"])
+def test_a_signed_url_is_sent_as_it_is_also_after_a_redirect(query, form, tmp_path):
+    signed = ("/%61.txt" if form == "{}" else "/%61.zip") + query
+    with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        archive.writestr("a.txt", TEXT)
+
+    class Checking(WithRanges):
+        def parse_request(self):
+            if super().parse_request() and self.path != signed:
+                self.send_response(302 if self.path == "/latest" else 403)
+                self.send_header("Location", signed)
+                self.end_headers()
+            return self.path == signed
+
+    with served(Checking, tmp_path) as address:
+        assert read(form.format(address + signed)) == LINES
+        assert read(form.format(f"{address}/latest")) == LINES
+
+
+def test_the_proxy_is_used_unless_the_server_is_exempt(tmp_path, monkeypatch):
+    class Proxy(WithRanges):
+        def translate_path(self, path):
+            return str(tmp_path / "a.txt")
+
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    with served(Proxy, tmp_path) as proxy, served(WithRanges, tmp_path) as address:
+        monkeypatch.setenv("http_proxy", proxy)
+        assert read(f"{address}/behind.txt") == LINES
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        with pytest.raises(JobError, match="404"):
+            read(f"{address}/behind.txt")
