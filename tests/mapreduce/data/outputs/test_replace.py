@@ -126,3 +126,11 @@ def test_a_file_is_not_replaced_by_a_folder_of_outputs():
     place.occupy()
     with pytest.raises(JobError, match="can't be written"):
         StoreOutput(place.store, "/out/old/more/wc").check_absent()
+
+
+def test_a_commit_leaves_the_output_that_another_job_has_made_meanwhile():
+    place = StorePlace()
+    parts = prepared(place)
+    with pytest.raises(OutputExists):
+        place.output.commit(parts, {"job": "late"})
+    assert complete(place) == OLD
