@@ -366,6 +366,7 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
         "mapreduce.data.formats.json_tables",
         "mapreduce.data.formats.table_frames",
         "mapreduce.data.formats.row_tables",
+        "mapreduce.data.formats.travelling_types",
         "mapreduce.data.shuffle.tables",
     ),
     "pyinstrument": ("mapreduce.tasks.profiling",),

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.errors import JobError, ParameterMissing
 from mapreduce.snapshots import IMMUTABLE, snapshot
 
@@ -76,6 +77,10 @@ class Context:
     """Describes, for errors, the method being called and, if given True, its current record."""
     is_async: bool = field(default=False, repr=False)
     """True once the engine has found the task's mapper to be async."""
+    input_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)
+    """The column types of what the task has read so far."""
+    output_types: KnownTypes | None = field(default=None, repr=False)
+    """Those of its results, if its code keeps track of them, as that of a `Dataset` does."""
 
     def __post_init__(self) -> None:
         if type(self.params) is dict:

@@ -87,6 +87,8 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
         if isinstance(node, Source):
             how |= node.runs_with
     given = {name: options[name] for name in _OF_RUN if options.get(name) is not None}
+    if "cluster" in given:
+        given.setdefault("runner", "cluster")
     if how and (how.get("runner") == "cluster") != ((how | given).get("runner") == "cluster"):
         raise JobError(
             f"the dataset was persisted by the runner {how.get('runner', 'local')}, where the "

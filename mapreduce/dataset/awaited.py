@@ -8,7 +8,7 @@ from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.dataset.batches import items_of, lists
-from mapreduce.dataset.operations import Items, Operation, fail, label_of, not_a_pair
+from mapreduce.dataset.operations import Items, Operation, fail, items_in, label_of, not_a_pair
 from mapreduce.errors import is_pair
 from mapreduce.snapshots import snapshot
 from mapreduce.usercode import awaiting
@@ -17,7 +17,7 @@ _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
     "map": lambda item, returned: [returned],
     "map_values": lambda item, returned: [(item[0], returned)],
     "filter": lambda item, returned: [item] if returned else [],
-    "flat_map": lambda item, returned: returned,
+    "flat_map": lambda item, returned: items_in(returned),
     "map_batches": lambda batch, returned: items_of(returned),
 }
 """The method of `Dataset` -> the items that result from a call."""
@@ -57,7 +57,8 @@ class Awaited(Operation):
             raise not_a_pair(self.method, item)
         try:
             call = self.function(item[1] if self.method == "map_values" else item)
-            returned = [one async for one in call] if inspect.isasyncgen(call) else await call
-            return list(_RESULTS[self.method](item, returned))
+            is_generator = inspect.isasyncgen(call)
+            returned = [snapshot(one) async for one in call] if is_generator else await call
+            return [snapshot(one) for one in _RESULTS[self.method](item, returned)]
         except Exception as error:
             fail(self.function, error, item, Context(input=path), "batch" if self.size else "item")

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.data.formats import by_ending
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.shuffle import Results
 from mapreduce.dataset.operations import Call, Items, Operation, fail, watched
-from mapreduce.dataset.records import as_row
 
 
 def lists(items: Items, size: int) -> Iterator[list[Any]]:
@@ -19,14 +19,20 @@ def lists(items: Items, size: int) -> Iterator[list[Any]]:
 
 def items_of(returned: Any) -> Any:
     """What a function has returned for a list. To iterate over a table would give its columns."""
-    is_table = isinstance(returned, dict) or hasattr(returned, "columns")
-    return _tables().rows_of(_tables().as_table(returned)) if is_table else returned
+    table = _table_in(returned)
+    return returned if table is None else _tables().rows_of(table)
+
+
+def _table_in(returned: Any) -> Any:
+    is_table = isinstance(returned, dict) or tabular.is_table(returned)
+    return _tables().as_table(returned) if is_table else None
 
 
 class InBatches(Operation):
     """An operation that takes `size` items at a time."""
 
     size: int
+    holds = True
 
     @property
     def depends_on_split(self) -> bool:
@@ -40,15 +46,27 @@ class InBatches(Operation):
 @dataclass(frozen=True)
 class MapLists(Call, InBatches):
     size: int
-    may_grow = True
+    may_grow = shares = True
     method = "map_batches"
 
     def apply(self, items: Items, context: Context) -> Items:
+        return self.typed(items, KnownTypes(), context)[0]
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        after = KnownTypes()
+        return self._results(items, types, after, context), after
+
+    def _results(
+        self, items: Items, before: KnownTypes, after: KnownTypes, context: Context
+    ) -> Items:
+        """A table that is returned has its own types; other results keep those from before."""
         for batch in lists(items, self.size):
             try:
-                results = items_of(self.function(batch))
+                table = _table_in(results := self.function(batch))
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
+            after.add(before.text if table is None else _tables().types_of(table))
+            results = results if table is None else _tables().rows_of(table)
             yield from watched(results, self.function, batch, context, "batch")
 
 
@@ -58,9 +76,14 @@ class MapLists(Call, InBatches):
 @dataclass(frozen=True)
 class ToTables(InBatches):
     size: int
+    holds = False  # `plain` copies each row at once
 
     def apply(self, items: Items, context: Context) -> Items:
-        return map(_tables().table_of, lists(map(as_row, items), self.size))
+        return self.typed(items, KnownTypes(), context)[0]
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        rows = (tabular.plain(tabular.as_row(item)) for item in items)
+        return (_tables().table_of(batch, types.text) for batch in lists(rows, self.size)), types
 
 
 @dataclass(frozen=True)
@@ -81,6 +104,19 @@ class MapTables(Call):
     size: int
     may_grow = True
     method = "map_batches"
+
+    @property
+    def may_change(self) -> bool:
+        return False  # nothing can change a table
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        after = KnownTypes()
+
+        def noted(table: Any) -> Any:
+            after.add(_tables().types_of(table))
+            return table
+
+        return map(noted, self.apply(items, context)), after
 
     def apply(self, items: Items, context: Context) -> Items:
         for table in items:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from mapreduce.api import TaskObject
 from mapreduce.dataset.operations import Items, Operation
+from mapreduce.snapshots import IMMUTABLE, snapshot
 
 
 class Chain:
@@ -38,6 +39,18 @@ class _Method:
         self._task = task
 
     def __call__(self, items: Items) -> Items:
+        """Items are copied only where an operation could notice that they are not its own."""
+        context = self._task.context
+        types, are_shared, are_reused = context.input_types, False, False
         for operation in self.__self__.operations:
-            items = operation.apply(items, self._task.context)
+            if (are_shared and operation.may_change) or (are_reused and operation.holds):
+                items, are_shared, are_reused = _copies(items), False, False
+            items, types = operation.typed(items, types, context)
+            are_shared |= operation.shares
+            are_reused |= operation.shares or operation.reuses
+        context.output_types = types
         return items
+
+
+def _copies(items: Items) -> Items:
+    return (item if type(item) in IMMUTABLE else snapshot(item) for item in items)

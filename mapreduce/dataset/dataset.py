@@ -91,7 +91,7 @@ class Dataset(Generic[T_co]):
 
     @staticmethod
     def from_pandas(frame: Any, *, per_task: int | None = None) -> Dataset[dict[str, Any]]:
-        """The rows of a DataFrame as dicts, without its index."""
+        """The rows of a DataFrame as dicts, with the named levels of its index."""
         return Dataset.from_items(frames.rows_of(frame), per_task=per_task)
 
     @staticmethod

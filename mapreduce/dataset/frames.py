@@ -3,19 +3,17 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from mapreduce.dataset.records import as_row, flat
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.errors import JobError
 from mapreduce.runners.result import data_frame
 
 
 def rows_of(frame: Any) -> list[dict[str, Any]]:
-    """The rows of a data frame, without its index."""
+    """The rows of a data frame."""
     if not hasattr(frame, "columns") or not hasattr(frame, "itertuples"):
         raise JobError(f"from_pandas needs a pandas.DataFrame, not a {type(frame).__name__}")
-    if not frame.columns.is_unique:
-        raise JobError(f"rows are dicts, so each column needs its own name: {list(frame.columns)}")
-    rows: list[dict[str, Any]] = frame.to_dict("records")
-    return rows
+    return list(tabular.rows_of(frame))
 
 
 def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
@@ -29,8 +27,9 @@ def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
 
 
 def _fields(item: Any, names: list[str]) -> Sequence[Any]:
-    if isinstance(item, dict):
-        return [item.get(name) for name in names]
+    row = tabular.fields_of(item)
+    if row is not None and (not isinstance(item, tuple) or row.keys() >= set(names)):
+        return [row.get(name) for name in names]
     fields = flat(item) if len(names) > 2 else item
     fields = fields if len(names) > 1 and isinstance(fields, tuple | list) else [item]
     if len(fields) != len(names):

@@ -10,9 +10,12 @@ from typing import Any
 
 import mapreduce.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
-from mapreduce.dataset.operations import Call, Items, Operation, fail
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.contract import shown
+from mapreduce.dataset.operations import Call, Items, Operation, fail, items_in
+from mapreduce.errors import JobError
 from mapreduce.partials import Partial
-from mapreduce.usercode.returned import SAFE_TYPES, guarded
+from mapreduce.usercode.returned import SAFE_TYPES
 
 
 @dataclass(frozen=True)
@@ -47,16 +50,25 @@ class Fold(Call):
 
 
 class MapGroups(Call):
-    may_grow = True
+    may_grow = shares = True
     method = "map_groups"
 
     def apply(self, items: Items, context: Context) -> Items:
         for key, values in items:
             try:
                 results = self.function(key, values)
-                yield from results if type(results) in SAFE_TYPES else guarded(results)
+                yield from results if type(results) in SAFE_TYPES else _items_of_group(results)
             except Exception as error:
                 fail(self.function, error, key, context, "key")
+
+
+def _items_of_group(results: Any) -> Iterable[Any]:
+    if tabular.fields_of(results) is not None:
+        raise JobError(
+            f"map_groups takes all items that its function returns, and {shown(results)} is one "
+            "row: yield it, or return a list or a DataFrame"
+        )
+    return items_in(results)
 
 
 class Keys(Operation):

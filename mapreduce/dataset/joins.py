@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import IO, Any, Literal
 
 from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import CANONICAL, canonical
 from mapreduce.dataset.operations import Items, Operation, not_a_pair
 from mapreduce.snapshots import IMMUTABLE, snapshot
@@ -46,7 +47,7 @@ class MergeJoin(Operation):
     if they are many, and those of the left side stream past them."""
 
     how: How
-    may_grow = True
+    may_grow = shares = True
 
     @property
     def label(self) -> str:
@@ -116,11 +117,15 @@ class LookupJoin(Operation):
     how: How
     small_is_left: bool
     index: int = 0
-    may_grow = True
+    may_grow = shares = True
 
     @property
     def label(self) -> str:
         return f"{self.how} join(broadcast)"
+
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        small_side: Any = context.broadcast(self.index)
+        return self.apply(items, context), KnownTypes(types, small_side.column_types)
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         find, small_is_left = context.broadcast(self.index).get, self.small_is_left

@@ -6,7 +6,6 @@ add a call for each item.
 
 import heapq
 import itertools
-import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -14,9 +13,12 @@ from types import CoroutineType
 from typing import Any, ClassVar, NoReturn
 
 from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import comparable
+from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.locations import ITEMS, RANGE
+from mapreduce.dataset.draws import Draws
 from mapreduce.errors import JobError, is_pair, place_of, raised_by
 from mapreduce.usercode.awaiting import is_async
 from mapreduce.usercode.returned import SAFE_TYPES, guarded
@@ -30,6 +32,17 @@ class Operation(ABC):
 
     may_grow: ClassVar[bool] = False
     """True if it may return any number of items for one."""
+    shares: ClassVar[bool] = False
+    """True if its results may share parts with each other, or with a generator that goes on."""
+    reuses: ClassVar[bool] = False
+    """True if a result may change when it computes the next one."""
+    holds: ClassVar[bool] = False
+    """True if it keeps an item while it takes the next one."""
+
+    @property
+    def may_change(self) -> bool:
+        """True if a function of the user gets its items."""
+        return False
 
     @property
     def label(self) -> str:
@@ -50,6 +63,10 @@ class Operation(ABC):
     def apply(self, items: Items, context: Context) -> Items:
         """The resulting items. They are computed while they are read."""
 
+    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+        """`apply`, and the column types of its results, if those of `items` are `types`."""
+        return self.apply(items, context), types
+
 
 @dataclass(frozen=True)
 class Call(Operation):
@@ -64,6 +81,10 @@ class Call(Operation):
     @property
     def label(self) -> str:
         return label_of(self.method, self.function)
+
+    @property
+    def may_change(self) -> bool:
+        return True
 
 
 def check_function(method: str, function: object) -> None:
@@ -119,6 +140,7 @@ def not_a_pair(method: str, item: Any) -> JobError:
 
 
 class Map(Call):
+    reuses = True
     method = "map"
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -134,6 +156,7 @@ class Map(Call):
 
 
 class MapValues(Call):
+    reuses = True
     method = "map_values"
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -169,7 +192,7 @@ class Filter(Call):
 
 
 class FlatMap(Call):
-    may_grow = True
+    may_grow = shares = True
     method = "flat_map"
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -190,9 +213,14 @@ def watched(
 ) -> Items:
     """What `function` has returned for `item`. A generator runs, and may fail, while it is read."""
     try:
-        yield from results if type(results) in SAFE_TYPES else guarded(results)
+        yield from results if type(results) in SAFE_TYPES else items_in(results)
     except Exception as error:
         fail(function, error, item, context, noun)
+
+
+def items_in(results: Any) -> Iterable[Any]:
+    """The items that a function has returned. To iterate over a table would give its columns."""
+    return tabular.rows_of(results) if tabular.is_table(results) else guarded(results)
 
 
 @dataclass(frozen=True)
@@ -212,8 +240,8 @@ class Sample(Operation):
 
     def apply(self, items: Items, context: Context) -> Items:
         # Not the task's own generator: its seed depends on the job, so on the action.
-        draw = random.Random(f"{self.seed} {self.depth} {context.split}").random
-        return (item for item in items if draw() < self.fraction)
+        draw = Draws(f"{self.seed} {self.depth} {self.fraction}", context.split).of
+        return (item for item in items if draw(item) < self.fraction)
 
 
 @dataclass(frozen=True)
@@ -222,6 +250,7 @@ class Top(Operation):
 
     count: int
     key: Function | None
+    holds = True
 
     def __post_init__(self) -> None:
         if self.key is not None:
@@ -230,6 +259,10 @@ class Top(Operation):
     @property
     def label(self) -> str:
         return label_of("top", self.count, self.key)
+
+    @property
+    def may_change(self) -> bool:
+        return self.key is not None
 
     def apply(self, items: Items, context: Context) -> Items:
         ranked = KeyBy("top", self.key).apply(items, context)
@@ -262,6 +295,10 @@ class KeyBy(Operation):
     @property
     def label(self) -> str:
         return label_of(self.method, self.key)
+
+    @property
+    def may_change(self) -> bool:
+        return self.key is not None
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         function = self.key

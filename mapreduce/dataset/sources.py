@@ -14,7 +14,7 @@ from mapreduce.data.inputs.numbers import parsed
 from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
 from mapreduce.dataset.nodes import Source
 from mapreduce.dataset.operations import Operation
-from mapreduce.dataset.records import Pairs, Unpack, Values
+from mapreduce.dataset.records import Listed, Pairs, Unpack, Values
 
 ITEM_BYTES = 100
 """What an item is taken to need where only the number of items is known."""
@@ -44,7 +44,7 @@ def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]
 
 def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Input, Operation]:
     if isinstance(origin, Items) or _is_range(origin):
-        return Input(origin), Values()
+        return Input(origin), Listed() if isinstance(origin, Items) else Values()
     if isinstance(origin, Result) and own_format is None:
         is_partitioned = any("/" in name for name in origin.parts)
         own_format = formats.reading_back(origin.output_format, is_partitioned=is_partitioned)

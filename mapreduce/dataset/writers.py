@@ -12,10 +12,11 @@ from mapreduce.data import formats
 from mapreduce.data.formats import arrays
 from mapreduce.data.formats.contract import fitting_pairs, shown
 from mapreduce.data.formats.separators import separator
+from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.locations import KEYS
-from mapreduce.data.shuffle import TextLines
+from mapreduce.data.shuffle import Copies, TextLines
 from mapreduce.dataset.operations import ExpectPairs, Items, Operation
-from mapreduce.dataset.records import Pack, as_row, flat
+from mapreduce.dataset.records import Pack
 from mapreduce.errors import JobError
 from mapreduce.snapshots import are_plain
 
@@ -32,9 +33,8 @@ class Rows(Operation):
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         convert = self.convert
-        if convert is None:
-            return zip(itertools.repeat(None), items)
-        return ((None, convert(item)) for item in items)
+        rows = items if convert is None else (convert(item) for item in items)
+        return Copies(zip(itertools.repeat(None), map(plain, rows)))
 
 
 @dataclass(frozen=True)
@@ -105,11 +105,18 @@ def _writer(name: str, form: Any) -> Operation:
         case "csv" | "tsv":
             return Rows(functools.partial(_fields, form.header))
         case "parquet" if form.columns:
-            return Rows(flat if len(form.names) > 2 else None, takes_tables=True)
+            return Rows(functools.partial(_for_columns, tuple(form.names)), takes_tables=True)
         case "parquet":
             return Rows(as_row, takes_tables=True)
         case _:
             return Rows()
+
+
+def _for_columns(names: tuple[str, ...], item: Any) -> Any:
+    """Like `_fields`, for Parquet, which takes the fields of a dict by name itself."""
+    if isinstance(item, tuple) and not (fields_of(item) or {}).keys() >= set(names):
+        return tuple(flat(item) if len(names) > 2 else item)
+    return item
 
 
 def _named_fields(item: Any) -> dict[str, Any]:
@@ -117,11 +124,13 @@ def _named_fields(item: Any) -> dict[str, Any]:
 
 
 def _fields(header: str, item: Any) -> Any:
-    if not isinstance(item, dict):
-        return flat(item)
+    """A record by name, a tuple by position. A named tuple with other names is a tuple."""
+    fields, names = fields_of(item), header.split(",")
+    if fields is None or (isinstance(item, tuple) and not fields.keys() >= set(names)):
+        return tuple(flat(item)) if isinstance(item, tuple) else item
     if header == "no":
-        return list(item.values())
+        return list(fields.values())
     try:
-        return [item[name] for name in header.split(",")]
+        return [fields[name] for name in names]
     except KeyError as missing:
         raise JobError(f"the row {shown(item)} lacks {missing} of the header {header}") from None

@@ -50,7 +50,8 @@ def _unified(
     form = formats.writing(output_format)
     assert isinstance(form, parquet.WriteParquet)
     with_rows = [part for part in parts if part.records]
-    schema = parquet_schemas.common({part.name: part.schema for part in with_rows or parts})
+    deciding = with_rows or [part for part in parts if part.schema != parquet_schemas.NO_COLUMNS]
+    schema = parquet_schemas.common({part.name: part.schema for part in deciding})
     description = parquet_schemas.describe(schema)
     for part in parts:
         if parquet_schemas.are_equal(part.schema, description):

@@ -16,7 +16,7 @@ from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import StepEncoder, WritePickle
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Output, Part, PartWriter, partitions
-from mapreduce.data.shuffle import LinePairs, Lines, Results, TextLines
+from mapreduce.data.shuffle import Copies, LinePairs, Lines, Results, TextLines
 from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.scheduling.events import AttemptId
@@ -56,7 +56,7 @@ class AttemptOutput:
         written = formats.writing(self._subjob.output_format)
         name = outputs.part_name(self._attempt.task.index, written.extension)
         if not self._subjob.is_last_step:
-            make_encoder = StepEncoder
+            make_encoder = make_encoder or StepEncoder
         elif self._subjob.output.startswith(KEYS):
             from mapreduce.data.outputs import keys
 
@@ -77,6 +77,8 @@ class AttemptOutput:
         elif isinstance(pairs, TextLines):
             for block in pairs.blocks:
                 stream.add_texts(block)
+        elif isinstance(pairs, Copies):
+            stream.add_copies(iter(pairs))
         elif isinstance(pairs, Results):
             stream.add_results(pairs)
         else:
@@ -198,6 +200,10 @@ class _PartStream:
     def add_all(self, pairs: Iterable[Pair]) -> None:
         pairs = _checked_first(iter(pairs))
         while batch := taken(pairs, self.next_pairs):
+            self.add(batch)
+
+    def add_copies(self, pairs: Iterator[Pair]) -> None:
+        while batch := list(itertools.islice(pairs, self.next_pairs)):
             self.add(batch)
 
     def add_results(self, results: Results) -> None:

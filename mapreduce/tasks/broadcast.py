@@ -5,15 +5,28 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from dynamo.errors import FileMissing
-from mapreduce.api import Pair
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import CANONICAL, canonical
-from mapreduce.data import formats, outputs
+from mapreduce.data import outputs
 from mapreduce.data.digests import Verifier
+from mapreduce.data.formats import Batch
+from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.locations import anchored
 from mapreduce.errors import JobError, OutputChanged
 from mapreduce.jobs import provenance, store_keys
-from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, SubjobSpec
+from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.tasks.attempt_context import AttemptEnvironment
+
+
+class Table(dict[Any, tuple[Any, ...]]):
+    """Key -> its values."""
+
+    def __init__(self) -> None:
+        self.column_types = KnownTypes()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Copies and pickles are plain dicts, so that reading a job's output needs no class."""
+        return dict, (dict(self),)
 
 
 def table(
@@ -30,26 +43,28 @@ def table(
     if steps[index] not in kept:
         for other in kept.keys() - set(steps):
             del kept[other]
-        kept[steps[index]] = _by_key(_pairs(subjob, environment, index))
+        kept[steps[index]] = _by_key(_batches(subjob, environment, index))
     return kept[steps[index]]
 
 
-def _by_key(pairs: Iterator[Pair]) -> dict[Any, tuple[Any, ...]]:
+def _by_key(batches: Iterator[Batch]) -> Table:
     """Most keys have one value, so only the others get a list meanwhile."""
-    values: dict[Any, tuple[Any, ...]] = {}
+    values = Table()
     further = defaultdict(list)
-    for given, value in pairs:
-        key = given if type(given) in CANONICAL else canonical(given)
-        if key in values:
-            further[key].append(value)
-        else:
-            values[key] = (value,)
+    for batch in batches:
+        values.column_types.add(batch.column_types)
+        for given, value in batch.pairs:
+            key = given if type(given) in CANONICAL else canonical(given)
+            if key in values:
+                further[key].append(value)
+            else:
+                values[key] = (value,)
     for key, others in further.items():
         values[key] += tuple(others)
     return values
 
 
-def _pairs(subjob: SubjobSpec, environment: AttemptEnvironment, index: int) -> Iterator[Pair]:
+def _batches(subjob: SubjobSpec, environment: AttemptEnvironment, index: int) -> Iterator[Batch]:
     """Files that other people can reach are verified, as a pickle can run any code."""
     folder, digests = subjob.broadcast[index]
     if environment.files == "store":
@@ -64,7 +79,7 @@ def _pairs(subjob: SubjobSpec, environment: AttemptEnvironment, index: int) -> I
         blocks = _read(output, name)
         if digests:
             blocks = Verifier(f"{folder}/{name}", digests[name]).whole(blocks)
-        yield from formats.decode_output(INTERMEDIATE_FORMAT, blocks, f"{folder}/{name}")
+        yield from WritePickle().batches(blocks, f"{folder}/{name}")
 
 
 def _read(output: outputs.Output, name: str) -> Iterator[bytes]:

@@ -69,6 +69,10 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
         for file, its_reader in inputs.files_of(part, reader, read_format, task.environment.folder):
             task.context.input = file.path
             for batch in read_file(file, its_reader):
+                if batch.column_types:
+                    task.context.input_types.add(batch.column_types)
+                    if not batch.size:
+                        continue
                 progress.begin(batch)
                 yield batch
 

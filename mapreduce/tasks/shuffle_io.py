@@ -6,11 +6,14 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+import msgspec
+
 from mapreduce.api import Context, Pair, Step
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import shuffle
 from mapreduce.data.ordering import PLAIN
 from mapreduce.data.shuffle import Gather as Gather
-from mapreduce.data.shuffle import Piece, can_be_sorted, contract
+from mapreduce.data.shuffle import Piece, blocks, can_be_sorted, contract
 from mapreduce.data.shuffle.lines.collector import LineCollector
 from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.tasks import piece_fetcher
@@ -33,11 +36,24 @@ def store_map_output(
     writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _collector(task, pairs, writer, partitioning, combiner)
     collector.collect(pairs)
-    pieces = sink.finish(collector.finish(), task.subjob.attached_bytes)
+    pieces = _with_types(collector.finish(), task.context.output_types, writer)
+    pieces = sink.finish(pieces, task.subjob.attached_bytes)
     output_bytes = sum(piece.size_bytes for piece in pieces)
     task.counters.update(map_output_bytes=output_bytes, shuffle_bytes=sink.stored_bytes)
     task.counters.update(collector.counters)
     return pieces
+
+
+def _with_types(
+    pieces: tuple[Piece, ...], known: KnownTypes | None, writer: shuffle.PieceWriter
+) -> tuple[Piece, ...]:
+    """The pieces with the known column types. Without pairs, these get a piece of their own."""
+    if known is None or not (text := known.text):
+        return pieces
+    if not pieces:
+        writer.runs = 1
+        writer.write(0, [blocks.without_pairs()])
+    return tuple(msgspec.structs.replace(one, column_types=text) for one in pieces or writer.pieces)
 
 
 def _collector(
@@ -103,6 +119,10 @@ def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
         task.task_spec, task.environment.next_update, fetch, task.environment.scratch
     )
     fetched = task.context.ending.enter_context(pieces)
+    for column_types in {piece.column_types for piece in fetched.pieces}:
+        task.context.input_types.add(column_types)
+    with_pairs = (one for one in fetched.pieces if one.records or not one.column_types)
+    fetched = fetched._replace(pieces=tuple(with_pairs))
     task.fetched.extend(fetched.pieces)
     task.counters.update(
         reduce_input_records=sum(piece.records for piece in fetched.pieces),

@@ -70,8 +70,10 @@ def typed(
 
 
 def _has_open_types(task: AttemptContext) -> bool:
-    """True if the step writes Parquet without `types=`."""
+    """True if the step writes Parquet without `types=`, and its code knows of no types."""
     name = task.subjob.output_format
+    if task.context.output_types is not None:
+        return False
     return name.startswith("parquet") and not getattr(formats.writing(name), "types", "")
 
 

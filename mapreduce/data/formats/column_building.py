@@ -28,6 +28,7 @@ from mapreduce.data.formats.column_types import (
     schema_of,
 )
 from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.tabular import is_missing
 
 _TIMES = (datetime, time, timedelta)
 _UNIFORM = frozenset([NoneType, bool, int, float, str, bytes, date, Decimal, list, tuple, dict])
@@ -68,7 +69,7 @@ def _variant(value: Any) -> object:
 
 def _of_one_variant(values: Sequence[Any], kind: Any, declared: bool) -> Any:
     first = next((value for value in values if value is not None), None)
-    if _is_missing(first):
+    if is_missing(first):
         return pyarrow.nulls(len(values), kind)
     is_dict = isinstance(first, dict)
     is_list = _is_list(first)
@@ -90,14 +91,6 @@ def _is_list(value: Any) -> bool:
     """True also for numpy's arrays and pandas' series, but not for a data frame."""
     is_array = hasattr(value, "dtype") and getattr(value, "ndim", 0) > 0
     return is_array or isinstance(value, list | tuple | set | ValuesView)
-
-
-def _is_missing(value: Any) -> bool:
-    """True for None, and for what pandas and numpy's masked arrays have in its place."""
-    markers = [("pandas", "NA"), ("pandas", "NaT"), ("numpy.ma", "masked")]
-    return value is None or any(
-        value is getattr(sys.modules.get(module), name, None) for module, name in markers
-    )
 
 
 def field_names(rows: Sequence[Any]) -> list[str]:

@@ -42,7 +42,7 @@ class Batch:
     ((0, 'to'), (0, 'to'), 2, 0)
     """
 
-    __slots__ = ("_keys", "_pairs", "_unread", "_values", "size")
+    __slots__ = ("_keys", "_pairs", "_unread", "_values", "column_types", "size")
 
     def __init__(
         self, values: Sequence[Any], keys: Callable[[], Iterable[Any]] | None = None
@@ -53,6 +53,8 @@ class Batch:
         self._pairs: Iterator[Pair] | None = None
         self.size = len(values)
         """The number of records."""
+        self.column_types = ""
+        """See `mapreduce.api.known_types`. A file without records may have a batch for them."""
 
     @property
     def pairs(self) -> Iterator[Pair]:
@@ -61,6 +63,10 @@ class Batch:
             self._unread = iter(self._values)
             self._pairs = self._with_keys(self._unread)
         return self._pairs
+
+    def with_types(self, column_types: str) -> "Batch":
+        self.column_types = column_types
+        return self
 
     def part(self, start: int, stop: int) -> "Batch":
         """The records from `start` up to `stop`, or to the last one if there are fewer."""

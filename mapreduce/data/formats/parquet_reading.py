@@ -54,11 +54,13 @@ class ReadParquet(ReadFormat):
     def row_type(self, part: Slice, reader: Reader) -> Any:
         """A struct type with the columns that `read` returns. With times=text, the type of columns
         with times is left open: it is null."""
+        return self._row_type(*self._opened(part, reader, as_tables=False))
+
+    def _row_type(self, file: Any, selection: "_Selection") -> Any:
         import pyarrow
 
         from mapreduce.data.formats.columns import has_times
 
-        file, selection = self._opened(part, reader, as_tables=False)
         schema = file.schema_arrow
         empty = pyarrow.record_batch(
             [pyarrow.nulls(0, kind) for kind in schema.types], schema.names
@@ -72,19 +74,23 @@ class ReadParquet(ReadFormat):
         import pyarrow
 
         from mapreduce.data.formats.parquet_times import check_zones, text_columns
+        from mapreduce.data.formats.travelling_types import line_for
 
         file, selection = self._opened(part, reader, as_tables=as_tables)
         if self.times == "exact" and not as_tables:
             check_zones(part.path, file, selection.stored)
         with _explained(part):
             texts = set() if as_tables else text_columns(file, self.times, selection.stored)
+        known = "" if as_tables or self.pairs else line_for(self._row_type(file, selection), texts)
+        if known and not file.metadata.num_rows:
+            yield Batch([]).with_types(known)
         for first, stored in _batches(file, part, selection.stored, as_tables=as_tables):
             batch = selection.of(stored)
             rows = range(first, first + batch.num_rows)
             if as_tables:
                 yield TableBatch(pyarrow.Table.from_batches([batch]), rows.__iter__)
             else:
-                yield self._records(part, batch, texts, rows)
+                yield self._records(part, batch, texts, rows).with_types(known)
 
     def _opened(self, part: Slice, reader: Reader, *, as_tables: bool) -> tuple[Any, "_Selection"]:
         """The file, and the columns to return. INT96 times, as written by Spark and Hive, are read

@@ -20,6 +20,8 @@ from mapreduce.data.formats.column_types import (
 from mapreduce.errors import JobError
 
 REMEDY = "set the columns' types, as in types=string,double, or write the format pickle"
+NO_COLUMNS = "value:null\n"
+"""The description of a file without rows whose task knew no column."""
 
 
 def describe(schema: Schema, guessed: Collection[str] = ()) -> str:

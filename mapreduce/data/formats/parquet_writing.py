@@ -1,6 +1,5 @@
 """Writes Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
-import contextlib
 import io
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -10,12 +9,14 @@ import pyarrow
 import pyarrow.parquet
 
 from mapreduce.api import Pair
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.formats.column_building import array, field_names
 from mapreduce.data.formats.column_casts import UNFIT, cast, cast_fields
 from mapreduce.data.formats.column_types import Schema, canonical, common_schema, schema_of
 from mapreduce.data.formats.contract import BLOCK_PAIRS, checked, fitting_pairs, shown
 from mapreduce.data.formats.parquet_options import ParquetOptions
 from mapreduce.data.formats.parquet_schemas import REMEDY, describe, with_guesses
+from mapreduce.data.formats.travelling_types import Preferences, preferences
 from mapreduce.errors import BadRecord
 
 ROW_GROUP_BYTES = 32 << 20
@@ -29,14 +30,19 @@ class ParquetEncoder:
     """Encodes one file: row groups, and at the end their index.
 
     Unless the format has types, the schema widens with the values until the first row group is
-    written. A column gets its `preferred` type if that holds the values exactly.
+    written. A column gets its `preferred` type if that holds the values exactly. Known types may
+    grow while rows are added.
     """
 
-    def __init__(self, form: ParquetOptions, preferred: Schema) -> None:
+    def __init__(self, form: ParquetOptions, preferred: Schema | KnownTypes) -> None:
         self._form = form
         self._declared = form.declared_schema()
-        self._preferred = {name: canonical(kind) for name, kind in preferred.items()}
-        self._file = _File(form.compress, self._declared, self._preferred)
+        self._known = preferred if isinstance(preferred, KnownTypes) else None
+        self._preferred = Preferences({})
+        self._file = _File(form.compress, self._declared)
+        if not isinstance(preferred, KnownTypes):
+            schema = {name: canonical(kind) for name, kind in preferred.items()}
+            self._prefer(Preferences(schema, texts=schema))
         self.next_pairs = BLOCK_PAIRS
 
     @property
@@ -46,6 +52,7 @@ class ParquetEncoder:
 
     def add(self, pairs: list[Pair]) -> bytes:
         pairs = checked(pairs)
+        self._prefer_known()
         try:
             columns = {name: self._array(name, values) for name, values in self._fields(pairs)}
             self._file.add(columns, len(pairs))
@@ -69,10 +76,19 @@ class ParquetEncoder:
         return self._file.take()
 
     def finish(self) -> bytes:
+        self._prefer_known()
         if not self._file.rows:
-            names = (self._form.has_open_columns and list(self._preferred)) or self._form.names
+            preferred = list(self._preferred.schema)
+            names = (self._form.has_open_columns and preferred) or self._form.names
             self._file.add({name: self._array(name, []) for name in names}, 0)
         return self._file.finish()
+
+    def _prefer_known(self) -> None:
+        if self._known is not None:
+            self._prefer(preferences(self._known.text))
+
+    def _prefer(self, preferred: Preferences) -> None:
+        self._preferred, self._file.guesses = preferred, preferred.schema
 
     def _fields(self, pairs: list[Pair]) -> Iterable[tuple[str, Sequence[Any]]]:
         """The name and the values of each column."""
@@ -99,10 +115,7 @@ class ParquetEncoder:
     def _array(self, name: str, values: Sequence[Any]) -> Any:
         if self._declared:
             return array(values, self._declared[name], declared=True)
-        if name in self._preferred and any(value is not None for value in values):
-            with contextlib.suppress(*UNFIT):
-                return array(values, self._preferred[name])
-        return array(values)
+        return self._preferred.array(name, values)
 
     def _unfit(self, pairs: list[Pair], error: Exception) -> BadRecord:
         """An error that names the pair that does not fit its column, if one pair is the cause."""
@@ -124,11 +137,11 @@ class _File:
     empty `schema` widens with the columns until the first row group is written. Columns that
     have only nulls until then get their types from `guesses`."""
 
-    def __init__(self, compress: str, schema: Schema, guesses: Schema) -> None:
+    def __init__(self, compress: str, schema: Schema) -> None:
         self.schema = schema
         self.guessed: list[str] = []
         """The columns that have a type from `guesses`, and still only nulls."""
-        self._guesses = guesses
+        self.guesses: Schema = {}
         self.rows = 0
         self._is_fixed = bool(schema)
         self._codec = "none" if compress == "no" else compress
@@ -184,7 +197,7 @@ class _File:
     def _write(self) -> None:
         if not self.schema:
             raise BadRecord("all rows are empty dicts, and Parquet needs a column: set columns=")
-        complete = with_guesses(self.schema, self._guesses)
+        complete = with_guesses(self.schema, self.guesses)
         self.guessed += [name for name in complete if complete[name] != self.schema[name]]
         self._widen(complete)
         schema = pyarrow.schema(complete)
@@ -206,7 +219,7 @@ def rewritten(
 ) -> Iterator[tuple[bytes, int]]:
     """The rows of a file as one with a wider schema, in blocks with their numbers of rows. Without
     `blocks` it has no rows. Raises `BadRecord` if a value would change."""
-    file = _File(compress, schema, {})
+    file = _File(compress, schema)
     for batch in _row_groups(blocks):
         try:
             file.add(dict(zip(batch.schema.names, batch.columns)), batch.num_rows)

@@ -3,8 +3,9 @@
     file   = *frame
     frame  = magic (8 bytes)  CRC-32 of the body (4, big-endian)  length of the body (8)  body
     magic  = mark 00
-    body   = pairs / table, in which each `mark` is replaced with `mark 01`
-    pairs  = a pickled list of pairs, protocol 5
+    body   = (pairs [types]) / table, in which each `mark` is replaced with `mark 01`
+    pairs  = a pickled list of pairs, protocol 5, which ends with "."
+    types  = a text of `mapreduce.api.known_types`  its length (4)  "T"
     table  = a stream of Arrow's IPC format, which begins with FF; only between two steps
 
 `mark` is seven bytes. In a body it is never followed by 00, so a body never contains the magic. A
@@ -20,6 +21,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mapreduce.api import Pair
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import codecs
 from mapreduce.data.formats import plain_pickles, value_pickles
 from mapreduce.data.formats.contract import (
@@ -40,6 +42,10 @@ MAGIC = MARK + b"\0"
 ESCAPED = MARK + b"\1"
 _HEAD = struct.Struct(">8sIQ")
 _TABLE = b"\xff"
+_TYPES = struct.Struct(">Ic")
+NO_KEY = b"\0mapreduce item"
+"""An item of a dataset that is a pair is a record as it is, so jobs and datasets read each other's
+outputs. Any other item is the value of a record with this key."""
 TABLE_BYTES = 4 << 20
 """A larger table is written as several frames, which several map tasks can read. Frames of pairs
 are joined to about this size before they become a table."""
@@ -51,6 +57,7 @@ class Frame(NamedTuple):
     position: int
     size_bytes: int
     content: Any
+    column_types: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,7 +71,7 @@ class ReadPickle(ReadFormat):
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         for frame in self._frames(part, reader):
             if isinstance(frame.content, list):
-                yield Batch(frame.content)
+                yield Batch(frame.content).with_types(frame.column_types)
             else:
                 from mapreduce.data.formats import table_frames  # it needs pyarrow
 
@@ -74,7 +81,7 @@ class ReadPickle(ReadFormat):
         """Tables as they were written, and pairs as the columns `key` and `value`."""
         from mapreduce.data.formats import table_frames
 
-        for frame in _joined(self._frames(part, reader)):
+        for frame in _joined(one for one in self._frames(part, reader) if len(one.content)):
             yield table_frames.as_table(frame.content, place(part, frame.position))
 
     def _frames(self, part: Slice, reader: Reader) -> Iterator[Frame]:
@@ -84,8 +91,9 @@ class ReadPickle(ReadFormat):
             return
         while window.position < stop_of(part) and window.fill(1):
             start = window.position
-            body = _body(window, part)
-            yield Frame(start, len(body), _loaded(body, part, start, self.trust is not False))
+            body, column_types = _without_types(_body(window, part))
+            content = _loaded(body, part, start, self.trust is not False)
+            yield Frame(start, len(body), content, column_types)
         # The next frame belongs to the next slice, which could not detect a corrupt magic.
         if window.fill(1) and (not window.fill(len(MAGIC)) or not window.begins(MAGIC)):
             raise _corrupt(part, window.position)
@@ -95,21 +103,53 @@ class ReadPickle(ReadFormat):
 class WritePickle(BlockFormat):
     """Pairs of any objects that can be pickled."""
 
-    def write(self, pairs: list[Pair]) -> bytes:
+    def write(self, pairs: list[Pair], column_types: str = "") -> bytes:
         try:
             body = value_pickles.dumps(pairs)
         except Exception as error:
             raise _unpicklable(pairs, error) from None
+        if text := column_types.encode():
+            body += text + _TYPES.pack(len(text), b"T")
         return _framed(body)
 
     def reads_back(self) -> ReadFormat:
         return ReadPickle()
 
     def decode(self, blocks: Iterable[bytes], name: str, *, trust: bool = True) -> Iterator[Pair]:
+        for batch in self.batches(blocks, name, trust=trust):
+            yield from batch.pairs
+
+    def batches(self, blocks: Iterable[bytes], name: str, *, trust: bool = True) -> Iterator[Batch]:
+        """Like `decode`, with a batch for each frame."""
         if self.compress != "no":
             blocks = codecs.decompress(self.compress, blocks, name)
-        for batch in ReadPickle(trust=trust).read(whole_file(name), BlocksReader(iter(blocks))):
-            yield from batch.pairs
+        return ReadPickle(trust=trust).read(whole_file(name), BlocksReader(iter(blocks)))
+
+
+def unpacked(records: Iterable[Pair]) -> Iterator[Any]:
+    """The items of a dataset: see `NO_KEY`."""
+    for record in records:
+        key = record[0]
+        yield record[1] if type(key) is bytes and key == NO_KEY else record
+
+
+class TypedEncoder(BlockEncoder):
+    """Adds the column types that are `known` by then to each frame, as a task may read any frame
+    alone. Without pairs they get a frame of their own."""
+
+    def __init__(self, form: WritePickle, known: KnownTypes) -> None:
+        compressor = None if form.compress == "no" else codecs.Compressor(form.compress)
+        super().__init__(self._frame, b"", compressor)
+        self._form, self._known = form, known
+        self._written = ""
+
+    def _frame(self, pairs: list[Pair]) -> bytes:
+        self._written = self._known.text
+        return self._form.write(pairs, self._written)
+
+    def finish(self) -> bytes:
+        last = self.add([]) if self._known.text != self._written else b""
+        return last + super().finish()
 
 
 class StepEncoder(BlockEncoder):
@@ -161,6 +201,13 @@ def _body(window: "_Window", part: Slice) -> bytes:
     if zlib.crc32(body) != checksum:
         raise _corrupt(part, start)
     return body.replace(ESCAPED, MARK) if MARK in body else body
+
+
+def _without_types(body: bytes) -> tuple[bytes, str]:
+    if body.startswith(_TABLE) or not body.endswith(b"T") or len(body) < _TYPES.size:
+        return body, ""
+    start = -_TYPES.size - _TYPES.unpack(body[-_TYPES.size :])[0]
+    return body[:start], body[start : -_TYPES.size].decode(errors="replace")
 
 
 def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:

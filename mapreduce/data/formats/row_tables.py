@@ -1,59 +1,124 @@
-"""Conversions between tables of Apache Arrow and rows, which are dicts by column name."""
+"""Conversions between tables of Apache Arrow and rows, data frames and dicts of arrays.
+`tabular` says what these are."""
 
-from collections.abc import Iterator, Sequence
+import contextlib
+import functools
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import pyarrow
+from pyarrow import types
 
-from mapreduce.data.formats import column_building, column_casts, columns
+from mapreduce.data.formats import column_building, column_casts, columns, tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tables import PAIRS, TablePairs
+from mapreduce.data.formats.travelling_types import line_for, preferences
 from mapreduce.errors import JobError
 
+_NOT_IN_PYTHON = (pyarrow.ArrowInvalid, OverflowError, ValueError)
+"""The errors for times that Python's types can't represent."""
 
-def table_of(rows: Sequence[dict[str, Any]]) -> Any:
-    """A table with a column for each field that any row has. Raises `JobError` if a column can't
-    hold its values."""
-    built = {}
+
+# Rows --------------------------------------------------------------------------------------------
+
+
+def table_of(rows: Sequence[tabular.Row], known_types: str = "") -> Any:
+    """A table with a column for each field that any of the `plain` rows has. Raises `JobError` if
+    a column can't hold its values."""
+    known, built = preferences(known_types), {}
     for name in column_building.field_names(rows):
-        try:
-            built[name] = column_building.array([row.get(name) for row in rows])
-        except column_casts.UNFIT as error:
-            raise JobError(
-                f"the values of {name!r} don't fit into one column of a table: {error}; give them "
-                "one type, or take the batches as lists"
-            ) from None
+        with _fitting(name):
+            column = known.array(name, [row.get(name) for row in rows])
+        is_empty = types.is_null(column.type)
+        built[name] = pyarrow.nulls(len(rows), known.schema.get(name)) if is_empty else column
     return pyarrow.table(built)
 
 
-def rows_of(table: Any) -> Iterator[dict[str, Any]]:
-    """The rows of a table.
+def rows_of(table: Any) -> Iterator[tabular.Row]:
+    """The rows of a table. A time that Python's types can't represent is a text.
 
     >>> list(rows_of(table_of([{"id": 7}, {"id": 8, "name": "bo"}])))
     [{'id': 7, 'name': None}, {'id': 8, 'name': 'bo'}]
     """
     names = table.column_names
     for batch in table.to_batches(PAIRS):
-        for fields in zip(*map(columns.values, batch.columns)):
+        for fields in zip(*map(_values, batch.columns)):
             yield dict(zip(names, fields))
 
 
+def _values(column: Any) -> list[Any]:
+    """Each value is converted on its own merits, or it would depend on the others in its batch."""
+    try:
+        return columns.values(column)
+    except _NOT_IN_PYTHON:
+        if len(column) == 1:
+            return columns.values(column, times_as_text=True)
+    return [_values(column.slice(at, 1))[0] for at in range(len(column))]
+
+
+def types_of(table: Any) -> str:
+    """The known types for the rows of a `pyarrow.Table`."""
+    return _line(table.schema)
+
+
+@functools.lru_cache(maxsize=16)  # it is asked for each batch
+def _line(schema: Any) -> str:
+    return line_for(schema, [one.name for one in schema if getattr(one.type, "unit", "") == "ns"])
+
+
+@contextlib.contextmanager
+def _fitting(name: object) -> Iterator[None]:
+    try:
+        yield
+    except column_casts.UNFIT as error:
+        raise JobError(
+            f"the values of {name!r} don't fit into one column of a table: {error}; give them one "
+            "type, or take the batches as lists"
+        ) from None
+
+
+# To tables ---------------------------------------------------------------------------------------
+
+
 def as_table(value: Any) -> Any:
-    """A table, a record batch, a data frame or a dict of columns, as a table."""
-    if isinstance(value, dict):
-        return pyarrow.table({name: _column(column) for name, column in value.items()})
-    if not hasattr(value, "columns"):
+    """A table, a data frame or a dict of columns, as a table."""
+    if tabular.is_pandas(value):
+        value = dict(tabular.flat_frame(value).items())
+    elif tabular.is_table(value):
+        return TablePairs(value).rows
+    elif not isinstance(value, Mapping):
         raise JobError(
             f"{shown(value)} is no table: return a pyarrow.Table, a DataFrame or a dict of columns"
         )
-    return TablePairs(value).rows
+    built = {}
+    for name, values in value.items():
+        with _fitting(name):
+            built[str(name)] = _column(values)
+    if len({len(column) for column in built.values()}) > 1:
+        sizes = ", ".join(f"{name!r} has {len(column):,}" for name, column in built.items())
+        raise JobError(f"the columns of a table need the same number of values, but {sizes}")
+    return pyarrow.table(built)
 
 
 def _column(values: Any) -> Any:
-    """A matrix of numpy, such as embeddings, becomes a column with a list for each row."""
-    if getattr(values, "ndim", 1) != 2:
+    if isinstance(values, pyarrow.Array | pyarrow.ChunkedArray):
         return values
-    return pyarrow.FixedSizeListArray.from_arrays(values.reshape(-1), values.shape[1])
+    if isinstance(values, str | bytes | Mapping) or not hasattr(values, "__iter__"):
+        raise TypeError(f"{shown(values)} is one value, and a dict that is returned has columns")
+    values = tabular.as_array(values) if tabular.is_array(values) else values
+    if str(getattr(values, "dtype", "object")) == "object":
+        if hasattr(values, "isna"):
+            values = [None if absent else one for one, absent in zip(values, values.isna())]
+        return column_building.array(tabular.plain(list(values)))
+    return _nested(values) if tabular.is_array(values) else pyarrow.array(values)
+
+
+def _nested(array: Any) -> Any:
+    """An array of any shape, such as vectors or pictures, as a column with a list for each row."""
+    column = pyarrow.array(array.reshape(-1))
+    for size in reversed(array.shape[1:]):
+        column = pyarrow.FixedSizeListArray.from_arrays(column, size)
+    return column
 
 
 def as_pairs(table: Any) -> TablePairs:

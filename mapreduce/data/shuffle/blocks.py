@@ -347,6 +347,11 @@ def encoded_content(content: bytes, records: int, key: Any) -> Block | None:
     return Block(_CHECKSUM.pack(zlib.crc32(packed)) + packed, records, len(content))
 
 
+def without_pairs() -> Block:
+    """A block for a piece that has only column types. Nothing decodes it."""
+    return Block(_CHECKSUM.pack(zlib.crc32(b"")), 0, 0)
+
+
 def spilled_content(content: bytes, records: int) -> Block:
     """A block for the local disk, of any size. It is read once, so it is compressed in a hurry."""
     packed = _zstd.compress_quickly(content)

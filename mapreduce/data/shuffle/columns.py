@@ -68,6 +68,13 @@ class TextLines(Results):
         self.blocks = blocks
 
 
+class Copies(Results):
+    """Pairs that nothing can change any more, so an output need not copy them."""
+
+    def __init__(self, pairs: Iterator[Pair]) -> None:
+        super().__init__(iter([pairs]))
+
+
 class Columns(NamedTuple):
     """Pairs as two columns of the same length."""
 

@@ -1,0 +1,131 @@
+"""Items and the types of their columns are the same under every plan."""
+
+from collections import namedtuple
+from dataclasses import dataclass
+from operator import itemgetter
+
+import msgspec
+import numpy
+import pandas
+import pyarrow
+import pyarrow.parquet
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.errors import JobError
+
+INLINE = {"runner": "inline"}
+TABLE = pyarrow.table(
+    {
+        "id": pyarrow.array([1, 2], "int32"),
+        "vector": pyarrow.array([[0.1], None], pyarrow.list_(pyarrow.float32())),
+        "at": pyarrow.array([1, 2], pyarrow.timestamp("ns")),
+    }
+)
+
+
+def joined(rows, broadcast):
+    pairs = rows.map(lambda row: (row["id"], row))
+    ids = Dataset.from_items([(1, None), (2, None)])
+    return ids.join(pairs, broadcast=broadcast).map(lambda pair: pair[1][1])
+
+
+PLANS = {
+    "fused": lambda rows: rows,
+    "stored": lambda rows: rows.filter(bool, cpus=1).filter(bool, memory=1 << 20),
+    "persisted": lambda rows: rows.persist(**INLINE),
+    "shuffled": lambda rows: rows.sort(itemgetter("id"), reducers=3),
+    "broadcast": lambda rows: joined(rows, True),
+    "joined": lambda rows: joined(rows, False),
+}
+
+
+@pytest.mark.parametrize("plan", PLANS)
+@pytest.mark.parametrize("kept", [0, 2])
+def test_columns_keep_their_types(plan, kept, tmp_path):
+    pyarrow.parquet.write_table(TABLE, tmp_path / "in.parquet")
+    rows = Dataset.read(tmp_path / "in.parquet").filter(lambda row: row["id"] <= kept)
+    PLANS[plan](rows).write(tmp_path / "out.parquet", **INLINE)
+    assert pyarrow.parquet.read_table(tmp_path / "out.parquet").sort_by("id") == TABLE[:kept]
+
+
+@pytest.mark.parametrize("format", ["list", "arrow"])
+def test_arrays_of_batches_keep_their_shape_and_type(format, tmp_path):
+    def pictures(batch):
+        return {"pixels": numpy.full((len(batch), 3, 2), 0.1, "float32")}
+
+    rows = Dataset.range(2).map_batches(pictures, format=format).filter(bool)
+    rows.write(tmp_path / "o.parquet", **INLINE)
+    [kind] = pyarrow.parquet.read_table(tmp_path / "o.parquet").schema.types
+    assert kind == pyarrow.list_(pyarrow.list_(pyarrow.float32(), 2), 3)
+
+
+@pytest.mark.parametrize("plan", PLANS)
+def test_a_row_counts_as_it_is_when_it_is_yielded(plan):
+    def numbered(row):
+        for row["id"] in 1, 2:
+            yield row
+
+    def marked(row):
+        row["seen"].append(row["id"])
+        return row
+
+    rows = PLANS[plan](Dataset.from_items([{"seen": []}]).flat_map(numbered))
+    for same in rows, rows.map_batches(list), rows.top(2, itemgetter("id")):
+        assert sorted(row["seen"] for row in same.map(marked).collect(**INLINE)) == [[1], [2]]
+
+
+@pytest.mark.parametrize("broadcast", [False, True])
+def test_each_match_of_a_join_has_its_own_values(broadcast):
+    sides = Dataset.from_items([(7, ["own"]), (7, ["own"])])
+    popped = sides.join(sides, broadcast=broadcast).map(lambda pair: [s.pop() for s in pair[1]])
+    assert popped.collect(**INLINE) == [["own", "own"]] * 4
+
+
+@pytest.mark.parametrize("per_task", [30, 200])
+def test_a_sample_has_the_same_items_in_any_plan(per_task):
+    rows = Dataset.range(200, per_task=per_task).map(lambda n: (n, {"tags": {"a", str(n)}}))
+    alone = Dataset.range(200).map(lambda n: (n, {"tags": {"a", str(n)}})).sample(0.3)
+    matches = rows.join(rows.sample(0.3)).collect(**INLINE)
+    assert sorted(n for n, _ in matches) == [n for n, _ in alone.collect(**INLINE)]
+    assert 35 < len(matches) < 85
+
+
+def test_equal_items_are_sampled_one_by_one():
+    assert 400 < Dataset.from_items(["a"] * 1000).sample(0.5).count(**INLINE) < 600
+
+
+@dataclass
+class Data:
+    b: str
+    a: str
+
+
+class Struct(msgspec.Struct):
+    b: str
+    a: str
+
+
+@pytest.mark.parametrize("kind", [namedtuple("Named", "b a"), Data, Struct])
+@pytest.mark.parametrize("format", ["csv:header=a,b", "jsonlines", "parquet:columns=a,b"])
+def test_records_are_written_by_name(kind, format, tmp_path):
+    Dataset.range(1).map(lambda _: kind("B", "A")).write(tmp_path / "o", format=format, **INLINE)
+    assert Dataset.read(tmp_path / "o").collect(**INLINE) == [{"a": "A", "b": "B"}]
+
+
+def test_a_data_frame_gives_its_rows_everywhere():
+    frame = pandas.DataFrame({"id": [1, 2], "town": ["Oslo", numpy.nan]}).set_index("id")
+    one = Dataset.from_items([(0, 0)])
+    for rows in (
+        *(Dataset.from_pandas(frame), one.flat_map(lambda _: frame)),
+        *(one.map_groups(lambda *_: frame), one.map_batches(lambda _: frame)),
+    ):
+        assert rows.collect(**INLINE) == [{"id": 1, "town": "Oslo"}, {"id": 2, "town": None}]
+    with pytest.raises(JobError, match="one row"):
+        one.map_groups(lambda *_: {"id": 1}).collect(**INLINE)
+
+
+def test_a_cluster_is_not_ignored_without_a_runner():
+    persisted = Dataset.range(1).persist(**INLINE)
+    with pytest.raises(JobError, match="runner cluster"):
+        persisted.collect(cluster="cluster.ini")
