@@ -244,7 +244,7 @@ for command in (
     ("stats", "store.stats:stats", "Show request rates, latencies, commits and queues."),
     ("ring", "store.ring:ring", "Show which member owns which partition."),
     ("explain", "store.ring:explain", "Show the replicas of a key, and why they differ."),
-    ("give-up", "store.ring:give_up", "Drop a value of which every copy is corrupt."),
+    ("give-up", "store.give_up:give_up", "Accept the loss of a corrupt value, or of disks."),
     ("join", "store.membership:join", "Plan to add a node."),
     ("leave", "store.membership:leave", "Plan to take a member out."),
     ("replace", "store.membership:replace", "Plan to replace a member with another node."),

@@ -107,7 +107,7 @@ class QuorumFailed(DynamoError):
     """Too few replicas answered before the deadline.
 
     A put that fails with this error is stored on the nodes in `answered`, so a later get may return
-    it. Repeating the put is safe.
+    it. Repeating the put is safe. `reason` says why replicas that are up could not take part.
     """
 
     def __init__(
@@ -121,10 +121,12 @@ class QuorumFailed(DynamoError):
         reason: str = "",
     ) -> None:
         got = f"{len(answered)} ({', '.join(answered)})" if answered else "0"
+        causes = f"{reason}; " if reason else ""
+        if silent or not reason:
+            causes = f"no answer from {', '.join(silent) or 'any other node'}: {causes}"
         super().__init__(
-            f"{operation} of {key!r} needed {needed} replicas and got {got} after {after_s:.2f} s; "
-            f"no answer from {', '.join(silent) or 'any other node'}: "
-            f"{reason and reason + '; '}see `dynamo status`, then try again"
+            f"{operation} of {key!r} needed {needed} replica{'' if needed == 1 else 's'} and got "
+            f"{got} after {after_s:.2f} s; {causes}see `dynamo status`, then try again"
         )
         self.operation = operation
         self.key = key

@@ -333,7 +333,7 @@ CONNECTION = (
     "dynamo.config",
     "dynamo.addresses",
     "dynamo.keyfiles",
-    "dynamo.disk.engines",
+    "dynamo.disk.value_files",
 )
 
 ONE_DOOR: Mapping[str, tuple[str, ...]] = {

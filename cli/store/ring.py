@@ -1,4 +1,4 @@
-"""The commands `dynamo ring`, `dynamo explain` and `dynamo give-up`: owners and replicas."""
+"""The commands `dynamo ring` and `dynamo explain`: owners and replicas."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -14,7 +14,7 @@ from dynamo.cli.views.node_view import in_natural_order
 from dynamo.cli.views.plan_view import holders
 from dynamo.cli.views.ring_picture import draw
 from dynamo.config import ClusterConfig
-from dynamo.errors import CorruptData, DynamoError, RequestError, Unreachable
+from dynamo.errors import DynamoError, Unreachable
 from dynamo.net.client import admin, inspect
 from dynamo.protocol.messages import GetRingReply
 from dynamo.store import check_key
@@ -85,40 +85,16 @@ def explain_key(config: ClusterConfig, key: str) -> tuple[dict[str, Any], list[d
     about each node."""
     check_key(key)
     done, views = newest_ring(config)
-    found = _copies(key, done)
+    found = copies_of(key, done)
     silent = {node for node, got in found.items() if isinstance(got, Unreachable)}
     others = {node: at for node, at in done.addresses.items() if node not in silent}
     return explanation.explain(key, done, found, inspect.hints(key, others)), views
 
 
-def _copies(key: str, ring: GetRingReply) -> dict[str, Siblings | DynamoError]:
+def copies_of(key: str, ring: GetRingReply) -> dict[str, Siblings | DynamoError]:
     """What each replica has of a key, in the order of the preference list."""
     owners = ring.ring.preference_list(key, ring.n)
     return inspect.copies(key, {node: ring.addresses[node] for node in owners})
-
-
-@click.command("give-up", cls=DashedValues)
-@click.argument("key")
-@config_option
-def give_up(key: str, config: ClusterConfig) -> None:
-    """Drop the value of KEY if every copy of it is corrupt, so that KEY can be used again.
-
-    A corrupt copy is never returned; it is repaired automatically from an intact replica. If there
-    is none, reads and writes of KEY fail until you drop the value. If a replica has an intact copy,
-    or does not answer, this command drops nothing. `dynamo explain` shows all copies.
-
-    \b
-    Example:
-      dynamo give-up colour
-    """
-    check_key(key)
-    done, _ = newest_ring(config)
-    copies = _copies(key, done).items()
-    damaged = {node: done.addresses[node] for node, got in copies if isinstance(got, CorruptData)}
-    if not damaged:
-        raise RequestError(f"no replica that answers has a corrupt copy of {key!r}: nothing to do")
-    node = admin.give_up(key, damaged)
-    click.echo(f"{node} dropped its corrupt copy of {key!r}; the key has no value now")
 
 
 def look(config: ClusterConfig) -> dict[str, Any]:

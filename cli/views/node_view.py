@@ -13,12 +13,15 @@ from dynamo.cli.views import show
 from dynamo.config import ClusterConfig, NodeConfig
 from dynamo.store import Store
 from dynamo.values.histogram import Histogram
+from dynamo.values.wording import listed
 
 Statuses = Mapping[str, dict[str, Any]]
 """Status of each node that answered, by node name."""
 
 SKEW_S = 1.0
 """A node's clock that differs by more than this from this machine's gets a warning."""
+FEW_INODES = 10_000
+"""With fewer free inodes, a warning about space names them too."""
 
 CELLS: show.Cells = {
     "state": lambda status: _state(status),
@@ -64,6 +67,8 @@ def table(found: Mapping[str, Any], config: ClusterConfig) -> show.Table:
 def _state(status: Mapping[str, Any]) -> str:
     if not status["ring"].get("is_member", True):
         return "no member"
+    if status.get("starting"):
+        return "waiting"
     if status["disk"].get("space") == "full":
         return "full"
     return "read-only" if status.get("read_only") else "up"
@@ -177,8 +182,8 @@ def _comparison_lines(name: str, compared: Mapping[str, Any]) -> Iterator[str]:
     n1 is bootstrapping 2 partitions and serves no reads of them yet
     n1 last finished anti-entropy with n2 1 min 15 s ago; n2 has not answered for 7.5 s
     """
-    if compared["filling"]:
-        partitions = show.number_of(len(compared["filling"]), "partition")
+    if copying := compared["filling"].keys() - compared.get("unknown", {}).keys():
+        partitions = show.number_of(len(copying), "partition")
         yield f"{name} is bootstrapping {partitions} and serves no reads of them yet"
     for peer, exchange in compared["peers"].items():
         reason, age_s = exchange["waits_for"], exchange["age_s"]
@@ -314,6 +319,13 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
         yield from (f"{name}: {reason}" for reason in status.get("incompatible", {}).values())
     for name, status in statuses.items():
         yield from _space_lines(name, status)
+    yield from filter(None, (status.get("starting") for status in statuses.values()))
+    if unknown := unknown_partitions(statuses):
+        yield (
+            f"{describe_unknown(unknown, statuses)}. Reads of them fail, and no space is freed. If "
+            "a disk is not mounted, stop its node, mount it and start the node. If the disks are "
+            "lost, see `dynamo give-up --partitions`"
+        )
     yield from _down_lines(statuses)
     for change in sorted({status["ring"].get("change", "") for status in statuses.values()} - {""}):
         yield f"membership change in progress ({change}); see `dynamo transfers`"
@@ -327,6 +339,29 @@ def warnings(found: Mapping[str, Any]) -> Iterator[str]:
     yield from _differing("the nodes run different versions", "process", "version", statuses)
 
 
+def unknown_partitions(statuses: Statuses) -> dict[int, list[str]]:
+    """Each partition that some node calls unknown, with its owners that lack their data."""
+    return {
+        int(partition): lacking
+        for status in statuses.values()
+        for partition, lacking in status.get("anti_entropy", {}).get("unknown", {}).items()
+    }
+
+
+def describe_unknown(unknown: Mapping[int, list[str]], statuses: Statuses) -> str:
+    """
+    >>> describe_unknown({3: ["n2"], 4: ["n1"]}, {"n1": {"ring": {"partitions": 64}}})
+    '2 of 64 partitions are unknown, because data is missing on n1 and n2'
+    """
+    total = next(iter(statuses.values()))["ring"]["partitions"]
+    nodes = sorted({node for lacking in unknown.values() for node in lacking}, key=in_natural_order)
+    are = "is" if len(unknown) == 1 else "are"
+    return (
+        f"{len(unknown)} of {total} partitions {are} unknown, because data is missing on "
+        f"{listed(nodes)}"
+    )
+
+
 def _space_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
     """
     >>> print(*_space_lines("n1", {"disk": {"space": "low", "free_bytes": 3 << 30}}))
@@ -337,8 +372,11 @@ def _space_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
         yield status["read_only"]
     elif space != "ok":
         state = "full" if space == "full" else "nearly full"
+        free = show.size(status["disk"]["free_bytes"])
+        if (inodes := status["disk"].get("free_inodes")) is not None and inodes < FEW_INODES:
+            free += f" and {show.number_of(inodes, 'inode')}"
         yield (
-            f"{name}: its disk is {state}, {show.size(status['disk']['free_bytes'])} are free; "
+            f"{name}: its disk is {state}, {free} are free; "
             "delete files or keys, make room, or add a node"
         )
 
@@ -385,6 +423,4 @@ def _list(names: list[str], singular: str, plural: str) -> str:
     >>> _list(["n1"], "sees", "see"), _list(["n1", "n3"], "sees", "see")
     ('n1 sees', 'n1 and n3 see')
     """
-    if len(names) == 1:
-        return f"{names[0]} {singular}"
-    return f"{', '.join(names[:-1])} and {names[-1]} {plural}"
+    return f"{listed(names)} {singular if len(names) == 1 else plural}"

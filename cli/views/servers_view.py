@@ -62,7 +62,13 @@ def _node_rows(config: ClusterConfig) -> list[Row]:
 
 
 def _node_details(status: dict[str, Any]) -> str:
-    problems = *status.get("incompatible", {}).values(), node_view.clock_skew(status)
+    unknown = status.get("anti_entropy", {}).get("unknown")
+    problems = (
+        *status.get("incompatible", {}).values(),
+        node_view.clock_skew(status),
+        status.get("starting", ""),
+        "some of its partitions are unknown, see `dynamo status`" if unknown else "",
+    )
     return "; ".join(filter(None, problems))
 
 

@@ -4,7 +4,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from dynamo.cli.views import show
-from dynamo.cli.views.node_view import answered, in_natural_order, rate, seen_as_down_by
+from dynamo.cli.views.node_view import (
+    answered,
+    describe_unknown,
+    in_natural_order,
+    rate,
+    seen_as_down_by,
+    unknown_partitions,
+)
 from dynamo.cli.views.plan_view import Answers
 from dynamo.net.client.admin import ClusterReport
 from dynamo.values.cluster import Phase, RingState
@@ -92,6 +99,8 @@ def _summary(report: Mapping[str, Any], busy: Sequence[str]) -> str:
     if report["phase"] == Phase.STABLE:
         left = [node["name"] for node in nodes if node["leaving"]]
         return f"{', '.join(left)} still has data to hand off; don't stop it yet"
+    if obstacles := [node["obstacle"] for node in nodes if node["obstacle"]]:
+        return f"{change} is waiting: {obstacles[0]}"
     to_fill = sum(node["filling"]["left"] for node in nodes)
     if to_fill:
         return f"{change}: {show.number_of(to_fill, 'partition')} left to bootstrap"
@@ -138,8 +147,18 @@ def _node(name: str, found: ClusterReport, statuses: Answers) -> dict[str, Any]:
         "stray_partitions": transfer.get("stray_partitions", 0),
         "hints_without_owner": transfer.get("hints_without_owner", 0),
         "moved_keys": entropy.get("repaired", 0) + transfer.get("dropped", 0),
+        "obstacle": _obstacle(name, status) if filling else "",
         "waits_for": list(_waits(name, found, entropy if filling else {}, down_by)),
     }
+
+
+def _obstacle(name: str, status: Mapping[str, Any]) -> str:
+    """What keeps a node from bootstrapping until an operator acts; "" if nothing does."""
+    if status.get("read_only"):
+        return f"{status['read_only']}. If its share can't fit, stop it and `dynamo remove {name}`"
+    if unknown := unknown_partitions({name: dict(status)}):
+        return f"{describe_unknown(unknown, {name: dict(status)})}; see `dynamo status`"
+    return ""
 
 
 def _state(name: str, table: RingState, answers: bool) -> str:

@@ -5,7 +5,7 @@ it wait, so it may die at any moment, and several may run at once.
 """
 
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
 from dynamo.catalog import calls, keys, leases, trash
@@ -46,12 +46,16 @@ class Collector:
         self._suspects: dict[str, tuple[bytes, ...]] = {}
         """The uploads that the last scan found unnamed, with their marks."""
 
-    def collect(self, *, is_short_of_space: bool = False) -> Round:
+    def collect(
+        self, *, is_short_of_space: bool = False, has_same_owners: Callable[[], bool] = lambda: True
+    ) -> Round:
         """One round. Unless all replicas answer, it only drops deleted files, and then raises
-        `DynamoError`."""
+        `DynamoError`. Its scan counts only if afterwards each partition still `has_same_owners`."""
         dropped = self._drop_deleted(is_short_of_space)
         ended = self._end_silent_leases()
         found = self._scan()
+        if not has_same_owners():
+            return Round(ended, dropped, 0, len(found.unnamed))
         unnamed = {upload: found.marks.get(upload, ()) for upload in sorted(found.unnamed)}
         garbage = self._garbage(unnamed)
         self._suspects = {}

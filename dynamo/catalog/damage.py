@@ -161,7 +161,7 @@ def _get(store: Store, keys: Collection[str], r: int | None) -> tuple[dict[str, 
 
 
 def _is_corruption(error: DynamoError) -> bool:
-    """False if a replica that has not answered may be intact."""
+    """False if a replica that was silent, or refused for another reason, may be intact."""
     if isinstance(error, QuorumFailed):
-        return f"corrupt on {' and '.join(sorted(error.silent))}," in error.reason
+        return not error.silent and error.reason.startswith("corrupt on ")
     return isinstance(error, CorruptData)

@@ -55,19 +55,24 @@ class Usage(NamedTuple):
     space: Space = "ok"
     upgrading: bool = False
     """True while data of an older format is converted, and partitions seem too small."""
+    free_inodes: int | None = None
 
 
 class Disk(Protocol):
     """An ordered map from bytes to bytes. Only one thread at a time may call `commit`.
 
     `get` and scans raise `CorruptData` if they find corrupt data. A large record that is lost,
-    or was replaced after its scan began, is returned as b"", which `record.decode` rejects.
+    or was replaced after its scan began, is returned as b"", which `record.decode` rejects. Reads
+    and commits raise `Unreadable` for an error that may pass, and `NodeFailed` if the disk is gone.
     """
 
     engine: str
     """The storage engine: `leveldb` or `rocksdb`, as in cluster.ini, or `memory`."""
     lacks_files: bool
     """Set by `tidy` if large records are lost; only reading all records shows which."""
+    needs_rebuild: bool
+    """True if the disk has lost acknowledged data when it was opened. A node that starts on it
+    bootstraps all its partitions; the driver resets this when that is committed."""
 
     def get(self, key: bytes) -> bytes | None:
         """The value of `key`, or None."""
@@ -270,6 +275,7 @@ class MemoryDisk:
 
     engine = "memory"
     lacks_files = False
+    needs_rebuild = False
     large_bytes = LARGE_BYTES
 
     def __init__(self) -> None:

@@ -1,30 +1,17 @@
 """Converts a node's folder from one storage engine to the other.
 
-It writes the copy to a second folder, which replaces the first once it is complete and synced:
-
-    n1.converting   the copy; incomplete as long as n1 exists
-    n1.replaced     the old n1; deleted last
-
-After a crash between the two renames there is no n1: `finish_conversion` does the second rename.
+It writes a copy within that folder, which replaces the database once it is complete and synced. See
+`dynamo.disk.folder` for what a crash leaves.
 """
 
-import contextlib
-import fcntl
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 from dynamo.disk import record
 from dynamo.disk.contract import LARGE_BYTES, RECORD_KEYS, Disk, Write
-from dynamo.disk.engines import (
-    CONVERTING,
-    REPLACED,
-    beside,
-    disk_class,
-    engine_of,
-    finish_conversion,
-    sync_folder,
-)
+from dynamo.disk.engines import disk_class, engine_of
+from dynamo.disk.folder import CONVERTING, adopt_copy, database_files, finish_conversion
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
 
 BATCH_BYTES = 4 << 20
@@ -40,25 +27,20 @@ def convert(folder: Path, engine: str, copied: Callable[[int], object]) -> bool:
     its data is missing or damaged; the folder is then unchanged.
     """
     finish_conversion(folder)
-    growing, replaced = beside(folder, CONVERTING), beside(folder, REPLACED)
     written_by = engine_of(folder)
     if written_by is None:
         raise NodeFailed(f"{folder} has no data: there is nothing to convert")
     if written_by == engine:
-        shutil.rmtree(replaced, ignore_errors=True)
         return False
-    _copy_folder(folder, written_by, growing, engine, copied)
-    with _locked(folder):
-        sync_folder(folder.parent)
-        folder.rename(replaced)
-        finish_conversion(folder)
-    shutil.rmtree(replaced)
+    _copy_folder(folder, written_by, folder / CONVERTING, engine, copied)
+    adopt_copy(folder)
     return True
 
 
 def stored_bytes(folder: Path) -> int:
-    """Total size of the files below `folder`; 0 if it does not exist."""
-    return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
+    """Total size of the database in `folder`; 0 if there is none."""
+    paths = (below for path in database_files(folder) for below in (path, *path.rglob("*")))
+    return sum(path.stat().st_size for path in paths if path.is_file())
 
 
 def _copy_folder(
@@ -67,9 +49,8 @@ def _copy_folder(
     new_disk = disk_class(engine)  # fails first if the engine is not installed
     old = disk_class(written_by)(folder, strict=True)
     try:
-        for leftover in (target, beside(folder, REPLACED)):
-            if leftover.exists():
-                shutil.rmtree(leftover)
+        if target.exists():
+            shutil.rmtree(target)
         usage = old.usage()
         if usage.free_bytes is not None and usage.free_bytes < usage.used_bytes:
             raise ReadOnly(
@@ -109,14 +90,3 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
 def _is_damaged_file(value: bytes) -> bool:
     """The engines check their own blocks, but a file has only the checksum of its record."""
     return not value or (len(value) >= LARGE_BYTES and record.siblings_in(value) is None)
-
-
-@contextlib.contextmanager
-def _locked(folder: Path) -> Iterator[None]:
-    """Lock `folder` against nodes, with the lock file of both engines."""
-    with (folder / "LOCK").open("w") as file:
-        try:
-            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as error:
-            raise NodeFailed(f"{folder} is in use: stop the node and convert it again") from error
-        yield

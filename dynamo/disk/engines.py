@@ -3,8 +3,8 @@
 import importlib.util
 from pathlib import Path
 
+from dynamo.disk.folder import database_files, finish_conversion
 from dynamo.disk.local import LocalDisk
-from dynamo.disk.value_files import sync_folder as sync_folder
 from dynamo.errors import NodeFailed
 
 LIBRARIES = {"leveldb": "plyvel", "rocksdb": "rocksdict"}
@@ -37,28 +37,12 @@ def disk_class(engine: str) -> type[LocalDisk]:
 
 def engine_of(folder: Path) -> str | None:
     """The engine that wrote `folder`; None if it has no database."""
-    names = [path.name for path in folder.iterdir()] if folder.is_dir() else []
+    names = [path.name for path in database_files(folder)]
     if any(name == "IDENTITY" or name.startswith("OPTIONS-") for name in names):
         return "rocksdb"
     if any(name == "CURRENT" or name.endswith((".ldb", ".log")) for name in names):
         return "leveldb"
     return None
-
-
-CONVERTING, REPLACED = ".converting", ".replaced"
-"""Suffixes of the folders that a conversion makes: see `dynamo.disk.conversion`."""
-
-
-def beside(folder: Path, ending: str) -> Path:
-    """The path of `folder` with `ending` appended."""
-    return folder.with_name(folder.name + ending)
-
-
-def finish_conversion(folder: Path) -> None:
-    """Do the last rename of a conversion if a crash has prevented it."""
-    if not folder.exists() and beside(folder, REPLACED).exists():
-        beside(folder, CONVERTING).rename(folder)
-        sync_folder(folder.parent)
 
 
 def open_disk(

@@ -11,15 +11,16 @@ Large records are in files beside the database (`value_files`), which stays the 
     a corrupt block        `get` raises `CorruptData`; a scan does so after it has returned the data
                            before the block
     a corrupt log          the engine drops the unreadable records; `records_lost`, and a warning
-    can't be opened        the folder is renamed, never deleted: `moved_aside`, a warning, and an
+    can't be opened        its files are moved, never deleted: `moved_aside`, a warning, and an
                            empty disk
+    a read error may pass  `Unreadable`: see `dynamo.disk.unreadable`
+    the folder goes away   `NodeFailed`, at the latest from the next `tidy`; no commit succeeds
 """
 
 import contextlib
 import errno
 import logging
 import os
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -27,8 +28,10 @@ from threading import Lock
 
 from dynamo.disk.compaction import Compaction
 from dynamo.disk.contract import RECORD_KEYS, Usage, Write
+from dynamo.disk.folder import DATA_SUFFIXES, Anchor, database_files, move_aside
 from dynamo.disk.ledger import FORMAT, FORMAT_KEY, OWN_KEYS, Change, Inventory, Ledger
 from dynamo.disk.room import REMEDY, Room, mib
+from dynamo.disk.unreadable import Unreadable, raise_if_passing
 from dynamo.disk.value_files import Reference, ValueFiles, reference_in
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
 
@@ -39,6 +42,8 @@ WRITE_BUFFER_BYTES = 16 << 20
 REOPENING_BYTES = 2 * WRITE_BUFFER_BYTES
 """How much an engine may write while it is opened: its logs, as sorted files."""
 PROBE_BYTES = 4096
+RECOVERED_RESERVES = 1.5
+"""A disk without inodes accepts writes again with this many times its reserve of them."""
 
 
 class EngineError(Exception):
@@ -71,6 +76,7 @@ class LocalDisk(ABC):
         self.records_lost = False
         """True if the engine dropped corrupt records: acknowledged writes may be missing here."""
         self.lacks_files = False
+        self.needs_rebuild = False
         self._folder = folder
         self._fsync = fsync
         self._room = Room(folder, reserve_bytes)
@@ -93,12 +99,14 @@ class LocalDisk(ABC):
                 self._open_database(create=False, strict=True)
             else:
                 self._open_or_replace()
+            self._anchor = Anchor(folder)
             self._check_format()
             self._open_ledger(recount=self.records_lost)
         except (EngineError, OSError) as error:
+            is_locked = "LOCK" in str(error) and "lock" in str(error)
+            remedy = "; if another process uses this folder, stop it first" if is_locked else ""
             raise NodeFailed(
-                f"{self.title} in {folder} can't be opened: {error}; "
-                "if another process uses this folder, stop it first"
+                f"{self.title} in {folder} can't be opened: {error}{remedy}"
             ) from error
 
     # Implemented by each engine ------------------------------------------------------------------
@@ -131,14 +139,14 @@ class LocalDisk(ABC):
 
     def get(self, key: bytes) -> bytes | None:
         stored = self._get(key)
-        return stored and _resolved(key, stored, self._files.read)
+        return stored and _resolved(key, stored, self._read_file)
 
     def outline(self, key: bytes) -> bytes | None:
         stored = self._get(key)
         return stored and _resolved(key, stored, _outline_of)
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
-        return self._resolved_scan(start, stop, self._files.read)
+        return self._resolved_scan(start, stop, self._read_file)
 
     def outlines(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
         return self._resolved_scan(start, stop, _outline_of)
@@ -150,12 +158,19 @@ class LocalDisk(ABC):
             if key != FORMAT_KEY:
                 yield key, _resolved(key, stored, read)
 
+    def _read_file(self, reference: Reference) -> bytes:
+        data = self._files.read(reference)
+        if not data:
+            self._anchor.check()  # then the file is not lost, but elsewhere
+        return data
+
     def partition_bytes(self) -> Mapping[int, int]:
         return self._ledger.sizes.copy()
 
     def usage(self) -> Usage:
         used_bytes = self._database_bytes() + self._ledger.totals.file_bytes
-        return Usage(used_bytes, self._room.free_bytes, self._room.space, self._ledger.is_upgrading)
+        room, is_upgrading = self._room, self._ledger.is_upgrading
+        return Usage(used_bytes, room.free_bytes, room.space, is_upgrading, room.free_inodes)
 
     # Writing -------------------------------------------------------------------------------------
 
@@ -165,8 +180,13 @@ class LocalDisk(ABC):
 
     def _apply(self, change: Change, *, sync: bool = False, use_reserve: bool = False) -> None:
         """The three steps of a commit: see `dynamo.disk.ledger`."""
-        new_bytes = sum(map(len, change.files.values()))
-        self._room.check(0 if use_reserve else self._room.reserve_bytes + new_bytes, self._remedy)
+        self._anchor.check()
+        if use_reserve:
+            self._room.check(0)
+        else:
+            new_bytes = sum(map(len, change.files.values()))
+            self._room.check(self._room.reserve_bytes + new_bytes, self._remedy)
+            self._room.check_inodes(len(change.files))
         try:
             if self._broken:  # the failed batch may name the files that this one would write
                 raise EngineError(self._broken)
@@ -174,6 +194,7 @@ class LocalDisk(ABC):
                 self._write_files(change.files, use_reserve)
             self._write(change.batch(), sync=self._fsync and (sync or change.touches_files))
         except (EngineError, OSError) as error:
+            self._anchor.check()
             self._broken = str(error)
             raise ReadOnly(
                 f"{self.title} in {self._folder} can't write {len(change.writes):,} changes: "
@@ -193,6 +214,7 @@ class LocalDisk(ABC):
             raise ReadOnly(f"the disk of {self._folder} is full; {self._remedy}") from error
 
     def accepts_deletes(self) -> bool:
+        self._anchor.check()
         try:
             self._room.check(0)
         except ReadOnly:
@@ -200,17 +222,20 @@ class LocalDisk(ABC):
         return not self._broken
 
     def recover(self) -> None:
+        self._anchor.check()
         if self._broken:
             self._reopen()
         self._room.check(self._recovered_bytes)
+        self._room.check_inodes(reserves=RECOVERED_RESERVES)
 
     def _reopen(self) -> None:
         if self._broken.startswith("Corruption"):  # it would open, and soon fail again
             raise ReadOnly(
                 f"{self.title} in {self._folder} is damaged ({self._broken}): stop the node, move "
-                "the folder away and start the node; it copies its data from the other nodes"
+                "all files out of its folder and start it; it copies its data from the other nodes"
             )
         self._room.check(REOPENING_BYTES, "make room there")
+        self._room.check_inodes(reserves=0.25)
         self._probe()
         with self._tidying:
             self._close_database()
@@ -225,11 +250,14 @@ class LocalDisk(ABC):
 
     def tidy(self) -> bool:
         """One slice: delete released files, upgrade, look for lost files, or compact."""
-        with self._tidying, contextlib.suppress(ReadOnly, EngineError, OSError):
-            if self._ledger.released and not self._is_closed:
+        with self._tidying, contextlib.suppress(ReadOnly, Unreadable, EngineError, OSError):
+            if self._is_closed:
+                return False
+            self._anchor.check()
+            if self._ledger.released:
                 with self._writing:
                     return self._ledger.delete_released()
-            if self._is_closed or self._broken:
+            if self._broken:
                 return False
             if self._ledger.is_upgrading:
                 return self._upgrade()
@@ -277,12 +305,20 @@ class LocalDisk(ABC):
                 self._apply(change, use_reserve=True)
         return not compaction.has_ended
 
+    def check_folder(self) -> None:
+        """Raise `NodeFailed` if the folder's path leads elsewhere now. Then don't close the disk:
+        an engine deletes the files there that it does not know, which may be another database's."""
+        self._anchor.check()
+
     def close(self) -> None:
         with self._tidying:
             self._is_closed = True
             self._close_database()
 
     def _unreadable(self, reason: str) -> CorruptData:
+        """The error for a failed read of the engine; raises another if the data may be intact."""
+        self._anchor.check()
+        raise_if_passing(self._folder, reason)
         return CorruptData(f"{self.title} in {self._folder} can't read its data: {reason}")
 
     # Disk space ----------------------------------------------------------------------------------
@@ -325,12 +361,13 @@ class LocalDisk(ABC):
             self._open()
         except EngineCorrupt as error:
             self.moved_aside = self._move_aside(str(error))
+            self.needs_rebuild = True
             self._open()
 
     def _open(self) -> None:
         """Open the database; create it if the folder has none."""
         create = not (self._folder / "CURRENT").exists()
-        if create and any(path.suffix in DATA_SUFFIXES for path in self._folder.iterdir()):
+        if create and any(path.suffix in DATA_SUFFIXES for path in database_files(self._folder)):
             raise EngineCorrupt("Corruption: the file CURRENT is missing")
         try:
             self._open_database(create=create, strict=True)
@@ -338,7 +375,7 @@ class LocalDisk(ABC):
             if "No such file" in str(error):  # it would open, but without the data of that file
                 raise
             self._open_database(create=False, strict=False)
-            self.records_lost = True
+            self.records_lost = self.needs_rebuild = True
             log.warning(
                 "%s in %s dropped damaged records (%s): writes may be missing here until this node "
                 "has copied them from the other nodes",
@@ -348,13 +385,10 @@ class LocalDisk(ABC):
             )
 
     def _move_aside(self, reason: str) -> Path:
-        """Rename the folder and create an empty one instead."""
-        stamp = time.strftime("%Y%m%dT%H%M%S")
-        aside = self._folder.with_name(f"{self._folder.name}.damaged-{stamp}")
-        if aside.exists():  # rename would replace an empty folder
-            raise FileExistsError(f"{reason}; can't move it aside, {aside} exists already")
-        self._folder.rename(aside)
-        self._folder.mkdir()
+        try:
+            aside = move_aside(self._folder)
+        except OSError as error:
+            raise EngineError(f"it is damaged ({reason}), and can't be moved: {error}") from error
         log.warning(
             "%s in %s is damaged (%s). It was moved to %s. This node starts with an empty disk and "
             "copies its data from the other nodes. Delete %s once all data is back",
@@ -365,10 +399,6 @@ class LocalDisk(ABC):
             aside,
         )
         return aside
-
-
-DATA_SUFFIXES = (".ldb", ".sst", ".log")
-"""Suffixes of an engine's sorted files and logs."""
 
 
 def _resolved(key: bytes, stored: bytes, read: Callable[[Reference], bytes]) -> bytes:

@@ -1,4 +1,7 @@
-"""The free space of a folder's disk, and what may be written there."""
+"""The free space of a folder's disk, and what may be written there.
+
+A disk has room while it has both free bytes and free inodes: each large value is a file.
+"""
 
 import os
 import shutil
@@ -13,6 +16,8 @@ LAST_BYTES = 1 << 20
 """With less free space even deletes are rejected, unless the reserve is smaller."""
 LOW_SHARE, LOW_BYTES = 0.05, (64 << 20, 5 << 30)
 """Space is low with less than this share of the disk above the reserve, within these limits."""
+RESERVE_INODES = 1024
+"""Kept free for the engine's next logs and sorted files, but at most a quarter of all."""
 REMEDY = "delete files or keys, or make room there"
 
 
@@ -27,12 +32,20 @@ class Room(NamedTuple):
         return shutil.disk_usage(self.folder).free
 
     @property
+    def free_inodes(self) -> int | None:
+        """None if the file system has no limit."""
+        disk = os.statvfs(self.folder)
+        return disk.f_favail if disk.f_files else None
+
+    @property
     def space(self) -> Space:
         total_bytes, _, free_bytes = shutil.disk_usage(self.folder)
-        if free_bytes < self.reserve_bytes:
+        disk = os.statvfs(self.folder)
+        if free_bytes < self.reserve_bytes or disk.f_favail < _reserve_inodes(disk):
             return "full"
         low_bytes = min(max(LOW_SHARE * total_bytes, LOW_BYTES[0]), LOW_BYTES[1])
-        return "low" if free_bytes < self.reserve_bytes + low_bytes else "ok"
+        is_low = free_bytes < self.reserve_bytes + low_bytes
+        return "low" if is_low or disk.f_favail < 2 * _reserve_inodes(disk) else "ok"
 
     def check(self, needed_bytes: int, remedy: str = REMEDY) -> None:
         """Raise `ReadOnly` if less is free, or too little even for a delete. Takes a few
@@ -50,6 +63,20 @@ class Room(NamedTuple):
                 f"{mib(needed_bytes)} are needed (reserve_mb = {self.reserve_bytes >> 20}); "
                 f"{remedy}"
             )
+
+    def check_inodes(self, new_files: int = 0, *, reserves: float = 1.0) -> None:
+        """Raise `ReadOnly` unless so many times the reserve of inodes is left after `new_files`."""
+        disk = os.statvfs(self.folder)
+        needed = int(reserves * _reserve_inodes(disk)) + new_files
+        if disk.f_files and disk.f_favail < needed:
+            raise ReadOnly(
+                f"the disk of {self.folder} is full: {disk.f_favail:,} inodes are free, {needed:,} "
+                f"are needed (each large value is a file; see `df -i`); {REMEDY}"
+            )
+
+
+def _reserve_inodes(disk: os.statvfs_result) -> int:
+    return min(RESERVE_INODES, disk.f_files // 4)
 
 
 def mib(size_bytes: int) -> str:

@@ -22,6 +22,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from dynamo.disk.unreadable import raise_if_passing
+
 FOLDER = "values"
 FILES_PER_FOLDER = 1024
 OPEN_FILES = 64
@@ -64,14 +66,16 @@ class ValueFiles:
         self._fsync = fsync
 
     def read(self, reference: Reference) -> bytes:
-        """The record; b"", which is a corrupt one, if its file is missing, unreadable or another.
+        """The record; b"", which is a corrupt one, if its file is missing, damaged or another.
 
-        An error would end a scan, although the records after this one can be read.
+        An error would end a scan, although the records after this one can be read. Raises
+        `Unreadable` if the file may be intact.
         """
         try:
             with self._path(reference.number).open("rb", buffering=0) as file:
                 data = file.readall()
-        except OSError:
+        except OSError as error:
+            raise_if_passing(self._root, error.strerror or "")
             return b""
         matches = len(data) == reference.size_bytes and data.startswith(reference.checksum)
         return data if matches else b""

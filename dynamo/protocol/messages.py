@@ -12,14 +12,15 @@ by an `ErrorReply`.
 
 Clients send Put, Get, ListKeys and GetRing; a node without the keys forwards them to one that has
 them. Commands of operators send GetCluster, StageChange, ClearPlan and CommitPlan, FetchHints
-(`dynamo explain`) and DropCorrupt (`dynamo give-up`). All others travel between nodes only.
+(`dynamo explain`), DropCorrupt and GiveUpPartitions (`dynamo give-up`). All others travel between
+nodes only.
 
 These messages carry a *batch*, one or more keys that the same nodes store: Put and StoreCopies keys
 with the same owners, Get and FetchCopies keys of one partition.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, NamedTuple, TypeVar, Union
 
 import msgspec
@@ -207,7 +208,7 @@ class ErrorReason(StrEnum):
     READ_ONLY = "read-only"
     """The node's disk is read-only; `detail` names the node and says why."""
     BOOTSTRAPPING = "filling"
-    """The node has not yet copied the partition from the other replicas; see
+    """The node's partition is not complete, and `detail` says why; see
     `dynamo.protocol.replica.bootstrap`."""
 
 
@@ -345,6 +346,16 @@ class DropCorruptReply(Reply, frozen=True):
     pass
 
 
+class GiveUpPartitions(Request, frozen=True):
+    """Serve those of these partitions that are unknown, without what absent disks have of them."""
+
+    partitions: tuple[int, ...]
+
+
+class GiveUpPartitionsReply(Reply, frozen=True):
+    pass
+
+
 class CheckTombstones(Request, frozen=True):
     """Ask which of these deleted keys of a partition can be reaped, as far as the receiver
     knows."""
@@ -412,9 +423,21 @@ class ListCopiesReply(Reply, frozen=True):
     filling: tuple[int, ...] = ()
     """Partitions that the listing may lack keys of, because they bootstrap or have a corrupt
     copy."""
+    obstacle: str = ""
+    """Why it may lack them, for an error message."""
 
 
 # Anti-entropy between nodes: see `dynamo.values.hashtree` -----------------------------------------
+
+
+class Completeness(IntEnum):
+    """How much a node has of the writes that it should have in a partition."""
+
+    LACKING = 0
+    """It may lack any: the partition is new to it, or its disk is new, damaged or an old copy."""
+    BEHIND = 1
+    """It lacks only the latest, which other owners have: its disk was absent and has returned."""
+    COMPLETE = 2
 
 
 class GetTreeRoots(Request, frozen=True):
@@ -427,7 +450,7 @@ class GetTreeRoots(Request, frozen=True):
 class GetTreeRootsReply(Reply, frozen=True):
     roots: tuple[tuple[int, bytes], ...]
     """Partition and root. Trees that are not hashed yet are left out."""
-    filling: tuple[int, ...]
+    filling: dict[int, Completeness]
     """The requested partitions that this node is bootstrapping."""
 
 
@@ -454,8 +477,7 @@ class ListSegments(Request, frozen=True):
 class ListSegmentsReply(Reply, frozen=True):
     segments: tuple[tuple[int, dict[str, bytes]], ...]
     """The first of the requested segments: at least one, and as many as fit a message."""
-    whole: bool
-    """False if this node is bootstrapping the partition."""
+    completeness: Completeness
 
 
 KeyRequest = Put | Get

@@ -12,7 +12,8 @@ runs over zerorpc and a storage engine (`dynamo.net.server`) and in a simulation
 
 import math
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, count
+from functools import partial
+from itertools import count
 from typing import Any, NamedTuple, Protocol
 
 from dynamo.disk.contract import Disk, Write
@@ -22,25 +23,14 @@ from dynamo.protocol.cluster.gossip import Gossiper, load
 from dynamo.protocol.cluster.view import View
 from dynamo.protocol.component import NodeContext, Requester
 from dynamo.protocol.messages import (
-    CheckTombstones,
-    ClearPlan,
-    CommitPlan,
     Envelope,
     ErrorReason,
     FetchCopies,
-    Get,
-    GetTreeNodes,
-    GetTreeRoots,
     Gossip,
     Handlers,
-    ListCopies,
-    ListKeys,
-    ListSegments,
-    Put,
     Reply,
     Request,
     RequestLost,
-    StageChange,
     StoreCopies,
 )
 from dynamo.protocol.repair.antientropy import AntiEntropy
@@ -57,24 +47,9 @@ from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.replica.tombstones import Tombstones
 from dynamo.protocol.replica.trees import Trees
 from dynamo.protocol.requests.coordinator import Coordinator
+from dynamo.protocol.requests.deferred import Deferred
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import ClusterState
-
-_NEEDS_SETTLED = frozenset(
-    {Put, Get, ListKeys, FetchCopies, ListCopies}
-    | {
-        GetTreeRoots,
-        GetTreeNodes,
-        ListSegments,
-        StageChange,
-        ClearPlan,
-        CommitPlan,
-        CheckTombstones,
-    }
-)
-"""Requests that need copies on the disk or an up-to-date ring state. They wait until the node has
-settled (`Gossiper.settled`)."""
-
 
 _REQUESTERS = 16
 """A power of two, at least the number of components that send requests. The remainder of a
@@ -145,9 +120,6 @@ class Node:
     After a failed commit the driver must replace the node by a new one that reads the disk, because
     the old one's memory is ahead of it.
 
-    `lost_records` means that the disk has lost acknowledged data: the node then bootstraps all its
-    partitions from the other replicas before it serves reads.
-
     >>> from dynamo.disk.contract import MemoryDisk
     >>> from dynamo.protocol.messages import Item, Put
     >>> disk = MemoryDisk()
@@ -169,7 +141,6 @@ class Node:
         disk: Disk,
         incarnation: int,
         read_only: str = "",
-        lost_records: bool = False,
     ) -> None:
         self.name = name
         self.initial = initial
@@ -191,8 +162,9 @@ class Node:
         )
 
         # What this node stores:
-        self.bootstrap = bootstrap = Bootstrap(staging, settings, view.partitions)
+        self.bootstrap = bootstrap = Bootstrap(node)
         self.trees = trees = Trees(staging)
+        bootstrap.on_complete.append(trees.outdate)
         self.expiry = Expiry(staging, settings, node.wall)
         tombstones = Tombstones(staging)
         acks = Acknowledgements(lambda: self.now)
@@ -212,8 +184,10 @@ class Node:
             node,
             initial.members[name].address,
             begin_fill=antientropy.start_bootstrap,
+            begin_rebuild=partial(antientropy.start_bootstrap, is_lost=True),
             catch_up=antientropy.catch_up,
             filling=lambda: bootstrap.pending,
+            lacks_any=lambda: bootstrap.lacks_any,
             has_old_copies=lambda: self.ownership.has_old_copies,
             silent=failed,
         )
@@ -231,10 +205,9 @@ class Node:
             self.ephemeral,
         )
         """In the order of their ranges of request ids."""
-        if lost_records:
-            antientropy.start_bootstrap(view.local_partitions)
-        self._deferred: list[Envelope] = []
-        """Requests that wait until the node has settled."""
+        if disk.needs_rebuild:
+            antientropy.start_bootstrap(view.local_partitions, is_lost=True)
+        self._deferred = Deferred(self.gossip.obstacle, settings.timeout_s)
         self._ticking = self._tickers()
         self._handlers = self._handler_table()
 
@@ -247,7 +220,7 @@ class Node:
         elif self.read_only:
             writing = ()
         # Trees come last: they need all writes that the others have staged.
-        return (self.coordinator, self.members, self.gossip, *writing, self.trees)
+        return (self.coordinator, self.members, self.gossip, self._deferred, *writing, self.trees)
 
     def _handler_table(self) -> Handlers:
         components = (self.replica, *self._requesters)
@@ -268,7 +241,7 @@ class Node:
         self.now, self.wall = now, wall
         sent: list[Envelope] = []
         table = self.view.table
-        for envelope in self._ready_envelopes(envelopes):
+        for envelope in self._deferred.ready(envelopes, now):
             if envelope.sender in self.view.table.removed:
                 sent += self._refuse_removed(envelope, now)
                 continue
@@ -280,18 +253,6 @@ class Node:
         if self.view.table is not table:
             sent += self.coordinator.on_ring_change(now)
         return Step(*self._staging.take(), sent)
-
-    def _ready_envelopes(self, envelopes: Iterable[Envelope]) -> Iterable[Envelope]:
-        """The envelopes that can be handled now. Those in `_NEEDS_SETTLED` are deferred until this
-        node has settled."""
-        if self.gossip.settled:
-            if not self._deferred:
-                return envelopes
-            deferred, self._deferred = self._deferred, []
-            return chain(deferred, envelopes)
-        envelopes = list(envelopes)
-        self._deferred += [e for e in envelopes if type(e.message) in _NEEDS_SETTLED]
-        return [e for e in envelopes if type(e.message) not in _NEEDS_SETTLED]
 
     def _refuse_removed(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         """Answer a removed node: it may learn of its removal by gossip; all else is refused."""
@@ -307,6 +268,7 @@ class Node:
         return {
             "name": self.name,
             "read_only": self.read_only,
+            "starting": self.gossip.obstacle(),
             "clock": wall,
             "ring": self._ring_status(),
             "members": self.members.status(),

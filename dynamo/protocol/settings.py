@@ -57,6 +57,9 @@ class Settings:
     scrub_interval_s: float = 7 * 86400.0
     """How often the scrub reads all copies, checks their checksums and corrects their index
     entries; 0 for never."""
+    reserved_keys: frozenset[str] = frozenset()
+    """Small keys that operators need in order to help a full cluster. A full disk stores their
+    values in its reserve."""
 
     def read_quorum(self, n: int) -> int:
         """R for a key with `n` replicas."""

@@ -13,6 +13,9 @@ from dynamo.values.versions import Siblings, reconcile
 CLOCK_JUMPS_S = (-7200.0, -60.0, -5.0, 5.0, 60.0, 7200.0)
 """Possible errors of a wall clock."""
 
+Snapshot = dict[bytes, bytes]
+"""The contents of a disk."""
+
 
 class Faults:
     """Strikes the machines and the network of `world` until `end` is called."""
@@ -42,6 +45,7 @@ class Faults:
             "bit_flips": self._flip_bit,
             "full_disks": self._fill_disk,
             "old_disks": self._keep_old_disk,
+            "absent_disks": self._unmount,
             "lost_domains": self._lose_domain,
         }
         for kind, strike in kinds.items():
@@ -178,7 +182,7 @@ class Faults:
         self._stop(machine, 0.2 * random.random())
         self._after(random.uniform(0.1, 2.0), self._restore, machine, snapshot, random)
 
-    def _restore(self, machine: Machine, snapshot: dict[bytes, bytes], random: Random) -> None:
+    def _restore(self, machine: Machine, snapshot: Snapshot, random: Random) -> None:
         """Restore an old copy of the disk when all other members know a later incarnation. Before
         that no node could detect the old copy."""
         if not self._world.would_detect_old_disk(machine, snapshot):
@@ -189,11 +193,47 @@ class Faults:
             for disk_key, stored in stored_copies(machine.disk).items()
             if snapshot.get(disk_key) != stored
         }
-        if self._losses.may_lose(machine.name, lost):
+        if self._losses.may_lose(machine.name, lost) and self._losses.unsound() <= {machine.name}:
             self._losses.lose(machine.name, lost)
-            self._stop(machine, random.random())
-            machine.disk.restore(snapshot)
-            machine.note("gets an old copy of its disk")
+            self._swap_disk(machine, snapshot, random.random(), "gets an old copy of its disk")
+
+    def _swap_disk(self, machine: Machine, disk: Snapshot, for_s: float, note: str) -> Snapshot:
+        """Stop a machine for `for_s`, and give it another disk. Returns the one that it had."""
+        self._losses.note_other_disk(machine.name)
+        self._stop(machine, for_s)
+        before = machine.disk.snapshot()
+        machine.disk.restore(disk)
+        machine.note(note)
+        return before
+
+    def _unmount(self, random: Random) -> None:
+        """Start at least two members, but not all, with empty folders."""
+        world = self._world
+        members = [world.machines[name] for name in world.cluster.ring_state.live]
+        if self._losses.unsound() or not all(world.would_detect_old_disk(m, {}) for m in members):
+            self._after(0.1, self._unmount, random)
+            return
+        absent = self._losses.absent
+        for machine in random.sample(members, random.randint(2, len(members) - 1)):
+            note = "starts without its disk"
+            absent[machine.name] = self._swap_disk(machine, {}, 0.3 * random.random(), note)
+        for name in absent:
+            self._clock.after(random.uniform(1.0, 4.0), self._mount, world.machines[name], random)
+
+    def _mount(self, machine: Machine, random: Random) -> None:
+        """Give a machine its disk back, also after the faults have ended. That hides what it has
+        stored meanwhile, so this waits until no other machine has lost the same data."""
+        losses, name = self._losses, machine.name
+        hidden = stored_copies(machine.disk)
+        is_member = name in self._world.cluster.ring_state.live
+        is_detected = self._world.would_detect_old_disk(machine, losses.absent[name])
+        if not losses.may_lose(name, hidden) or (is_member and not is_detected):
+            self._clock.after(0.1, self._mount, machine, random)
+            return
+        losses.lose(name, hidden)
+        self._swap_disk(
+            machine, losses.absent.pop(name), 0.3 * random.random(), "gets its disk back"
+        )
 
     def _lose_domain(self, random: Random) -> None:
         """Take all disks of a host or zone, as soon as the store promises to survive that."""
@@ -207,9 +247,8 @@ class Faults:
         is_for_good = random.random() < 0.4
         for machine in (world.machines[name] for name in names):
             self._losses.lose(machine.name, stored_copies(machine.disk))
-            self._stop(machine, 2 * random.random())
-            machine.disk.restore({})
-            machine.note(f"loses its disk with the {kind} {domain}")
+            note = f"loses its disk with the {kind} {domain}"
+            self._swap_disk(machine, {}, 2 * random.random(), note)
             if is_for_good:
                 machine.destroy()
 
@@ -221,6 +260,7 @@ class Faults:
             and world.can_lose(names)
             and all(world.would_detect_old_disk(machine, {}) for machine in members)
             and self._losses.are_repaired()
+            and not self._losses.unsound()
         )
 
 
@@ -230,13 +270,34 @@ class Losses:
     A disk may lose acknowledged data: a bit flips, an old copy of the disk is restored, or a
     machine dies and is removed. If the other owners lost the same data before it is repaired, no
     store could bring it back. So while a machine has lost data of a key, no other machine may lose
-    data of that key.
+    data of that key. And until a machine has rebuilt its disk, no other one loses its disk for
+    good: their partitions would stay unknown.
     """
 
     def __init__(self, world: World) -> None:
         self._world = world
         self._open: dict[str, dict[str, list[Siblings]]] = {}
         """Key -> machine -> the siblings that it lost."""
+        self._last_versions: dict[str, int] = {}
+        """Machine that got another disk -> the version of its entry before that."""
+        self.absent: dict[str, Snapshot] = {}
+        """The disks that will return, by machine."""
+
+    def note_other_disk(self, name: str) -> None:
+        views = [machine.view for machine in self._world.machines.values() if machine.view]
+        entries = [view.cluster.members.get(name) for view in views]
+        self._last_versions[name] = max((e.version for e in entries if e), default=0)
+
+    def unsound(self) -> set[str]:
+        """The members that are destroyed, or whose disk is absent or not rebuilt yet."""
+        members, machines = self._world.cluster.ring_state.members, self._world.machines
+        for name, version in list(self._last_versions.items()):
+            view = machines[name].view
+            entry = view.cluster.members.get(name) if view else None
+            if entry and entry.version > version and not entry.stands_in_for:
+                del self._last_versions[name]
+        in_doubt = {*self._last_versions, *self.absent}
+        return {name for name in members if name in in_doubt or machines[name].destroyed}
 
     def may_lose(self, name: str, stored: Iterable[bytes]) -> bool:
         """True if no other machine has an unrepaired loss of a key in these records."""

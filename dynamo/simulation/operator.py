@@ -130,6 +130,8 @@ class Operator:
                 [machine.name]
             ):
                 return False
+            if self._losses.unsound() - {machine.name}:
+                return False
             self._losses.lose(machine.name, stored)
             self._world.history.crashed_at.append(self._world.clock.now)
             machine.destroy()

@@ -25,6 +25,7 @@ FAULTS = {
     "bit_flips": "a bit of a stored copy changes",
     "full_disks": "a disk refuses every commit, or all but deletes",
     "old_disks": "a machine restarts with an old copy of its disk",
+    "absent_disks": "several machines start with empty folders, and later get their disks back",
     "changes": "machines join, leave, are replaced or destroyed, or the layout changes",
     "lost_domains": "all machines of a host or zone lose their disks, or are destroyed",
     "clock_skew_s": "a client's clock is wrong",
@@ -36,6 +37,8 @@ REAPING_EVERY = 25
 """One seed in this many reaps tombstones; the other runs are too short for that."""
 DOMAINS_EVERY = 7
 """In one seed of this many the machines share hosts and zones."""
+ABSENT_EVERY = 11
+"""In one of this many other seeds disks are absent for a while."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -107,6 +110,7 @@ class Plan:
     bit_flips: int = 0
     full_disks: int = 0
     old_disks: int = 0
+    absent_disks: int = 0
     changes: int = 0
     lost_domains: int = 0
     hosts: int = 0
@@ -138,9 +142,11 @@ class Plan:
     def of_seed(cls, seed: int) -> "Plan":
         """The plan that `python -m dynamo.simulation` runs for a seed."""
         plan = cls.drawn(seed)
-        if seed % REAPING_EVERY:
-            return plan.in_domains() if seed % DOMAINS_EVERY == DOMAINS_EVERY - 1 else plan
-        return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
+        if seed % REAPING_EVERY == 0:
+            return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
+        if seed % DOMAINS_EVERY == DOMAINS_EVERY - 1:
+            return plan.in_domains()
+        return plan.with_absent_disks() if seed % ABSENT_EVERY == ABSENT_EVERY - 1 else plan
 
     @classmethod
     def drawn(cls, seed: int) -> "Plan":
@@ -214,6 +220,22 @@ class Plan:
             bit_flips=0,  # with one replica nothing could repair them
             old_disks=0,
             settings=replace(self.settings, r=0, w=0),
+        )
+
+    def with_absent_disks(self) -> "Plan":
+        """A plan in which so many disks are absent that partitions are unknown, while clients work
+        on many keys."""
+        return replace(
+            self,
+            absent_disks=1,
+            keys=30,
+            operations=60,
+            pause_s=0.1,
+            crashes=min(self.crashes, 4),
+            blackouts=0,
+            bit_flips=0,  # the only intact copy may be on an absent disk
+            old_disks=0,
+            settings=replace(self.settings, r=2, w=2),
         )
 
     def site(self, name: str) -> Site:

@@ -284,7 +284,7 @@ def work(world: World) -> None:
     for client in clients:
         clock.run(until=client.has_ended)
     faults.end()
-    clock.run(until=lambda: not operator.working, for_s=CHANGES_S)
+    clock.run(until=lambda: not operator.working and not losses.absent, for_s=CHANGES_S)
     clock.run(for_s=REST_S)
 
 

@@ -94,12 +94,15 @@ class Member(NamedTuple):
 
     Only the node itself changes its entry, and increments `version` each time. `incarnation` is a
     new random number at each start. If a node receives an entry for itself with another incarnation
-    and no lower version, its disk was lost or restored from an old copy.
+    and no lower version, its disk was lost or restored from an old copy, or was absent for a while.
     """
 
     address: str
     version: int = 0
     incarnation: int = 0
+    stands_in_for: int = 0
+    """While the node rebuilds a disk that is gone: the last version of that disk; else 0. If that
+    disk returns in this time, it is no old copy: it has all but the latest writes."""
 
 
 class RingState(NamedTuple):

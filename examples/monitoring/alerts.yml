@@ -34,6 +34,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not compared its data with {{ $labels.member }} for an hour"
           action: "`dynamo status` says what it waits for."
+      - alert: PartitionsUnknown
+        expr: dynamo_partitions_unknown > 0
+        annotations:
+          summary: "{{ $value }} partitions at {{ $labels.instance }} can't be read: too many owners lack their data"
+          action: "`dynamo status` names the nodes. Are their disks mounted?"
       - alert: CorruptCopies
         expr: dynamo_corrupt_copies_waiting > 0
         for: 10m

@@ -14,6 +14,7 @@ import pytest
 
 from dynamo import keyfiles
 from dynamo.config import load
+from dynamo.errors import QuorumFailed
 from dynamo.net.client import Client
 from mapreduce.cluster import records
 from mapreduce.cluster.launch import cluster_keys
@@ -182,6 +183,48 @@ def test_a_disk_is_full(site):
         wait_until(lambda: site.shell("dynamo", "put", "probe", "0").returncode, "a refused put")
         site.follow("A disk is full")
         assert site.data() == before
+
+
+def start_without_disks(site, *names):
+    """Start these nodes on empty folders; their own are in `away`."""
+    site.run("mapreduce down")
+    (away := site.folder / "away").mkdir()
+    for name in names:
+        (site.folder / "var" / name).rename(away / name)
+    ClusterProcesses(site.config).up(lambda line: None)
+    return away
+
+
+def unknown_partitions(site):
+    with site.store() as store:
+        return [len(told["anti_entropy"]["unknown"]) for told in store.status().values()]
+
+
+def test_a_disk_was_not_mounted(site):
+    site.start("abc", ["node"])
+    before = site.fill()
+    away = start_without_disks(site, "n2", "n3")
+    site.follow("A disk was not mounted", 0)
+    with site.store() as store, pytest.raises(QuorumFailed):
+        store.get("key:1", timeout_s=2.0)
+    site.follow("A disk was not mounted", 1)
+    for disk in away.iterdir():
+        shutil.rmtree(site.folder / "var" / disk.name)
+        disk.rename(site.folder / "var" / disk.name)
+    site.follow("A disk was not mounted", 2)
+    assert site.data() == before
+
+
+def test_several_disks_are_lost(site):
+    site.start("abc", ["node"])
+    before = site.fill()
+    with site.store() as store:
+        store.multi_get(list(store.list("")), r=3)  # read repair: n1 has missed no write
+    start_without_disks(site, "n2", "n3")
+    everything = [0, site.config.partitions, site.config.partitions]
+    wait_until(lambda: unknown_partitions(site) == everything, "unknown partitions")
+    site.follow("Several disks are lost")
+    assert site.data() == before
 
 
 def test_a_host_is_lost(site):

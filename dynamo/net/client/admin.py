@@ -22,6 +22,8 @@ from dynamo.protocol.messages import (
     ErrorReason,
     ErrorReply,
     GetCluster,
+    GiveUpPartitions,
+    GiveUpPartitionsReply,
     Request,
     StageChange,
 )
@@ -127,6 +129,16 @@ def give_up(key: str, owners: Mapping[str, str], timeout_s: float = GIVE_UP_S) -
             ]
             raise RequestError(f"no owner dropped its copy of {key!r}: {'; '.join(reasons)}")
         time.sleep(RETRY_S)
+
+
+def give_up_partitions(partitions: Collection[int], nodes: Mapping[str, str]) -> None:
+    """Make `nodes` (name -> "host:port") serve these unknown partitions with the copies that are
+    left. Raises `DynamoError` if one of them does not."""
+    answers = ask_each(nodes, GiveUpPartitions(REQUEST_ID, tuple(partitions)))
+    for node, answer in answers.items():
+        result = expected(GiveUpPartitionsReply, answer, "give-up", node)
+        if isinstance(result, DynamoError):
+            raise result
 
 
 def statuses(addresses: Mapping[str, str]) -> dict[str, dict[str, Any] | str]:

@@ -13,6 +13,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
 from dynamo.protocol.node import Node
+from dynamo.values.cluster import Phase
 
 log = logging.getLogger("dynamo.collector")
 
@@ -82,7 +83,8 @@ class _Service:
         members = view.table.live
         if view.me != min((one for one in members if one in up or one == view.me), default=""):
             return
-        if len(view.rings) > 1:  # new owners may still lack writes that only a fallback has
+        table = view.table
+        if table.phase is Phase.SWITCHING:  # new owners may lack a write that an old one has
             return
         known = view.cluster.members
         client, collector = self._connected([known[name].address for name in members])
@@ -91,7 +93,11 @@ class _Service:
         if not is_short and time.monotonic() < self._due_at:
             return
         self._due_at = time.monotonic() + self._interval_s
-        done = collector.collect(is_short_of_space=is_short)
+        epoch = table.ring_version.epoch
+        done = collector.collect(
+            is_short_of_space=is_short,
+            has_same_owners=lambda: self._node().view.ring.epoch == epoch,
+        )
         self._is_failing = False
         if done.waiting:
             self._due_at = min(self._due_at, time.monotonic() + SECOND_SCAN_S)

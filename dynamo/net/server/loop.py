@@ -9,6 +9,9 @@ If a commit fails, the memory of the node is ahead of its disk, but nothing of t
 acknowledged. The driver replaces the `Node`, not the process: it loads a read-only one from the
 disk and gives it all unanswered requests. It does the same when the disk accepts writes again.
 If the disk is only full, the read-only node still deletes, and its commits use the disk's reserve.
+
+If a read fails for a reason that may pass, such as too many open files, the step ends halfway. The
+driver then replaces the node too, and fails the unanswered requests with that reason.
 """
 
 import logging
@@ -16,6 +19,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import Any, TypeVar
@@ -26,6 +30,7 @@ import msgspec
 from gevent.hub import get_hub
 
 from dynamo.disk.contract import Disk
+from dynamo.disk.unreadable import Unreadable
 from dynamo.errors import DynamoError, NodeFailed, Overloaded, ReadOnly, Unreachable
 from dynamo.keyfiles import Role
 from dynamo.net import wire
@@ -69,6 +74,8 @@ OWN = "own-"
 """The senders of this server's own requests begin with this: no client's metrics count them."""
 POLL_S = 2.0
 """How often a read-only disk is checked for accepting writes again."""
+UNREADABLE_S = 0.2
+"""Pause after a read that has failed for a reason that may pass."""
 TIDY_S = 2.0
 """How often the disk is asked whether it has work of its own."""
 TIDY_PAUSE_S = 0.02
@@ -103,6 +110,8 @@ class NodeLoop:
         self._plain_calls = count(1)
         self._settled: gevent.event.AsyncResult = gevent.event.AsyncResult()
         self._stopping = False
+        self._failure: NodeFailed | None = None
+        """What the disk's own work has found."""
         self._links = Links(
             node.name, lambda: self.node.view.addresses, self._on_replies, self._on_lost, shared()
         )
@@ -149,14 +158,19 @@ class NodeLoop:
     def run(self) -> None:
         """Serve until `stop` is called.
 
-        Raises `NodeFailed` if the disk can't be read, or if the cluster is not the configured one.
+        Raises `NodeFailed` if the disk is gone, or if the cluster is not the configured one.
         """
         tidying = gevent.spawn(self._tidy_disk)
         try:
             while not self._stopping:
-                self._step()
+                try:
+                    self._step()
+                except Unreadable as error:
+                    self._recover_from(error)
         finally:
             tidying.kill()
+        if self._failure:
+            raise self._failure
 
     def _step(self) -> None:
         self._inbox.wait(self._until_wake())
@@ -174,7 +188,12 @@ class NodeLoop:
 
     def _tidy_disk(self) -> None:
         while True:
-            has_more = _in_thread(self._disk.tidy)
+            try:
+                has_more = _in_thread(self._disk.tidy)
+            except NodeFailed as error:
+                self._failure = error
+                self.stop()
+                return
             if self._disk.lacks_files:
                 self._disk.lacks_files = False
                 for partition in self._disk.partition_bytes():
@@ -220,6 +239,7 @@ class NodeLoop:
                 commit = partial(self._disk.commit, use_reserve=self.node.deletes_only)
                 _in_thread(lambda: commit(step.writes, sync=step.sync))
                 self.metrics.committed(len(step.writes), began)
+                self._disk.needs_rebuild = False
         except ReadOnly as error:
             log.warning("node %s is read-only: %s", self.node.name, error)
             self._poll_at = time.monotonic() + POLL_S
@@ -241,6 +261,20 @@ class NodeLoop:
             log.warning("node %s accepts writes again", self.node.name)
             self._poll_at = math.inf
             self._replace_node("")
+
+    def _recover_from(self, error: Unreadable) -> None:
+        """Fail all unanswered requests, so that they are tried elsewhere, and replace the node."""
+        detail = f"{self.node.name} {error}"
+        self._state_log.unreadable(str(error), time.monotonic())
+        while not self._stopping:
+            for session in list(self._sessions.values()):
+                for request in session.unanswered:
+                    failed = ErrorReply(request.message.id, ErrorReason.QUORUM, detail, needed=1)
+                    session.answer(request.reply(failed))
+            gevent.sleep(UNREADABLE_S)
+            with suppress(Unreadable):
+                self._replace_node(self._read_only)
+                return
 
     def _replace_node(self, read_only: str) -> None:
         """Load a new node from the disk, and give it all unanswered requests."""

@@ -108,6 +108,11 @@ METRICS = (
         lambda s: len(s["anti_entropy"]["filling"]),
     ),
     _gauge(
+        "dynamo_partitions_unknown",
+        "Those of them that can't be copied, because too many owners lack their data.",
+        lambda s: len(s["anti_entropy"]["unknown"]),
+    ),
+    _gauge(
         "dynamo_partitions_handing_off",
         "Partitions that this node no longer owns, and still hands over.",
         lambda s: s["transfer"]["stray_partitions"],

@@ -2,6 +2,7 @@
 
 import gc
 import logging
+import os
 import random
 import secrets
 import signal
@@ -212,12 +213,24 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
         with collecting(config, lambda: loop.node):
             loop.run()
     finally:
+        _exit_if_gone(name, disk)
         announcement.kill()
         calls.kill()
         loop.close()
         rpc.close()
         witness.close()
         disk.close()
+
+
+def _exit_if_gone(name: str, disk: LocalDisk) -> None:
+    """End the process if the node's folder has gone away. Python's own exit would close the
+    database, which must not happen: see `LocalDisk.check_folder`."""
+    try:
+        disk.check_folder()
+    except NodeFailed as error:
+        log.critical("node %s stops: %s", name, error)
+        logging.shutdown()
+        os._exit(1)
 
 
 def _set_identity(config: ClusterConfig, loop: NodeLoop) -> None:
@@ -274,9 +287,9 @@ def _node_of(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) 
             *layout.quorums(config),
             timeout_s=config.timeout_s,
             reap_after_s=config.reap_after_s,
+            reserved_keys=frozenset({people.KEY}),
         ),
         disk,
         incarnation=secrets.randbits(38),
         read_only=read_only,
-        lost_records=disk.records_lost or disk.moved_aside is not None,
     )

@@ -23,6 +23,7 @@ from dynamo.protocol.messages import (
     Get,
     GetCluster,
     GetRing,
+    GiveUpPartitions,
     ListKeys,
     Message,
     Put,
@@ -42,6 +43,7 @@ ROLES: Mapping[type, tuple[Role, str]] = {
     Put: (Role.USER, "write"),
     **dict.fromkeys((StageChange, ClearPlan, CommitPlan), (Role.ADMIN, "change the members")),
     DropCorrupt: (Role.ADMIN, "drop a corrupt copy"),
+    GiveUpPartitions: (Role.ADMIN, "give up unknown partitions"),
 }
 """The role that a request needs, and what it does. All others are for members only."""
 RESERVED: Mapping[str, Role] = {people.KEY: Role.ADMIN, "job:": Role.SERVER, "piece:": Role.SERVER}

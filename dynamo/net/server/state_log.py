@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dynamo.protocol.node import Node
+from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.values.cluster import Phase, RingState
 
 log = logging.getLogger("dynamo.node")
@@ -60,6 +61,8 @@ class StateLog:
         self._corruption: dict[str, Episode] = {}
         """One episode at most."""
         self._repaired = self._dropped = 0
+        self._unreadable_at = -math.inf
+        self._has_unknown = False
 
     def heard(self, member: str, now: float) -> None:
         """This node has received a message from `member`."""
@@ -77,6 +80,12 @@ class StateLog:
             self._log(logging.WARNING, f"can't work with {member}: {reason}")
         self._incompatible = incompatible
 
+    def unreadable(self, reason: str, now: float) -> None:
+        """A read of the disk has failed for a reason that may pass."""
+        if now > self._unreadable_at + QUIET_S:
+            self._log(logging.WARNING, reason)
+        self._unreadable_at = now
+
     def check(self, node: Node, refused: Mapping[str, int], now: float) -> None:
         """Log changes since the last check; `refused` has the number of refusals by reason."""
         if node.members.up is not self._up and (node.gossip.settled or now > self._began + START_S):
@@ -88,6 +97,7 @@ class StateLog:
         self._check_refusals(refused, now)
         self._check_repairs(node.corruption.waiting, node.corruption.repaired, now)
         self._check_dropped(node.corruption.dropped)
+        self._check_unknown(node.bootstrap)
 
     def node_replaced(self) -> None:
         """A new `Node` has been loaded; its counters start at zero."""
@@ -211,6 +221,14 @@ class StateLog:
                 "intact one",
             )
         self._dropped = dropped
+
+    def _check_unknown(self, bootstrap: Bootstrap) -> None:
+        if bootstrap.unknown and not self._has_unknown:
+            self._has_unknown = True
+            self._log(logging.WARNING, bootstrap.obstacle(min(bootstrap.unknown)))
+        elif self._has_unknown and not bootstrap.pending:
+            self._has_unknown = False
+            self._log(logging.INFO, "all its partitions are complete again")
 
     def _log(self, level: int, text: str) -> None:
         log.log(level, "%s: %s", self._name, text)

@@ -45,4 +45,5 @@ def failure(failed: ErrorReply, operation: str, key: str) -> DynamoError:
         case ErrorReason.REQUEST | ErrorReason.KEY:
             return RequestError(f"{what} was refused: {failed.detail}")
         case ErrorReason.BOOTSTRAPPING:
-            return Unreachable(f"{what}: the node is still copying its data from other nodes")
+            cause = failed.detail or "the node is still copying its data from other nodes"
+            return Unreachable(f"{what}: {cause}; see `dynamo status`")

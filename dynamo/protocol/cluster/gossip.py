@@ -10,8 +10,9 @@ A node that starts knows only the state on its disk, which may be missing or lon
 serves no reads until it has heard from another member, or has waited for one in vain. The nodes of
 a new cluster serve none until all of them have connected. A starting node does not announce its new
 incarnation until it has heard from a member. If that member knows a later incarnation than the
-node's own disk, the disk was lost or restored from an old copy. Then the node bootstraps all its
-partitions from the other replicas.
+node's own disk, the node has run on another disk before. Then it bootstraps all its partitions from
+the other replicas. Its entry says which disk it *stands in for* meanwhile. So if that disk was only
+not mounted, and returns, it can be told from an old copy, and vouches for its partitions.
 
 Sources: the Dynamo paper, sections 4.8.1 and 4.8.2; Demers et al., "Epidemic Algorithms for
 Replicated Database Maintenance" (1987): rumour mongering, backed up by anti-entropy.
@@ -46,6 +47,7 @@ from dynamo.values import changes
 from dynamo.values import cluster as states
 from dynamo.values.cluster import ClusterState, Delta, Member, Phase, RingState, Seen
 from dynamo.values.ring import Ring
+from dynamo.values.wording import listed
 
 FANOUT = 4
 """How many members a rumour is sent to. Those to which it is new send it to as many others."""
@@ -68,8 +70,8 @@ class Gossiper(Requester):
     `silent` node reports nothing about itself, because it can't store what it would report, so
     membership changes wait for it. A removed node that still has its old copies (`has_old_copies`)
     does not join again, because deleted keys would come back with them. `begin_fill` starts the
-    bootstrap of partitions, and `catch_up` that of complete ones; `filling` returns those that have
-    not ended.
+    bootstrap of partitions, `begin_rebuild` that of lost ones, and `catch_up` that of complete
+    ones. `filling` returns those that have not ended, and `lacks_any` whether some are `LACKING`.
     """
 
     def __init__(
@@ -77,8 +79,10 @@ class Gossiper(Requester):
         node: NodeContext,
         address: str,
         begin_fill: Callable[[Iterable[int]], None],
+        begin_rebuild: Callable[[Iterable[int]], None],
         catch_up: Callable[[Iterable[int]], None],
         filling: Callable[[], Collection[int]],
+        lacks_any: Callable[[], bool],
         has_old_copies: Callable[[], bool],
         silent: bool = False,
     ) -> None:
@@ -86,7 +90,9 @@ class Gossiper(Requester):
         self._random = Random(node.incarnation)
         self._interval_s = node.settings.gossip_s or math.inf
         self._start_bootstrap = begin_fill
+        self._start_rebuild = begin_rebuild
         self._catch_up = catch_up
+        self._lacks_any = lacks_any
         self._bootstrapping = filling
         self._has_old_copies = has_old_copies
         self._silent = silent
@@ -96,6 +102,8 @@ class Gossiper(Requester):
         """False until this node can assume that its cluster state is up to date."""
         self._has_heard_peer = False
         """True once another member has sent its cluster state or confirmed ours."""
+        self._has_other_disk = False
+        """True if this node has found that its last incarnation ran on another disk."""
         self.incompatible = ""
         """Why this new node can never join, or ""."""
         self._next_round = -math.inf
@@ -123,11 +131,21 @@ class Gossiper(Requester):
     def _start(self, address: str, incarnation: int) -> None:
         """Begin a new incarnation, with the stored cluster state."""
         known = self._view.cluster
-        before = known.members.get(self._view.me)
-        self._own_entry = Member(address, before.version + 1 if before else 1, incarnation)
+        before = known.members.get(self._view.me, Member(address))
+        self._disk_version = before.version
+        self._own_entry = Member(address, before.version + 1, incarnation, before.stands_in_for)
         self.settled = self._has_heard_peer = not self._members.others
         self._update(known)
         self._save(durable=True)
+
+    def obstacle(self) -> str:
+        """Why this node has not settled, for operators; "" if it has."""
+        if self.settled:
+            return ""
+        me, members = self._view.me, self._members
+        awaited = [name for name in members.others if name not in members.up] or members.others
+        state = "is starting" if self._view.table.ring_version.epoch else "has an empty folder"
+        return f"{me} {state}, and serves nothing while it waits for {listed(awaited)}"
 
     # Rounds --------------------------------------------------------------------------------------
 
@@ -149,6 +167,8 @@ class Gossiper(Requester):
         if self._awaits_bootstrap and not self._bootstrapping():
             self._update(self._view.cluster)
             self._schedule_rumours(now)
+        if self._own_entry.stands_in_for and not self._lacks_any():
+            self._end_stand_in(now)
         sent: list[Envelope] = []
         if now >= self._next_round:
             sent += self._round(now)
@@ -253,11 +273,28 @@ class Gossiper(Requester):
             and mine.incarnation != self._own_entry.incarnation
             and mine.version >= self._own_entry.version
         ):
-            self._own_entry = self._own_entry._replace(version=mine.version + 1)
-            self._start_bootstrap(_owned(merged.ring_state.writing, me))
+            self._on_other_disk(mine, _owned(merged.ring_state.writing, me))
         self._update(merged)
         if self._view.cluster != before:
             self._schedule_rumours(now)
+
+    def _on_other_disk(self, last: Member, partitions: Iterable[int]) -> None:
+        """The entry `last` shows that this node has run on another disk since it used this one."""
+        self._has_other_disk = True
+        has_returned = 0 < last.stands_in_for <= self._disk_version
+        # The other disk would start with the next version, which must not hide this entry from it.
+        self._own_entry = self._own_entry._replace(
+            version=last.version + 2,
+            stands_in_for=0 if has_returned else last.stands_in_for or last.version,
+        )
+        (self._start_bootstrap if has_returned else self._start_rebuild)(partitions)
+
+    def _end_stand_in(self, now: float) -> None:
+        """This disk has replaced the other one, which is an old copy from now on."""
+        entry = self._own_entry
+        self._own_entry = entry._replace(version=entry.version + 1, stands_in_for=0)
+        self._update(self._view.cluster)
+        self._schedule_rumours(now)
 
     def _wait_for_others(self, now: float) -> None:
         """Settle without the state of another member if none is up, or none replies for long."""
@@ -309,7 +346,8 @@ class Gossiper(Requester):
         seen = Seen(ring_state.ring_version, ready)
         if cluster.seen.get(me) != seen:
             cluster = cluster._replace(seen={**cluster.seen, me: seen})
-        if self._has_heard_peer and cluster.members.get(me) != self._own_entry:
+        knows_its_disk = self._has_heard_peer or self._has_other_disk
+        if knows_its_disk and cluster.members.get(me) != self._own_entry:
             cluster = cluster._replace(members={**cluster.members, me: self._own_entry})
         return cluster
 

@@ -16,7 +16,7 @@ from hashlib import blake2b
 from typing import Any
 
 from dynamo.protocol.component import NodeContext, Requester
-from dynamo.protocol.messages import Envelope
+from dynamo.protocol.messages import Envelope, ErrorReason, GiveUpPartitions, GiveUpPartitionsReply
 from dynamo.protocol.repair.exchange import Exchange, ExchangeResponder
 from dynamo.protocol.repair.repairs import LocalSide
 from dynamo.protocol.repair.scrub import Scrub
@@ -61,12 +61,13 @@ class AntiEntropy(Requester):
         """Peer -> why the last exchange with it failed; "" if it succeeded."""
         self.repaired = 0
         """Number of copies repaired by exchanges of this node, on both sides."""
-        self.handlers = ExchangeResponder(trees, bootstrap).handlers
+        responder = ExchangeResponder(trees, bootstrap)
+        self.handlers = {**responder.handlers, GiveUpPartitions: self._on_give_up}
 
-    def start_bootstrap(self, partitions: Iterable[int]) -> None:
-        """Copy these partitions from their other owners, because this node may lack any key."""
+    def start_bootstrap(self, partitions: Iterable[int], *, is_lost: bool = False) -> None:
+        """Copy these partitions from their other owners: see `Bootstrap.start`."""
         if partitions := list(partitions):
-            self._bootstrap.start(partitions)
+            self._bootstrap.start(partitions, is_lost=is_lost)
             self._compare_anew()
 
     def catch_up(self, partitions: Iterable[int]) -> None:
@@ -83,6 +84,13 @@ class AntiEntropy(Requester):
         for peer in self._due:
             self._due[peer] = -math.inf
         self._begin_at = -math.inf
+
+    def _on_give_up(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        request: GiveUpPartitions = envelope.message  # type: ignore[assignment]
+        if self._staging.read_only:
+            return envelope.refuse(ErrorReason.READ_ONLY, f"{self._view.me} is read-only")
+        self._bootstrap.give_up(request.partitions)
+        return [envelope.reply(GiveUpPartitionsReply(request.id))]
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         if self._exchange is None or not self._exchange.expects(envelope.message.id):
@@ -203,7 +211,7 @@ class AntiEntropy(Requester):
         compared, exchange.compared = exchange.compared, []
         for done in compared:
             if done.complete:
-                self._bootstrap.synced(done.partition, exchange.peer, whole=done.whole)
+                self._bootstrap.synced(done.partition, exchange.peer, done.of_peer)
         if compared and self._bootstrap.pending:
             self._finish_bootstraps()
         if not exchange.ended and self._must_yield(exchange, now):
@@ -236,11 +244,7 @@ class AntiEntropy(Requester):
 
     def _finish_bootstraps(self) -> None:
         for partition in list(self._bootstrap.pending):
-            view = self._view
-            owners = view.ring.partition_owners(partition, view.ring.n)
-            # A removed member can't be a source; writes that only it had have been given up.
-            sources = [owner for owner in owners if owner != view.me and owner in view.members]
-            self._bootstrap.finish_if_complete(partition, sources, len(owners))
+            self._bootstrap.finish_if_complete(partition)
 
     # Status --------------------------------------------------------------------------------------
 
@@ -263,6 +267,7 @@ class AntiEntropy(Requester):
                 str(partition): sorted(bootstrap.synced_with(partition))
                 for partition in sorted(bootstrap.pending)
             },
+            "unknown": {str(p): list(lacking) for p, lacking in sorted(bootstrap.unknown.items())},
             "rebuild": self._scrub.status(),
         }
 

@@ -158,6 +158,10 @@ class CorruptionRepair(Requester):
     # One copy ------------------------------------------------------------------------------------
 
     def _begin(self, key: str, now: float) -> Iterable[Envelope]:
+        if not self._replica.is_corrupt(key):  # the error has passed, or a write replaced the copy
+            del self._waits_for[key]
+            self.found -= 1
+            return []
         view = self._view
         owners = view.ring.partition_owners(view.partition_of(key), view.ring.n)
         # A removed member does not reply; writes that only it had have been given up.

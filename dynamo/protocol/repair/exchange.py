@@ -24,6 +24,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from dynamo.protocol.messages import (
+    Completeness,
     Envelope,
     ErrorReason,
     GetTreeNodes,
@@ -66,7 +67,8 @@ class ExchangeResponder:
         request: GetTreeRoots = envelope.message  # type: ignore[assignment]
         trees = {p: self._trees.tree(p, now, request.max_age_s) for p in request.partitions}
         roots = tuple((p, tree.root) for p, tree in trees.items() if tree is not None)
-        filling = tuple(p for p in request.partitions if not self._bootstrap.is_complete(p))
+        incomplete = self._bootstrap.incomplete
+        filling = {p: incomplete[p] for p in request.partitions if p in incomplete}
         return [envelope.reply(GetTreeRootsReply(request.id, roots, filling))]
 
     def _on_nodes(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -88,16 +90,16 @@ class ExchangeResponder:
             entries += len(digests)
             if entries >= ENTRIES_LIMIT:
                 break
-        whole = self._bootstrap.is_complete(request.partition)
-        return [envelope.reply(ListSegmentsReply(request.id, tuple(listed), whole))]
+        completeness = self._bootstrap.completeness(request.partition)
+        return [envelope.reply(ListSegmentsReply(request.id, tuple(listed), completeness))]
 
 
 class Compared(NamedTuple):
     """A partition whose comparison and repair have ended."""
 
     partition: int
-    whole: bool
-    """False if the peer was bootstrapping the partition."""
+    of_peer: Completeness
+    """The least that the peer has reported during the comparison."""
     complete: bool
     """False if a copy could not be fetched or pushed."""
 
@@ -105,14 +107,14 @@ class Compared(NamedTuple):
 class _TreeWalk:
     """The descent in the trees of one partition that differs."""
 
-    def __init__(self, partition: int, whole: bool) -> None:
+    def __init__(self, partition: int, of_peer: Completeness) -> None:
         self.partition = partition
         self.level = 0
         self.nodes: list[int] = [0]
         """The nodes of `level` whose children are compared next."""
         self.segments: deque[int] = deque()
         """The segments that differ and are not listed yet."""
-        self.whole = whole
+        self.of_peer = of_peer
 
 
 class Exchange:
@@ -250,7 +252,7 @@ class Exchange:
         if walk.segments or not self._repairs.is_done:
             return []
         self._walk = None
-        self.compared.append(Compared(walk.partition, walk.whole, self._repairs.complete))
+        self.compared.append(Compared(walk.partition, walk.of_peer, self._repairs.complete))
         return self._next_request(now)
 
     def _request_roots(self, now: float) -> list[Envelope]:
@@ -279,18 +281,17 @@ class Exchange:
 
     def _on_roots(self, reply: GetTreeRootsReply, now: float) -> None:
         max_age_s = self._max_age_s(now)
-        filling = set(reply.filling)
         for partition, root in reply.roots:
             tree = self._local.trees.tree(partition, now, max_age_s)
             if tree is None or partition not in self._uncompared:
                 continue
             del self._uncompared[partition]
-            whole = partition not in filling
+            of_peer = reply.filling.get(partition, Completeness.COMPLETE)
             if tree.root == root:
-                self.compared.append(Compared(partition, whole, True))
+                self.compared.append(Compared(partition, of_peer, True))
             else:
                 self.differing += 1
-                self._walks.append(_TreeWalk(partition, whole))
+                self._walks.append(_TreeWalk(partition, of_peer))
         self._roots_at = now + self._local.settings.resend_s
 
     def _on_nodes(self, reply: GetTreeNodesReply) -> None:
@@ -308,7 +309,7 @@ class Exchange:
         walk = self._walk
         if walk is None or not reply.segments:
             raise ValueError("a list without segments, or one that was not requested")
-        walk.whole &= reply.whole
+        walk.of_peer = min(walk.of_peer, reply.completeness)
         listed = [segment for segment, _ in reply.segments]
         if listed != list(islice(walk.segments, len(listed))):
             raise ValueError(f"segments {listed[:8]} are not the next ones that were requested")

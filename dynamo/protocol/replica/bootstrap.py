@@ -1,75 +1,114 @@
 """Bootstrap: which partitions this node has completely, and which it still copies from others.
 
-A node bootstraps a partition that is new to it, and all partitions if its disk was lost or restored
-from an old copy. Until a partition is complete the node stores and acknowledges copies in it, but
-serves no reads and coordinates no requests: a missing key would count as an answer and could hide
-an acknowledged write.
+A node bootstraps a partition that is new to it, and all partitions if its disk was lost, absent or
+restored from an old copy. Until a partition is complete the node stores and acknowledges copies in
+it, but serves no reads and coordinates no requests: a missing key would count as an answer and
+could hide an acknowledged write.
 
 The sources are the other owners in the ring that reads use. An acknowledged write is on W of N
-owners, so on at least W - 1 of the others. Any N - W + 1 complete sources therefore include one
-with the write, and the partition is complete after a full sync with that many. If there are not
-that many complete sources, a sync with all sources, complete or not, is enough: together they have
-everything there is.
+owners, so any N - W + 1 complete sources include one with the write, and the partition is complete
+after a full sync with that many.
+
+With fewer complete sources the node syncs with all of them. That is enough if N - W + 1 owners
+*vouch* for the partition: they are complete, or only `BEHIND`. Otherwise a write may be on none of
+the disks that are present, and the partition is *unknown*. It stays so until a disk returns, or an
+operator gives up what the absent disks had: no node takes an empty disk for an empty partition.
 
 When the number of replicas shrinks, an owner that stays may lack writes that only departing owners
 have. It *catches up* in the same way, but goes on serving reads, which still ask the old quorum.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 
-from dynamo.disk.contract import BOOTSTRAPS, bootstrap_key, partition_of
-from dynamo.disk.write_batch import WriteBatch
+from dynamo.disk.contract import BOOTSTRAPS, SYNC_MARKER, bootstrap_key, partition_of
 from dynamo.errors import CorruptData
-from dynamo.protocol.settings import Settings
+from dynamo.protocol.component import NodeContext
+from dynamo.protocol.messages import Completeness
+from dynamo.values.wording import listed
+
+_MARKS = {Completeness.LACKING: b"", Completeness.BEHIND: b"behind"}
+"""What the disk has for a partition that is not complete."""
 
 
 class Bootstrap:
     """The partitions that one node is bootstrapping. They are marked on disk, so the state survives
     a restart."""
 
-    def __init__(self, staging: WriteBatch, settings: Settings, partitions: int) -> None:
-        self._staging = staging
-        self._settings = settings
-        try:
-            marked = [partition_of(disk_key) for disk_key, _ in staging.disk.scan(*BOOTSTRAPS)]
-        except CorruptData:  # any partition may be incomplete
-            marked = list(range(partitions))
-        self._synced: dict[int, dict[str, bool]] = {partition: {} for partition in marked}
-        """Partition -> peers synced with since its bootstrap began, and whether they were complete.
+    def __init__(self, node: NodeContext) -> None:
+        self._view = node.view
+        self._staging = node.staging
+        self._settings = node.settings
+        self._incomplete = self._load()
+        self._synced: dict[int, dict[str, Completeness]] = {p: {} for p in self._incomplete}
+        """Partition -> peers synced with since its bootstrap began, and how complete they were.
         A restart forgets the peers, but keeps the copies, so another sync is quick."""
         self._began_at: dict[int, float] = {}
-        self._catching_up: set[int] = set()
+        self.unknown: dict[int, tuple[str, ...]] = {}
+        """The unknown partitions, each with its owners that are `LACKING`."""
         self.on_complete: list[Callable[[int], None]] = []
         """Called with each partition that has become complete."""
+
+    def _load(self) -> dict[int, Completeness]:
+        behind, lacking = Completeness.BEHIND, Completeness.LACKING
+        try:
+            marks = self._staging.disk.scan(*BOOTSTRAPS)
+            return {partition_of(k): behind if v == _MARKS[behind] else lacking for k, v in marks}
+        except CorruptData:  # any partition may be incomplete
+            return dict.fromkeys(range(self._view.partitions), lacking)
 
     @property
     def pending(self) -> Collection[int]:
         """The partitions that are not complete yet, or that catch up."""
         return self._synced.keys()
 
-    def is_complete(self, partition: int) -> bool:
-        return partition not in self._synced or partition in self._catching_up
+    @property
+    def incomplete(self) -> Mapping[int, Completeness]:
+        return self._incomplete
 
-    def start(self, partitions: Iterable[int]) -> None:
-        """Mark these partitions as incomplete, durably with this step."""
+    @property
+    def lacks_any(self) -> bool:
+        return Completeness.LACKING in self._incomplete.values()
+
+    def is_complete(self, partition: int) -> bool:
+        return partition not in self._incomplete
+
+    def completeness(self, partition: int) -> Completeness:
+        return self._incomplete.get(partition, Completeness.COMPLETE)
+
+    def obstacle(self, partition: int) -> str:
+        """Why this node serves no reads of an incomplete partition, for an error message."""
+        if lacking := self.unknown.get(partition):
+            return (
+                f"partition {partition} is unknown, because data is missing on {listed(lacking)}; "
+                "if a disk is not mounted, mount it and start its node again"
+            )
+        return f"{self._view.me} is still copying its data from other nodes"
+
+    def start(self, partitions: Iterable[int], *, is_lost: bool) -> None:
+        """Mark these partitions as incomplete, durably with this step. Those that this node has had
+        so far are only `BEHIND`, unless their data `is_lost`."""
+        had = () if is_lost else frozenset(self._view.local_partitions)
         for partition in partitions:
-            self._staging.put(bootstrap_key(partition), b"", durable=True)
-            self._synced[partition] = {}
-            self._began_at.pop(partition, None)
-            self._catching_up.discard(partition)
+            best = Completeness.BEHIND if partition in had else Completeness.LACKING
+            self._incomplete[partition] = completeness = min(best, self.completeness(partition))
+            self._staging.put(bootstrap_key(partition), _MARKS[completeness], durable=True)
+            self._sync_anew(partition)
 
     def catch_up(self, partitions: Iterable[int]) -> None:
         """Sync these partitions anew. Those that are complete stay so. A restart forgets this."""
         for partition in partitions:
-            if self.is_complete(partition):
-                self._catching_up.add(partition)
-            self._synced[partition] = {}
-            self._began_at.pop(partition, None)
+            self._sync_anew(partition)
+
+    def _sync_anew(self, partition: int) -> None:
+        self._synced[partition] = {}
+        self._began_at.pop(partition, None)
+        self.unknown.pop(partition, None)
 
     def cancel(self, partition: int) -> None:
         """End the bootstrap of a partition: it is complete, or not owned by this node any more."""
-        self._catching_up.discard(partition)
-        if self._synced.pop(partition, None) is not None:
+        self._synced.pop(partition, None)
+        self.unknown.pop(partition, None)
+        if self._incomplete.pop(partition, None) is not None:
             self._staging.delete(bootstrap_key(partition))
 
     def began_at(self, partition: int, now: float) -> float:
@@ -80,22 +119,42 @@ class Bootstrap:
         """The peers fully synced with since the bootstrap of a partition began."""
         return self._synced.get(partition, {}).keys()
 
-    def synced(self, partition: int, peer: str, *, whole: bool) -> None:
-        """This node has all copies that `peer` has in a partition. `whole` means that the peer's
-        partition is complete."""
+    def synced(self, partition: int, peer: str, completeness: Completeness) -> None:
+        """This node has all copies that `peer` has in a partition."""
         if partition in self._synced:
             synced = self._synced[partition]
-            synced[peer] = whole or synced.get(peer, False)
+            synced[peer] = max(completeness, synced.get(peer, completeness))
 
-    def finish_if_complete(self, partition: int, sources: Collection[str], n: int) -> None:
-        """End the bootstrap of a partition if it has synced with enough of its `sources`, the other
-        owners of its `n` copies."""
-        synced = self._synced.get(partition)
-        if synced is None:
-            return
-        whole = sum(synced.get(source, False) for source in sources)
-        enough = n - self._settings.write_quorum(n) + 1
-        if whole >= enough or all(source in synced for source in sources):
-            self.cancel(partition)
-            for callback in self.on_complete:
-                callback(partition)
+    def finish_if_complete(self, partition: int) -> None:
+        """End the bootstrap of a partition if it has synced with enough sources; or find that the
+        partition is unknown."""
+        view = self._view
+        owners = view.ring.partition_owners(partition, view.ring.n)
+        synced = self._synced[partition]
+        # A removed member can't be a source; writes that only it had have been given up.
+        sources = {one: synced.get(one) for one in owners if one != view.me and one in view.members}
+        enough = len(owners) - self._settings.write_quorum(len(owners)) + 1
+        self.unknown.pop(partition, None)
+        if list(sources.values()).count(Completeness.COMPLETE) >= enough:
+            self._finish(partition)
+        elif None not in sources.values():
+            present = {**sources, view.me: self.completeness(partition)}
+            lacking = tuple(one for one in owners if present.get(one) is Completeness.LACKING)
+            vouching = [one for one in owners if one in present and one not in lacking]
+            # W = 1 accepts that a lost disk takes writes with it, so the others still repair it.
+            if not lacking or len(vouching) >= max(1, min(enough, len(owners) - 1)):
+                self._finish(partition)
+            else:
+                self.unknown[partition] = tuple(sorted(lacking))
+
+    def give_up(self, partitions: Iterable[int]) -> None:
+        """Call the unknown ones among these partitions complete, durably with this step. They have
+        all that any owner has."""
+        for partition in sorted(self.unknown.keys() & partitions):
+            self._finish(partition)
+            self._staging.put(SYNC_MARKER, b"", durable=True)
+
+    def _finish(self, partition: int) -> None:
+        self.cancel(partition)
+        for callback in self.on_complete:
+            callback(partition)

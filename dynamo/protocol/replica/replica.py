@@ -83,6 +83,7 @@ class Replica:
         self._view = node.view
         self._staging = node.staging
         self._wall = node.wall
+        self._reserved_keys = node.settings.reserved_keys
         self._trees = trees
         self._bootstrap = bootstrap
         self._tombstones = tombstones
@@ -105,6 +106,10 @@ class Replica:
     def has_complete(self, key: str) -> bool:
         """False while this node bootstraps the key's partition."""
         return self._bootstrap.is_complete(self._view.partition_of(key))
+
+    def obstacle(self, key: str) -> str:
+        """Why this node does not have the key's partition completely."""
+        return self._bootstrap.obstacle(self._view.partition_of(key))
 
     def read(self, key: str) -> Siblings | None:
         """This node's copy of `key`; None if it is corrupt, which is not the same as empty."""
@@ -231,14 +236,14 @@ class Replica:
 
     def has_room_for(self, key: str, siblings: Siblings) -> bool:
         """False if the disk is full, and merging `siblings` would add a value to it."""
-        if not self._staging.full:
+        if not self._staging.full or key in self._reserved_keys:
             return True
         context = (self.read_outline(key) or versions.EMPTY).context
         return all(v.value is None or versions.knows(context, v) for v in siblings.versions)
 
     def replace_corrupt(self, key: str, siblings: Siblings) -> None:
         """Replace a corrupt copy by `siblings`, the merged copy of the other replicas."""
-        if not self._is_corrupt(key):
+        if not self.is_corrupt(key):
             self.merge(key, siblings, durable=True)
         elif siblings.context and versions.droppable_at(siblings) > self._wall():
             self._tombstones.remove(self._view.partition_of(key), key)
@@ -259,7 +264,7 @@ class Replica:
         Returns None if the disk can't be read, because a gap would hide keys. For the same reason a
         partition with a corrupt copy counts as one that is bootstrapping.
         """
-        self._gaps = {p for p in self._bootstrap.pending if not self._bootstrap.is_complete(p)}
+        self._gaps = set(self._bootstrap.incomplete)
         try:
             copies = list(islice(self._scan(prefix, after), limit + 1))
         except CorruptData:
@@ -267,7 +272,15 @@ class Replica:
             return None
         more = len(copies) > limit
         gaps, epoch = tuple(sorted(self._gaps)), self._view.ring.epoch
-        return ListCopiesReply(0, tuple(copies[:limit]), more, epoch, filling=gaps)
+        return ListCopiesReply(
+            0, tuple(copies[:limit]), more, epoch, gaps, self._listing_obstacle()
+        )
+
+    def _listing_obstacle(self) -> str:
+        bootstrap = self._bootstrap
+        if bootstrap.incomplete:
+            return bootstrap.obstacle(min(bootstrap.unknown or bootstrap.incomplete))
+        return f"{self._view.me} has a corrupt copy" if self._gaps else ""
 
     def on_store(self, envelope: Envelope) -> Iterable[Envelope]:
         """Handle `StoreCopies` without a hint. A copy that is refused, because the local one is
@@ -300,7 +313,7 @@ class Replica:
     def _on_fetch(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         request: FetchCopies = envelope.message  # type: ignore[assignment]
         if not (request.even_if_incomplete or all(map(self.has_complete, request.keys[:1]))):
-            return envelope.refuse(ErrorReason.BOOTSTRAPPING)
+            return envelope.refuse(ErrorReason.BOOTSTRAPPING, self.obstacle(request.keys[0]))
         siblings = self.read_first(request.keys)
         if siblings is None:  # an empty copy would count in the quorum and could hide a write
             return envelope.refuse(ErrorReason.CORRUPT)
@@ -352,7 +365,7 @@ class Replica:
         for callback in self.on_corrupt:
             callback(key)
 
-    def _is_corrupt(self, key: str) -> bool:
+    def is_corrupt(self, key: str) -> bool:
         """Read the copy again, without reporting it."""
         try:
             stored = self._staging.get(copy_key(self._view.partition_of(key), key))

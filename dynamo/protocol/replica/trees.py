@@ -153,6 +153,12 @@ class Trees:
         """The partitions whose trees are in memory."""
         return self._partitions.keys()
 
+    def outdate(self, partition: int) -> None:
+        """Answer no more with a tree that lacks the latest writes: the partition has become
+        complete, and a peer that has the same root will count on having all of it."""
+        if partition in self._partitions:
+            self._partitions[partition].hashed_at = -math.inf
+
     def forget(self, partition: int) -> None:
         """Free the tree of a partition that is not compared any more."""
         self._partitions.pop(partition, None)

@@ -167,15 +167,17 @@ class Coordinator(Requester):
             except CorruptData:  # the local copy is corrupt, and nothing has been written
                 return self._forward(ctx, owners, ErrorReason.CORRUPT, "", now)
         others = tuple(owner for owner in owners if owner != ctx.me)
+        obstacle = "" if complete else self._replica.obstacle(request.key)
         if not others or (not complete and envelope.sender in self._view.members):
-            return envelope.refuse(ErrorReason.BOOTSTRAPPING)
-        return self._begin(ctx, PendingForward(ctx, self._up_first(others)), now)
+            return envelope.refuse(ErrorReason.BOOTSTRAPPING, obstacle)
+        return self._begin(ctx, PendingForward(ctx, self._up_first(others), obstacle), now)
 
     def _cannot_store(self, request: KeyRequest) -> bool:
         """True if a read-only node must leave `request` to others; a full one still deletes."""
         if not isinstance(request, Put):
             return False
-        return not self._staging.full or any(item.value is not None for item in request.items)
+        values = {item.key for item in request.items if item.value is not None}
+        return not self._staging.full or not values <= self._settings.reserved_keys
 
     def _forward(
         self, ctx: RequestContext, owners: Iterable[str], why: ErrorReason, detail: str, now: float

@@ -32,7 +32,8 @@ class PendingForward(PendingRequest):
     other one gets the same work.
     """
 
-    def __init__(self, ctx: RequestContext, owners: tuple[str, ...]) -> None:
+    def __init__(self, ctx: RequestContext, owners: tuple[str, ...], obstacle: str = "") -> None:
+        """`obstacle` is why this node's own partition is not complete, if it is an owner."""
         super().__init__(ctx)
         self._owners = owners
         self._busy = ""
@@ -40,6 +41,8 @@ class PendingForward(PendingRequest):
         self._asked = 0
         self._sent = 0
         """How often the request was sent, to any owner."""
+        self._refusals = {ctx.me: obstacle} if obstacle else {}
+        """Owners whose partition is not complete, each with the reason."""
 
     def start(self, now: float) -> Iterable[Envelope]:
         if self._ctx.request.sender in self._view.members:
@@ -73,6 +76,7 @@ class PendingForward(PendingRequest):
         if refused and self._asked < len(self._owners):
             return self._ask_next(now)
         if isinstance(message, ErrorReply) and message.reason is ErrorReason.BOOTSTRAPPING:
+            self._refusals[envelope.sender] = message.detail
             return self.on_lost(envelope.sender, now)
         return self._end(self._ctx.answer(message))
 
@@ -80,7 +84,10 @@ class PendingForward(PendingRequest):
         if now < self._ctx.deadline and not self._ctx.cannot_reach(1, self._owners, now):
             waits = self._busy in self._ctx.members.up and self._busy in self._owners
             return self._ask(now) if waits else self._ask_next(now)
-        return self._end(self._ctx.quorum_failed(1, (), self._owners, now))
+        # After a refusal, an owner that is up lacks the quorum too, and its error is on the way.
+        up = self._ctx.members.up if self._refusals else ()
+        silent = [owner for owner in self._owners if owner not in up]
+        return self._end(self._ctx.quorum_failed(1, (), silent, now, self._refusals))
 
     def on_lost(self, member: str, now: float) -> Iterable[Envelope]:
         # Ask the next owner now. If all were asked, `on_wake` begins again with the first.

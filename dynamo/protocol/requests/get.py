@@ -6,7 +6,7 @@ from contextlib import suppress
 from dynamo.disk import record
 from dynamo.errors import CorruptData
 from dynamo.protocol.messages import Envelope, ErrorReason, ErrorReply, GetReply, StoreCopies
-from dynamo.protocol.requests.pending import PendingRequest, RequestContext
+from dynamo.protocol.requests.pending import PendingRequest, RequestContext, corrupt_on
 from dynamo.protocol.requests.quorum import ReplicaReads
 from dynamo.values.versions import as_of, is_ephemeral
 
@@ -46,10 +46,9 @@ class PendingRead(PendingRequest):
 
     def _fail(self, now: float) -> list[Envelope]:
         reads = self._reads
-        corrupt = sorted(reads.corrupt.intersection(reads.silent))
-        why = f"corrupt on {' and '.join(corrupt)}, see `dynamo explain`" if corrupt else ""
+        refusals = reads.refusals | corrupt_on(reads.corrupt.intersection(reads.silent))
         return self._end(
-            self._ctx.quorum_failed(reads.needed, reads.answered, reads.silent, now, why)
+            self._ctx.quorum_failed(reads.needed, reads.answered, reads.silent, now, refusals)
         )
 
     def _fail_corrupt(self) -> list[Envelope]:

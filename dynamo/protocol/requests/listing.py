@@ -56,8 +56,18 @@ class PendingListing(PendingRequest):
             filling = any(page.filling for page in self._pages.values())
             if filling or not self._ctx.cannot_reach(1, self._silent, now):
                 return self._continue(now)
-        answered = tuple(sorted(self._pages))
-        return self._end(self._ctx.quorum_failed(self._r, answered, self._silent, now))
+        return self._end(self._failure(now))
+
+    def _failure(self, now: float) -> Envelope:
+        """The error, with the replicas of the partition that has the fewest."""
+        ring, pages = self._view.ring, self._pages
+        covering = {p: self._covering(p) for p in range(len(ring.owners))}
+        worst = min(covering, key=lambda partition: len(covering[partition]))
+        missing = [o for o in ring.partition_owners(worst, self._n) if o not in covering[worst]]
+        refusals = {owner: pages[owner].obstacle for owner in missing if owner in pages}
+        short = sum(len(owners) < self._r for owners in covering.values())
+        note = f"{short} of {len(covering)} partitions have too few replicas"
+        return self._ctx.quorum_failed(self._r, covering[worst], missing, now, refusals, note)
 
     def _counts(self, page: ListCopiesReply) -> bool:
         return page.epoch >= self._view.ring.epoch - 1
@@ -68,11 +78,13 @@ class PendingListing(PendingRequest):
 
     @property
     def _covered(self) -> bool:
-        ring = self._view.ring
-        return all(
-            sum(self._covers(owner, p) for owner in ring.partition_owners(p, self._n)) >= self._r
-            for p in range(len(ring.owners))
-        )
+        partitions = range(self._view.partitions)
+        return all(len(self._covering(partition)) >= self._r for partition in partitions)
+
+    def _covering(self, partition: int) -> tuple[str, ...]:
+        """The owners of a partition whose pages include it."""
+        owners = self._view.ring.partition_owners(partition, self._n)
+        return tuple([owner for owner in owners if self._covers(owner, partition)])
 
     def _covers(self, owner: str, partition: int) -> bool:
         page = self._pages.get(owner)

@@ -1,6 +1,6 @@
 """What all pending client requests at their coordinator have in common."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TypeGuard
 
 import msgspec
@@ -15,6 +15,7 @@ from dynamo.protocol.messages import (
     Reply,
 )
 from dynamo.protocol.replica.replica import Replica
+from dynamo.values.wording import listed
 
 
 class RequestContext:
@@ -68,11 +69,15 @@ class RequestContext:
         self,
         needed: int,
         answered: tuple[str, ...],
-        silent: tuple[str, ...],
+        missing: Iterable[str],
         now: float,
-        detail: str = "",
+        refusals: Mapping[str, str],
+        note: str = "",
     ) -> Envelope:
-        """The error reply for a quorum that was not reached."""
+        """The error reply for a quorum that was not reached. `refusals` has the reason of each node
+        that has answered, but can't take part; the others that are `missing` were silent."""
+        silent = tuple([node for node in missing if node not in refusals])
+        detail = "; ".join(filter(None, dict.fromkeys([note, *refusals.values()])))
         after_s = now - self.began_at
         return self.answer(
             ErrorReply(0, ErrorReason.QUORUM, detail, needed, answered, silent, after_s)
@@ -135,6 +140,11 @@ class PendingRequest:
         """End the request with this envelope."""
         self.wake_at = None
         return [last]
+
+
+def corrupt_on(nodes: Collection[str]) -> dict[str, str]:
+    """The refusals of nodes whose copy is corrupt."""
+    return {node: f"corrupt on {listed(sorted(nodes))}, see `dynamo explain`" for node in nodes}
 
 
 def is_corrupt(message: Message) -> TypeGuard[ErrorReply]:

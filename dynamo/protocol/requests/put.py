@@ -21,6 +21,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.requests.pending import (
     PendingRequest,
     RequestContext,
+    corrupt_on,
     is_corrupt,
     is_read_only,
 )
@@ -86,7 +87,7 @@ class PendingPut(PendingRequest):
             needed = self._quorum.shortfall(self._writable)[0]
             silent = tuple(owner for owner in self._quorum.silent if owner != self._ctx.me)
             return self._end(
-                self._ctx.quorum_failed(needed, (), silent, now, "nothing was written")
+                self._ctx.quorum_failed(needed, (), silent, now, {}, "nothing was written")
             )
         try:
             refusal = self._write()
@@ -170,8 +171,8 @@ class PendingPut(PendingRequest):
         return self._ctx.cannot_reach(quorum.missing(places), down, now)
 
     def _quorum_failed(self, now: float) -> Envelope:
-        quorum, why = self._quorum, "; ".join(self._refusals.values())
-        return self._ctx.quorum_failed(*quorum.shortfall(self._writable), now, why)
+        refusals = self._refusals | corrupt_on(self._corrupt)
+        return self._ctx.quorum_failed(*self._quorum.shortfall(self._writable), now, refusals)
 
     def on_wake(self, now: float) -> Iterable[Envelope]:
         quorum = self._quorum

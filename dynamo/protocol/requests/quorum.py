@@ -11,7 +11,7 @@ so its answer could hide an acknowledged one.
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from dynamo.protocol.messages import Envelope, FetchCopies, FetchCopiesReply
+from dynamo.protocol.messages import Envelope, ErrorReply, FetchCopies, FetchCopiesReply
 from dynamo.protocol.requests.pending import is_corrupt
 from dynamo.values.domains import UNKNOWN, Domains
 from dynamo.values.ring import Placement
@@ -173,6 +173,8 @@ class ReplicaReads(ReadQuorum):
         super().__init__(keys, owners, needed)
         self.corrupt: set[str] = set()
         """Owners that refused, because their copy of the first key is corrupt."""
+        self.refusals: dict[str, str] = {}
+        """Owners that refused for other reasons, each with its reason."""
         self.incomplete: set[str] = set()
         """Owners that are to reply even while they bootstrap the partition."""
         self.held_bytes = 0
@@ -185,6 +187,7 @@ class ReplicaReads(ReadQuorum):
             self.corrupt.add(node)
             return
         self.corrupt.discard(node)
+        self.refusals.pop(node, None)
         self.held_bytes += sum(map(values_bytes, copies))
         super().add(node, copies)
 
@@ -194,6 +197,8 @@ class ReplicaReads(ReadQuorum):
             self.add(envelope.sender, message.siblings)
         elif is_corrupt(message):
             self.add(envelope.sender, None)
+        elif isinstance(message, ErrorReply):
+            self.refusals[envelope.sender] = message.detail
 
     def ask_silent(self) -> list[Envelope]:
         """Requests to all owners whose copies are missing."""

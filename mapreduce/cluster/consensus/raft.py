@@ -18,7 +18,7 @@ from pysyncobj.node import Node, TCPNode
 from pysyncobj.serializer import Serializer
 from pysyncobj.transport import Transport
 
-from dynamo.disk.engines import sync_folder
+from dynamo.disk.value_files import sync_folder
 from mapreduce.cluster.consensus.raft_transport import RaftTransport, ReadKey
 from mapreduce.cluster.consensus.raftlog import RaftLog
 

@@ -20,7 +20,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
-from dynamo.disk.engines import sync_folder
+from dynamo.disk.value_files import sync_folder
 from mapreduce.cluster.consensus.raftfile import (
     HEAD_BYTES,
     MAGIC,

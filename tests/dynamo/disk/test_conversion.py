@@ -1,16 +1,20 @@
 """A folder changes its storage engine whole or not at all, whenever it is interrupted."""
 
+import os
 import sys
 from collections.abc import Callable
+from contextlib import suppress
+from itertools import count
 from pathlib import Path
 
 import pytest
 
-from dynamo.disk import conversion
-from dynamo.disk.contract import Write
+from dynamo.disk import conversion, record
+from dynamo.disk.contract import LARGE_BYTES, Write
 from dynamo.disk.engines import default_engine, disk_class, engine_of, open_disk
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed
+from dynamo.values.versions import EMPTY, update
 from tests.dynamo.disk.engines import ENGINES, engine_named
 
 ITEMS = [(b"v%04d" % number, b"%d" % number * 3000) for number in range(1000)]
@@ -78,27 +82,52 @@ def test_an_interrupted_conversion_changes_nothing_and_can_be_repeated(folder: P
 
 
 @pytest.mark.parametrize("then", [held, conversion.convert])
-def test_a_crash_between_the_two_renames_loses_nothing(
-    folder: Path, then: Callable[..., object], monkeypatch: pytest.MonkeyPatch
+def test_a_crash_before_each_rename_loses_nothing(
+    target: str, tmp_path: Path, then: Callable[..., object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def crash(folder: Path) -> None:
-        raise KeyboardInterrupt
+    items, rename = (
+        [
+            (b"v0000", b"small"),
+            (b"v0001", record.of_siblings(update(EMPTY, None, "", bytes(LARGE_BYTES), 1.0))),
+        ],
+        Path.rename,
+    )
+    for crash_at in count(1):  # before the first rename the old database counts
+        folder, renames = tmp_path / f"n{crash_at}", count()
+        write(folder, "leveldb", items)
 
-    with monkeypatch.context() as patch:
-        real = conversion.finish_conversion
-        patch.setattr(
-            conversion,
-            "finish_conversion",
-            lambda folder: real(folder) if folder.exists() else crash(folder),
-        )
-        with pytest.raises(KeyboardInterrupt):
+        def crashing(path, to, renames=renames, crash_at=crash_at):
+            if next(renames) == crash_at:
+                raise KeyboardInterrupt
+            return rename(path, to)
+
+        with monkeypatch.context() as patch, suppress(KeyboardInterrupt):
+            patch.setattr(Path, "rename", crashing)
             conversion.convert(folder, "rocksdb", nothing)
-    assert not folder.exists()
-    if then is held:
-        assert held(folder, "rocksdb") == ITEMS
-    assert not conversion.convert(folder, "rocksdb", nothing)
+            break
+        if then is held:
+            assert held(folder, "rocksdb") == items
+        assert not conversion.convert(folder, "rocksdb", nothing)
+        assert held(folder, "rocksdb") == items
+        assert [path.name for path in folder.iterdir() if path.is_dir()] == ["values"]
+    assert crash_at > 4
+
+
+def test_a_conversion_of_an_earlier_release_that_crashed_is_finished(folder: Path) -> None:
+    write(folder.with_name("n1.converting"), "rocksdb", ITEMS)
+    folder.rename(folder.with_name("n1.replaced"))
     assert held(folder, "rocksdb") == ITEMS
     assert list(folder.parent.iterdir()) == [folder]
+
+
+def test_the_folder_itself_and_other_files_in_it_stay_as_on_a_mount_point(folder: Path) -> None:
+    (folder / "lost+found").mkdir()
+    (folder / "notes.log").write_text("mine")
+    before = folder.stat()
+    assert conversion.convert(folder, "rocksdb", nothing)
+    assert os.path.samestat(before, folder.stat())
+    assert (folder / "lost+found").is_dir()
+    assert (folder / "notes.log").read_text() == "mine"
 
 
 def test_damaged_data_is_not_copied_in_part(folder: Path) -> None:

@@ -89,7 +89,8 @@ def test_what_does_not_open_is_moved_aside_and_kept(
     disk.commit([Write(b"new", b"1")], sync=True)
     aside = disk.moved_aside
     assert aside is not None
-    assert aside.name.startswith("n1.damaged-2")
+    assert (aside.parent, aside.name[:9]) == (folder, "damaged-2")
+    assert disk.needs_rebuild
     assert {name for name in before if not name.startswith(("LOG", "LOCK"))} <= {
         path.name for path in aside.iterdir()
     }

@@ -10,6 +10,7 @@ from dynamo.protocol.messages import (
     ClearPlan,
     ClusterReply,
     CommitPlan,
+    Completeness,
     CopySummary,
     DropCorrupt,
     DropCorruptReply,
@@ -29,6 +30,8 @@ from dynamo.protocol.messages import (
     GetTreeNodesReply,
     GetTreeRoots,
     GetTreeRootsReply,
+    GiveUpPartitions,
+    GiveUpPartitionsReply,
     Gossip,
     GossipReply,
     Item,
@@ -117,11 +120,15 @@ MESSAGES: list[Message] = [
     ListCopies(8, "", "", 5),
     ListCopiesReply(8, (CopySummary("a", SIBLINGS),), more=True, epoch=1, filling=(3, 5)),
     GetTreeRoots(11, (0, 1), 10.0),
-    GetTreeRootsReply(11, ((0, b"hash"),), filling=(1,)),
+    GiveUpPartitions(10, (1, 2)),
+    GiveUpPartitionsReply(10),
+    GetTreeRootsReply(11, ((0, b"hash"),), filling={1: Completeness.BEHIND}),
     GetTreeNodes(12, 7, 1, (0, 31)),
     GetTreeNodesReply(12, ((0, (b"a", b"b")), (31, (b"c", b"d")))),
     ListSegments(13, 7, (1, 2)),
-    ListSegmentsReply(13, ((1, {"schlüssel": b"digest"}), (2, {})), whole=False),
+    ListSegmentsReply(
+        13, ((1, {"schlüssel": b"digest"}), (2, {})), completeness=Completeness.LACKING
+    ),
 ]
 
 

@@ -438,7 +438,7 @@ def test_roots_are_told_once_the_partition_has_been_hashed() -> None:
     bench.step()
     partition = bench.ring.partition_of("colour")
     [first] = bench.hears(GetTreeRoots(1, (partition,), 10.0), sender="n2")
-    assert first.message == GetTreeRootsReply(1, (), ())
+    assert first.message == GetTreeRootsReply(1, (), {})
     [second] = bench.hears(GetTreeRoots(2, (partition,), 10.0), sender="n2")
     assert isinstance(second.message, GetTreeRootsReply)
     assert [p for p, _ in second.message.roots] == [partition]
@@ -536,12 +536,13 @@ def filling_bench(key: str) -> Bench:
 
 def test_a_filling_node_never_says_that_there_is_nothing() -> None:
     bench = filling_bench("colour")
+    assert "copying" in (why := bench.node.replica.obstacle("colour"))
     [refused] = bench.hears(FetchCopies(1, ("colour",)), sender="n2")
-    assert refused.message == ErrorReply(1, ErrorReason.BOOTSTRAPPING)
+    assert refused.message == ErrorReply(1, ErrorReason.BOOTSTRAPPING, why)
     [told] = bench.hears(FetchCopies(2, ("colour",), even_if_incomplete=True), sender="n2")
     assert told.message == FetchCopiesReply(2, (Siblings({}, ()),))
     [refused] = bench.hears(FetchCopies(5, ("colour",)), sender="n2")
-    assert refused.message == ErrorReply(5, ErrorReason.BOOTSTRAPPING)
+    assert refused.message == ErrorReply(5, ErrorReason.BOOTSTRAPPING, why)
     [told] = bench.hears(FetchCopies(6, ("colour",), even_if_incomplete=True), sender="n2")
     assert told.message == FetchCopiesReply(6, (Siblings({}, ()),))
     stored, *_ = bench.hears(store_copies(3, (("colour", version("v")),)), sender="n2")
@@ -549,7 +550,7 @@ def test_a_filling_node_never_says_that_there_is_nothing() -> None:
     assert bench.copy("colour") == version("v")
     [page] = bench.hears(ListCopies(4, "", "", 10), sender="n2")
     assert page.message == ListCopiesReply(
-        4, (), more=False, epoch=1, filling=(bench.ring.partition_of("colour"),)
+        4, (), more=False, epoch=1, filling=(bench.ring.partition_of("colour"),), obstacle=why
     )
 
 
@@ -566,7 +567,7 @@ def test_a_filling_node_passes_requests_on_instead_of_coordinating_them() -> Non
     [answer] = bench.hears(done, sender=again.receiver)
     assert answer.message == GetReply(7, (version("v"),), ("n2", "n3"))
     [refused] = bench.hears(Get(8, ("colour",)), sender="n3")  # passed on to here: not in a circle
-    assert refused.message == ErrorReply(8, ErrorReason.BOOTSTRAPPING)
+    assert (refused.message.id, refused.message.reason) == (8, ErrorReason.BOOTSTRAPPING)
 
 
 def test_a_fill_takes_no_tree_from_before_it_began() -> None:

@@ -71,6 +71,8 @@ class Gossiping:
             ),
             "host-of-n1",
             begin_fill=self.fills.extend,
+            begin_rebuild=self.fills.extend,
+            lacks_any=lambda: bool(self.fills),
             catch_up=self.fills.extend,
             filling=lambda: self.fills,
             has_old_copies=lambda: has_old_copies,
@@ -323,7 +325,7 @@ def test_a_disk_that_others_know_a_later_life_of_is_filled_first_and_outlives_th
     later = Member("host-of-n1", version=5, incarnation=6)
     gossiping.hears(GossipReply(1, SEVEN._replace(members={**SEVEN.members, "n1": later})))
     assert sorted(gossiping.fills) == list(gossiping.view.local_partitions)
-    assert gossiping.view.cluster.members["n1"] == Member("host-of-n1", version=6, incarnation=7)
+    assert gossiping.view.cluster.members["n1"] == Member("host-of-n1", 7, 7, stands_in_for=5)
 
 
 # Who is not heard, and who stays out -------------------------------------------------------------

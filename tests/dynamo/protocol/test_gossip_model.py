@@ -67,6 +67,8 @@ class Node:
             NodeContext(self.view, staging, SETTINGS, members, life, lambda: 0.0, iter([ids])),
             f"{self.name}:1",
             begin_fill=self.filling.update,
+            begin_rebuild=self.filling.update,
+            lacks_any=lambda: bool(self.filling),
             catch_up=self.catching_up.update,
             filling=lambda: self.filling | self.catching_up,
             has_old_copies=lambda: False,

@@ -334,7 +334,7 @@ def test_a_list_waits_until_every_partition_is_covered() -> None:
     assert receivers(bench.at(0.5)) == ["n3", "n4", "n5"]
     [failed] = bench.at(0.8)
     assert failed.message.reason == ErrorReason.QUORUM
-    assert failed.message.answered == ("n1", "n2")
+    assert failed.message.answered == ()  # of the partition that neither n1 nor n2 owns
     assert failed.message.silent == ("n3", "n4", "n5")
 
 

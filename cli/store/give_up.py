@@ -1,0 +1,101 @@
+"""The command `dynamo give-up`: accepts a loss that no node may decide on its own."""
+
+from collections.abc import Iterator, Mapping
+
+import click
+
+from dynamo.cli.errors import CommandError
+from dynamo.cli.options import config_option
+from dynamo.cli.store.dashed_values import DashedValues
+from dynamo.cli.store.ring import copies_of, newest_ring
+from dynamo.cli.views import node_view, show
+from dynamo.config import ClusterConfig
+from dynamo.errors import CorruptData, RequestError
+from dynamo.net.client import admin
+from dynamo.store import check_key
+from dynamo.values.ring import Ring
+
+
+@click.command("give-up", cls=DashedValues)
+@click.argument("key", required=False)
+@click.option("--partitions", is_flag=True, help="Give up what lost disks had, in place of a KEY.")
+@click.option("--yes", is_flag=True, help="Confirm that the lost disks will not come back.")
+@config_option
+def give_up(key: str | None, partitions: bool, yes: bool, config: ClusterConfig) -> None:
+    """Accept the loss of a corrupt value or of disks, so that the rest can be used again.
+
+    With KEY, drop its value if every copy is corrupt. If a replica has an intact copy, or does not
+    answer, nothing is dropped: the others are repaired from it. `dynamo explain` shows all copies.
+
+    With --partitions, serve the partitions that `dynamo status` calls unknown, because too many of
+    their owners have started without their data. Without --yes this only says what would be lost.
+    If a disk was merely not mounted, don't give up: mount it, and start its node again.
+
+    \b
+    Examples:
+      dynamo give-up colour
+      dynamo give-up --partitions
+      dynamo give-up --partitions --yes
+    """
+    if partitions == (key is not None):
+        raise click.UsageError("give either a KEY or --partitions")
+    if key is None:
+        _give_up_partitions(config, is_confirmed=yes)
+    else:
+        _give_up_key(config, key)
+
+
+def _give_up_key(config: ClusterConfig, key: str) -> None:
+    check_key(key)
+    done, _ = newest_ring(config)
+    copies = copies_of(key, done).items()
+    damaged = {node: done.addresses[node] for node, got in copies if isinstance(got, CorruptData)}
+    if not damaged:
+        raise RequestError(f"no replica that answers has a corrupt copy of {key!r}: nothing to do")
+    node = admin.give_up(key, damaged)
+    click.echo(f"{node} dropped its corrupt copy of {key!r}; the key has no value now")
+
+
+def _give_up_partitions(config: ClusterConfig, *, is_confirmed: bool) -> None:
+    done, _ = newest_ring(config)
+    found = admin.statuses(done.addresses)
+    if silent := node_view.silent(found):
+        raise CommandError(
+            f"no answer from {', '.join(silent)}, which may have the missing data: start it, or if "
+            f"it is lost permanently: `dynamo remove {silent[0]}`"
+        )
+    statuses = node_view.answered(found)
+    unknown = node_view.unknown_partitions(statuses)
+    if not unknown:
+        raise RequestError("no partition is unknown: there is nothing to give up")
+    click.echo(node_view.describe_unknown(unknown, statuses))
+    for line in _losses(unknown, done.ring):
+        click.echo(line)
+    if not is_confirmed:
+        raise CommandError(
+            "nothing was given up; if these disks will not come back: "
+            "dynamo give-up --partitions --yes"
+        )
+    admin.give_up_partitions(unknown, done.addresses)
+    click.echo(f"{show.number_of(len(unknown), 'partition')} given up; now run `dynamo check`")
+
+
+def _losses(unknown: Mapping[int, list[str]], ring: Ring) -> Iterator[str]:
+    """What is lost if these partitions are given up."""
+    owners = {partition: ring.partition_owners(partition, ring.n) for partition in unknown}
+    without_replica = sum(set(owners[p]) <= set(lacking) for p, lacking in unknown.items())
+    if without_replica:
+        share = without_replica / len(ring.owners)
+        yield (
+            f"  {without_replica} with no intact replica: what these disks had of them is lost, "
+            f"up to {share:.0%} of all keys and of the chunks of files"
+        )
+    if with_replica := len(unknown) - without_replica:
+        yield (
+            f"  {with_replica} with an intact replica: only the writes that it had missed are "
+            "lost, for example while it was down"
+        )
+    yield (
+        "files that lose their name vanish, and the collector deletes their chunks, so a disk that "
+        "returns later does not bring them back; `dynamo check` lists the files that lose chunks"
+    )

@@ -1,0 +1,83 @@
+"""Requests that wait until a starting node has settled: see `dynamo.protocol.cluster.gossip`."""
+
+import math
+from collections.abc import Callable, Iterable
+from itertools import chain
+
+from dynamo.protocol.messages import (
+    CheckTombstones,
+    ClearPlan,
+    CommitPlan,
+    Envelope,
+    ErrorReason,
+    ErrorReply,
+    FetchCopies,
+    Get,
+    GetTreeNodes,
+    GetTreeRoots,
+    ListCopies,
+    ListKeys,
+    ListSegments,
+    Put,
+    StageChange,
+)
+
+_OF_CLIENTS = (Put, Get, ListKeys)
+_NEEDS_SETTLED = frozenset(
+    {*_OF_CLIENTS, FetchCopies, ListCopies, GetTreeRoots, GetTreeNodes, ListSegments}
+    | {StageChange, ClearPlan, CommitPlan, CheckTombstones}
+)
+"""Requests that need the copies on the disk, or an up-to-date ring state."""
+
+
+class Deferred:
+    """The waiting requests of one node. `obstacle` returns why the node has not settled, or "".
+
+    A client's request fails with that reason at its deadline; `timeout_s` is the default one.
+    """
+
+    def __init__(self, obstacle: Callable[[], str], timeout_s: float) -> None:
+        self._obstacle = obstacle
+        self._timeout_s = timeout_s
+        self._waiting: list[tuple[float, Envelope]] = []
+        """Each request with its deadline."""
+        self.idle_until = math.inf
+
+    def ready(self, envelopes: Iterable[Envelope], now: float) -> Iterable[Envelope]:
+        """The envelopes that the node can handle now: of `envelopes`, and of those that wait."""
+        if not self._obstacle():
+            if not self._waiting:
+                return envelopes
+            waiting, self._waiting, self.idle_until = self._waiting, [], math.inf
+            return chain([envelope for _, envelope in waiting], envelopes)
+        ready = []
+        for envelope in envelopes:
+            if type(envelope.message) in _NEEDS_SETTLED:
+                deadline = now + self._patience_s(envelope)
+                self._waiting.append((deadline, envelope))
+                self.idle_until = min(self.idle_until, deadline)
+            else:
+                ready.append(envelope)
+        return ready
+
+    def _patience_s(self, envelope: Envelope) -> float:
+        if isinstance(envelope.message, _OF_CLIENTS):
+            return envelope.message.timeout_s or self._timeout_s
+        return math.inf
+
+    def next_wake(self) -> float:
+        return self.idle_until
+
+    def tick(self, now: float) -> Iterable[Envelope]:
+        """Fail the requests whose time is over."""
+        obstacle = self._obstacle()
+        if not obstacle:  # the node has settled in this step, and the next one handles them
+            return []
+        late = [envelope for deadline, envelope in self._waiting if deadline <= now]
+        self._waiting = [entry for entry in self._waiting if entry[0] > now]
+        self.idle_until = min((deadline for deadline, _ in self._waiting), default=math.inf)
+        return [self._failure(envelope, obstacle) for envelope in late]
+
+    def _failure(self, request: Envelope, obstacle: str) -> Envelope:
+        id, after_s = request.message.id, self._patience_s(request)
+        return request.reply(ErrorReply(id, ErrorReason.QUORUM, obstacle, 1, after_s=after_s))

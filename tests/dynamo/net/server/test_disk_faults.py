@@ -1,0 +1,191 @@
+"""Real nodes whose folders go away, are mount points, or lack inodes, files or room."""
+
+import os
+import resource
+import shutil
+from pathlib import Path
+
+import pytest
+
+from dynamo import files, people
+from dynamo.config import load
+from dynamo.disk.engines import disk_class, engine_of
+from dynamo.errors import DynamoError, QuorumFailed, ReadOnly
+from dynamo.keyfiles import KeyFile, Role
+from dynamo.net.client import Client
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from tests.cli.conftest import done, failed
+from tests.dynamo.backup.stores import MIB, write
+from tests.dynamo.net.client.test_inspect import call
+from tests.dynamo.net.server.test_full_disk import Volume, mounted, up
+from tests.waiting import DEADLINE_S, wait_until
+
+pytestmark = pytest.mark.slow
+LARGE = os.urandom(200_000)
+ANN = KeyFile(cluster="c", name="ann", role=Role.USER, public="p", secret="s", servers=("s",))
+
+
+@pytest.fixture
+def volume(tmp_path):
+    """Where the disk of node n1 is."""
+    yield from mounted(Volume, tmp_path / "var" / "n1")
+
+
+@pytest.fixture
+def second_volume(tmp_path):
+    yield from mounted(Volume, tmp_path / "var" / "n2")
+
+
+@pytest.fixture
+def configure(tmp_path):
+    """Writes cluster.ini with these settings, and in the end stops all its nodes. A test names it
+    after its volumes, so that they are free when they are unmounted."""
+
+    def configured(nodes=1, **settings):
+        lines = "\n".join(f"{name} = {value}" for name, value in settings.items())
+        return write_config(tmp_path, nodes=nodes, masters=0, workers=0, settings=lines)
+
+    yield configured
+    if (tmp_path / "cluster.ini").exists():
+        down(load(tmp_path / "cluster.ini"))
+
+
+def down(config):
+    ClusterProcesses(config).down(say=lambda line: None)
+
+
+def client(config):
+    return Client(config.node_addresses.values(), timeout_s=DEADLINE_S)
+
+
+def status(store, place=0):
+    return list(store.status().values())[place]
+
+
+def succeeds(action):
+    try:
+        action()
+    except DynamoError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("fault", ["deleted", "replaced"])
+def test_a_node_stops_when_its_folder_goes_away_and_touches_no_other(configure, tmp_path, fault):
+    config = configure()
+    folder, other = config.nodes[0].data, tmp_path / "other"
+    up(config)
+    disk_class(engine_of(folder))(other).close()
+    before = {path.name: path.read_bytes() for path in other.iterdir()}
+    if fault == "deleted":
+        shutil.rmtree(folder)
+    else:
+        folder.rename(tmp_path / "hidden")
+        other = other.rename(folder)
+    with client(config) as store, pytest.raises(DynamoError):
+        store.put("key", b"value", timeout_s=1.0)
+    wait_until(lambda: not ClusterProcesses(config).running(), "the end of the node")
+    assert any("has gone away" in log.read_text() for log in tmp_path.rglob("*n1.log"))
+    assert {path.name: path.read_bytes() for path in other.iterdir()} == before
+
+
+def test_a_damaged_only_replica_on_a_mount_point_is_unknown_until_given_up(volume, configure):
+    config = configure()
+    up(config)
+    with client(config) as store:
+        store.put("key", b"value")
+    down(config)
+    (volume.folder / "CURRENT").write_text("garbage\n")
+    up(config)
+    assert len(list(volume.folder.glob("damaged-*"))) == 1
+    with client(config) as store:
+        with pytest.raises(DynamoError, match="is unknown"):
+            store.get("key")
+        told = call(config, "give-up", "--partitions")
+        failed(told, 1, "--yes")
+        assert "100%" in told.stdout
+        assert status(store)["anti_entropy"]["unknown"]
+        done(call(config, "give-up", "--partitions", "--yes"))
+        assert store.get("key").value is None
+        failed(call(config, "give-up", "--partitions"), 2, "nothing to give up")
+
+
+def test_a_disk_without_inodes_is_full_and_a_purge_makes_room(volume, configure):
+    volume.run("mount", "-o", "remount,nr_inodes=60", str(volume.folder))
+    config = configure(reserve_mb=8)
+    up(config)
+    with client(config) as store:
+
+        def fill():
+            for number in range(60):
+                write(store, f"/files/{number}", LARGE)
+
+        with pytest.raises(DynamoError, match="inodes"):
+            fill()
+        assert status(store)["disk"]["space"] == "full"
+        done(call(config, "delete", "-r", "/files", "--purge", "--yes"))
+        wait_until(lambda: succeeds(lambda: store.put("key", LARGE)), "room")
+
+
+def test_too_many_open_files_are_no_corruption(configure):
+    config = configure()
+    up(config)
+    with client(config) as store:
+        store.put("key", LARGE)
+        pid = status(store)["process"]["pid"]
+        limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+        used = {int(path.name) for path in Path(f"/proc/{pid}/fd").iterdir()}
+
+        def get_without_files():
+            try:
+                store.get("key", timeout_s=2.0)
+            except DynamoError as error:
+                return error
+
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (min(set(range(999)) - used), limits[1]))
+        wait_until(lambda: "open files" in str(get_without_files()), "an error with the cause")
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
+        assert store.get("key").value == LARGE
+        assert (status(store)["damaged"]["found"], status(store)["corrupt_reads"]) == (0, 0)
+
+
+def test_a_key_is_revoked_while_all_disks_are_full(configure):
+    config = configure(nodes=2, reserve_mb=8)
+    up(config)
+    with client(config) as store:
+        people.add(store, ANN)
+    down(config)
+    config = without_room(config)
+    up(config)
+    with client(config) as store:
+        with pytest.raises((ReadOnly, QuorumFailed)):
+            store.put("key", b"value")
+        people.revoke(store, "ann")
+        assert [bool(person.revoked_at) for person in people.everyone(store)] == [True]
+
+
+def without_room(config):
+    text = config.path.read_text().replace("reserve_mb = 8", f"reserve_mb = {1 << 20}")
+    config.path.write_text(text)
+    return load(config.path)
+
+
+def test_a_purge_helps_a_join_that_waits_for_a_full_node(second_volume, configure):
+    config = configure(nodes=2, reserve_mb=8, reap_after_s=11)
+    both = config.path.read_text()
+    config.path.write_text(both[: both.index("[node n2]")])
+    up(load(config.path))
+    with client(load(config.path)) as store:
+        write(store, "/incoming", os.urandom(60 * MIB))
+        done(call(config, "mv", "/incoming", "/data"))  # now only a scan frees its chunks
+        config.path.write_text(both)
+        second_volume.fill(but_bytes=50 * MIB)
+        up(config)
+        wait_until(lambda: not call(config, "join", "n2").exit_code, "the planned join")
+        done(call(config, "commit"))
+        wait_until(lambda: "is full" in call(config, "transfers").stdout, "a full node")
+        files.remove(store, "/data", purge=True)
+        wait_until(
+            lambda: "no change is" in call(config, "transfers").stdout, "the end of the join"
+        )

@@ -1,0 +1,176 @@
+"""Disks are absent and return: no node takes an empty disk for an empty partition."""
+
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from dynamo.disk.contract import MemoryDisk
+from dynamo.protocol.messages import (
+    Envelope,
+    ErrorReason,
+    ErrorReply,
+    Get,
+    GetReply,
+    GiveUpPartitions,
+    ListKeys,
+)
+from dynamo.protocol.node import Node
+from dynamo.values.cluster import initial_state
+from tests.dynamo.protocol.bench import Bench, cluster_of, key_owned_by
+from tests.dynamo.protocol.benches import COMPARING, Benches, version
+
+
+class Cluster(Benches):
+    """Nodes that gossip, and whose disks can be exchanged. Only the first two of the owners of
+    `key` have its acknowledged write."""
+
+    def __init__(self, nodes=3, n=3, w=2):
+        super().__init__(nodes, replace(COMPARING, n=n, w=w, gossip_s=1.0, anti_entropy_s=2.0))
+        self._incarnations = count(2)
+        self.run(3.0)
+        self.key = key_owned_by(self.ring, "n1")
+        self.hold(self.key, version("kept"), *self.ring.preference_list(self.key, min(n, 2)))
+
+    def start(self, name, disk):
+        """Start a node on `disk`, and return the disk that it had."""
+        bench = self[name]
+        before, bench.disk = bench.disk, disk
+        addresses = {one: member.address for one, member in cluster_of(self.ring).members.items()}
+        first = initial_state(addresses, len(self.ring.owners), bench.settings.n)
+        bench.node = Node(name, first, bench.settings, disk, next(self._incarnations))
+        bench.step()
+        return before
+
+    def unmount(self, *names):
+        disks = {name: self.start(name, MemoryDisk()) for name in names}
+        self.run(8.0)
+        return disks
+
+    def mount(self, disks):
+        for name, disk in disks.items():
+            self.start(name, disk)
+        self.run(8.0)
+
+    def ask(self, request, node="n1"):
+        """A node's reply to a client."""
+        bench, replies = self[node], []
+
+        def step(*envelopes):
+            done = Bench.step(bench, *envelopes)
+            replies.extend(e.message for e in done.envelopes if e.receiver == "client")
+            return done
+
+        bench.step = step
+        self.send(node, request)
+        self.run(2.0)
+        del bench.step
+        [reply] = replies
+        return reply
+
+    def get(self, node="n1"):
+        reply = self.ask(Get(1, (self.key,), timeout_s=1.0), node)
+        return reply.siblings[0].values if isinstance(reply, GetReply) else reply
+
+    def unknown(self):
+        return {p: by for b in self.benches.values() for p, by in b.node.bootstrap.unknown.items()}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "n", "absent"),
+    [(2, 1, ["n1"]), (3, 3, ["n1", "n2"]), (4, 3, ["n1", "n2", "n3"]), (4, 3, ["n1", "n2"])],
+)
+def test_reads_fail_and_say_why_until_the_disks_return(nodes, n, absent):
+    cluster = Cluster(nodes, n)
+    disks = cluster.unmount(*absent)
+    assert cluster.unknown()[cluster.ring.partition_of(cluster.key)] == tuple(absent)
+    for node in cluster.benches:
+        for error in (cluster.get(node), cluster.ask(ListKeys(1, "", "", 9, timeout_s=1.0), node)):
+            assert isinstance(error, ErrorReply)
+            assert "unknown" in error.detail
+            assert not error.silent
+            assert len(error.answered) < (error.needed or 1)
+    cluster.mount(disks)
+    assert not cluster.unknown()
+    assert all(cluster.get(node) == (b"kept",) for node in cluster.benches)
+
+
+def test_one_of_two_absent_disks_is_enough_also_after_restarts():
+    cluster = Cluster()
+    disks = cluster.unmount("n1", "n2")
+    cluster.mount({name: cluster[name].disk for name in disks})
+    assert cluster.unknown()
+    cluster.mount({"n2": disks["n2"]})
+    assert not cluster.unknown()
+    assert cluster["n1"].copy(cluster.key).values == (b"kept",)
+
+
+@pytest.mark.parametrize("w", [1, 2, 3])
+def test_one_lost_disk_among_intact_replicas_repairs_itself(w):
+    cluster = Cluster(w=w)
+    cluster.unmount("n1")
+    assert not cluster["n1"].node.bootstrap.pending
+    assert cluster.get() == (b"kept",)
+
+
+def test_disks_that_were_replaced_for_good_are_old_copies_and_do_not_vouch():
+    cluster = Cluster()
+    disks = cluster.unmount("n1") | cluster.unmount("n2")
+    assert not cluster.unknown()
+    cluster.mount(disks)
+    assert set(cluster.unknown().values()) == {("n1", "n2")}
+
+
+def test_what_an_operator_gives_up_is_served_with_all_that_is_left_also_after_a_crash():
+    cluster = Cluster()
+    cluster.hold(cluster.key, version("left", "y-1-1"), "n3")
+    cluster.unmount("n1", "n2")
+    for name in ("n1", "n2"):
+        cluster[name].step(Envelope("client", name, GiveUpPartitions(1, tuple(range(8)))))
+        cluster[name].disk.crash()
+    cluster.mount({name: cluster[name].disk for name in ("n1", "n2")})
+    assert cluster.get() == (b"left",)
+
+
+def test_a_partition_whose_source_is_only_down_cannot_be_given_up():
+    cluster = Cluster()
+    cluster.down.add("n2")
+    cluster.unmount("n1")
+    cluster.ask(GiveUpPartitions(1, tuple(range(8))))
+    assert len(cluster["n1"].node.bootstrap.pending) == 8
+
+
+def test_empty_nodes_say_whom_they_wait_for():
+    cluster = Cluster()
+    cluster.down.add("n3")
+    cluster.unmount("n1", "n2")
+    error = cluster.get()
+    assert (error.reason, error.silent) == (ErrorReason.QUORUM, ())
+    assert error.detail == cluster["n1"].node.status(0.0, 0.0)["starting"]
+    assert error.detail.endswith("n3")
+
+
+def test_the_error_of_a_listing_is_that_of_the_partition_with_the_fewest_replicas():
+    cluster = Cluster(4)
+    cluster.down |= {"n3", "n4"}
+    error = cluster.ask(ListKeys(1, "", "", 9, timeout_s=1.0))
+    assert (error.needed, len(error.answered), set(error.silent)) == (2, 1, {"n3", "n4"})
+    assert error.detail.startswith("4 of 8 partitions")
+
+
+def test_a_copy_that_can_be_read_again_is_no_longer_called_corrupt():
+    cluster = Cluster(2, n=1)
+    bench = cluster["n1"]
+    intact = bench.disk.snapshot()
+    [place] = cluster.copies("n1")
+    bench.disk.flip_bit(place, 3)
+    assert cluster.get().reason is ErrorReason.CORRUPT
+    assert bench.node.corruption.status()["waiting"] == 1
+    bench.disk.restore(intact)
+    cluster.run(6.0)
+    assert bench.node.corruption.status() == {
+        "found": 0,
+        "healed": 0,
+        "waiting": 0,
+        "waits_for": {},
+    }
