@@ -238,7 +238,11 @@ def _resumed(file: File, part: Slice, start: int, stop: int | None) -> Iterator[
 
 
 def _can_resume(file: File) -> bool:
-    return _serves_ranges(file) and file.looked_up_again().version == file.version
+    """False also for a page that has been generated again since."""
+    if not _serves_ranges(file):
+        return False
+    now = file.looked_up_again().version
+    return now == file.version if versions.is_recent(now) else versions.is_same(file.version, now)
 
 
 def _blocks(

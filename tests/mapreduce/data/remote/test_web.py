@@ -11,7 +11,7 @@ from mapreduce import Job
 from mapreduce.data.inputs import url as url_source
 from mapreduce.errors import JobError
 from tests.mapreduce.data.inputs.places import WithoutRanges, WithRanges, WrongHead, served
-from tests.mapreduce.data.inputs.test_urls import plan
+from tests.mapreduce.data.inputs.test_urls import content, plan
 
 LINES = [f"line {number:04}" for number in range(500)]
 TEXT = "".join(f"{line}\n" for line in LINES).encode()
@@ -114,6 +114,21 @@ def test_a_generated_page_is_one_split_and_a_new_file_is_cut(
     with served(with_clock(modified_at), tmp_path) as address:
         assert len(plan(f"{address}/a.txt", 2000)) == splits
         assert read(f"{address}/a.txt") == LINES
+
+
+def test_a_new_file_is_resumed_when_it_is_no_longer_recent(tmp_path):
+    class Closing(WithRanges):
+        now = 1e9
+
+        def date_time_string(self, timestamp=None):
+            return super().date_time_string(timestamp or Closing.now)
+
+        def copyfile(self, source, outputfile):
+            Closing.now += 100
+            outputfile.write(source.read(100))
+
+    with served(Closing, tmp_path) as address:
+        assert content(f"{address}/a.txt") == TEXT
 
 
 def test_a_new_file_that_is_replaced_later_has_changed(tmp_path):
