@@ -18,6 +18,8 @@ Row = list[str]
 
 TITLE_ROWS = 20
 """The most rows above a header."""
+_ROWS_WITHOUT_GAP = 2
+"""The most rows of a title that no empty row ends: a heading and a subtitle."""
 _LEAST_FIT, _LEAST_TITLED_FIT = 0.5, 0.8
 """With fewer fitting rows a character is no delimiter; with more, the other rows are errors. It
 takes more if the first line lacks the character, and may be the name of the only column."""
@@ -59,7 +61,8 @@ def find_header(rows: Sequence[Row]) -> Header:
         return Header(at, False) if may_be_names and (has_gap or names_numbers) else Header()
     if has_gap:
         return Header(at, may_be_names and (bool(below) or len(names) > 2))
-    if names_numbers and len(rows[0]) != 2:  # else the header may just lack its second name
+    # Otherwise the header may just lack its second name, or the title be the top of one column.
+    if names_numbers and len(rows[0]) != 2 and at <= _ROWS_WITHOUT_GAP:
         return Header(at)
     return Header(at, False) if may_be_names else Header()
 

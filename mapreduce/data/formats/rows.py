@@ -187,6 +187,11 @@ class ReadRows(LineFormat):
         found, lines = self, sampled_lines(self, part.path, head)
         if self.header and lines.texts:
             binary_files.check_not_utf16(part.path, lines.texts[0].encode())
+            if lines.texts[0].lstrip().lower().startswith(("<!doctype html", "<html")):
+                raise BadRecord(
+                    f"{part.path!r} is a web page, not a table; a server may send one in place of "
+                    "a file, for example to ask for a login"
+                )
             if lines.end_with_cr(has_quoting=self.has_quoting):
                 found = dataclasses.replace(self, ends="cr")
                 lines = sampled_lines(found, part.path, head)
@@ -224,14 +229,13 @@ class ReadRows(LineFormat):
 
     def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
         """Refuse a header with a single name if that contains another delimiter, and each of the
-        `rows` below contains it equally often."""
+        `rows` below contains it too."""
         if len(names) != 1:
             return
         own = self.separator
         for other in OTHERS:
-            count = names[0].count(NAMES[other])
             lines = (own.join(map(str, row)) for row in rows)
-            if count and all(line.count(NAMES[other]) == count for line in lines):
+            if all(NAMES[other] in line for line in (names[0], *lines)):
                 raise BadRecord(
                     f"the header of {part.path!r} is a single name, {shown(names[0])}: read it "
                     f"with csv:delimiter={other}, or with csv:delimiter={delimiter_name(own)} if "
@@ -356,8 +360,9 @@ def _of_length(part: Slice, rows: list[Row], positions: list[int], names: Row) -
             remedy = "correct the row, or read the file with header=no"
             if len(names) == 1:
                 remedy = (
-                    f"if {shown(names[0])} is not the name of a field, set the line that has the "
-                    "names, as in header=3"
+                    f"if {shown(names[0])} names the only column, set a delimiter that its values "
+                    "lack, as in delimiter=semicolon; if it is a title, set header to the number "
+                    "of the line that has the names"
                 )
             raise BadRecord(
                 f"{place(part, position)}: the header names {len(names)} fields, and the row has "

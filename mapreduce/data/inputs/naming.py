@@ -22,7 +22,8 @@ from mapreduce.errors import InputMissing
 WILDCARDS = "*?["
 Fits = Callable[[str, str], bool]
 """Returns True if a name matches one part of a glob."""
-_HIDDEN = re.compile(r"(^|/)(\.|_(?!_\w+__\.py$|[^/]*=))")
+_HIDDEN = re.compile(r"(^|/)(\.|_(?!_\w+__\.py$|[^/]*=))|_\$folder\$$")
+"""The last is the empty object with which Hadoop marks a folder in a bucket."""
 
 
 def is_hidden(path: str) -> bool:

@@ -1,6 +1,6 @@
 """Web servers, through aiohttp.
 
-fsspec's file system lists their folders. Files are looked up and read here, because it believes
+fsspec's file system walks their folders. Files are looked up and read here, because it believes
 what HEAD says, and takes almost any response for the range that it has asked for.
 """
 
@@ -18,6 +18,7 @@ from yarl import URL
 
 from mapreduce.data.codecs import SUFFIXES, codec_of, decompress
 from mapreduce.data.locations import file_name
+from mapreduce.data.remote.listings import linked_below
 from mapreduce.data.remote.timeouts import CONNECT_S, SILENCE_S
 from mapreduce.data.remote.versions import RECENT
 from mapreduce.errors import JobError
@@ -91,6 +92,18 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
             yield from self._body(response)
         finally:
             self.loop.call_soon_threadsafe(response.close)
+
+    async def _ls_real(self, url: str, detail: bool = True, **_: Any) -> list[Any]:
+        """What the page at `url` lists; nothing if that is no HTML."""
+        session: ClientSession = await self.set_session()
+        async with session.get(self.encode_url(url), **self.kwargs) as response:
+            self._raise_not_found_for_status(response, url)
+            is_page = response.content_type == "text/html" or "Content-Type" not in response.headers
+            names = linked_below(url, await response.text(errors="ignore") if is_page else "")
+        if not names and url.endswith("/"):
+            return await self._ls_real(url.rstrip("/"), detail)
+        kinds = {name: "directory" if name.endswith("/") else "file" for name in sorted(names)}
+        return [{"name": n, "size": None, "type": kinds[n]} if detail else n for n in kinds]
 
     async def _info(self, url: str, **_: Any) -> dict[str, Any]:
         """Raises `FileNotFoundError`, with the cause, for any failure, as fsspec does."""

@@ -96,6 +96,7 @@ def test_files_that_can_be_read_only_once(tmp_path):
         "a,b,\nx,y,note\nz,w,other\n",
         "a,b\n,\nx,y\n1,2\n",
         "tags\na;b\nc;d\n",
+        "sizes\nM\nL\nS;M\n38;40\n42;44\n",
         "a;b\nx\ny\n",
         'genres\nDrama\n""\nCrime|Drama\nAction|War\nComedy\n',
         "id,tags\n1,a;b\n2,c;3\n",
@@ -145,6 +146,10 @@ def test_plain_cases(text, wanted):
         ("a,b\n1,2\n\nx,y,z\nq,r,s\nt,u,v\n", "header=4 if"),
         ("a;b\n1;2\n3\n4;5\n", "names 2 fields, and the row has 1"),
         ('"a;b"\n"1;2"\n', "single name"),
+        ("a;b;c\n1;2;3;\n4;5;6;\n", "delimiter=semicolon"),
+        ("id;name;note\n1;Ann\n2;Bob\n3;Cy;x\n", "delimiter=semicolon"),
+        ("Preis\n3,5\n4,25\n5,5\n", "delimiter=semicolon"),
+        ("<!DOCTYPE html>\n<html>\n", "web page"),
     ],
 )
 def test_doubtful_files_are_refused_with_the_choices(text, says):

@@ -150,7 +150,7 @@ def test_another_delimiter_that_the_header_shows_is_no_part_of_a_name(
 
 def test_decimal_commas_in_such_a_file_lead_to_the_delimiter() -> None:
     assert read("csv:header=yes", b"a;b\n1,5;2\n") == [(4, {"a": "1,5", "b": "2"})]
-    with pytest.raises(BadRecord, match=r"if 'Sales; Q1' is not the name of a field, set the line"):
+    with pytest.raises(BadRecord, match=r"if it is a title, set header"):
         read("csv:header=yes", b"Sales; Q1\n1,2\n")
 
 

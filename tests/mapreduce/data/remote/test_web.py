@@ -176,3 +176,16 @@ def test_the_proxy_is_used_unless_the_server_is_exempt(tmp_path, monkeypatch):
         monkeypatch.setenv("no_proxy", "127.0.0.1")
         with pytest.raises(JobError, match="404"):
             read(f"{address}/behind.txt")
+
+
+def test_a_listing_names_its_files_in_any_way_that_html_allows(tmp_path):
+    names = ["R&D.txt", "bare.txt", "it's.txt", "part.txt"]
+    (folder := tmp_path / "data").mkdir()
+    for name in [*names, "year=1_$folder$"]:
+        (folder / name).write_text(name)
+    (folder / "index.html").write_text(
+        """<a href="R&amp;D.txt"><A HREF=bare.txt><a class=x href="./it's.txt">"""
+        """<a href='/data/part.txt#top'><a href="year=1_$folder$"><a href="../a.txt">"""
+    )
+    with served(WithRanges, tmp_path) as address:
+        assert sorted(read(f"{address}/data/")) == names
