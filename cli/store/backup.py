@@ -203,7 +203,7 @@ def _back_up(
                     source, folder, confirm_lock, progress, repair=repair
                 )
             old = _surplus(folder, keep) if keep else []
-            failure = _try_to_drop(folder, old, confirm_lock) if old else ""
+            failure = _try_to_drop(folder, old, saved.number, confirm_lock) if old else ""
     warn(*saved.warnings)
     found = {**described(saved), "written_bytes": written_bytes, "dropped": [] if failure else old}
     line = (
@@ -222,9 +222,16 @@ def _surplus(folder: Folder, keep: int) -> list[int]:
     return upkeep.surplus(own, keep)
 
 
-def _try_to_drop(folder: Folder, numbers: list[int], confirm_lock: Callable[[], None]) -> str:
+def _try_to_drop(
+    folder: Folder, numbers: list[int], latest: int, confirm_lock: Callable[[], None]
+) -> str:
     """Returns why that was not possible, or ""."""
     try:
+        if not upkeep.is_safe_to_drop(folder, numbers, latest):
+            return (
+                f"backup {latest} shares damaged files with an earlier one; `dynamo backup "
+                f"{folder.url} --repair` writes them again"
+            )
         upkeep.drop(folder, numbers, confirm_lock)
     except Damaged as damaged:
         return str(damaged)

@@ -97,5 +97,6 @@ def _losses(unknown: Mapping[int, list[str]], ring: Ring) -> Iterator[str]:
         )
     yield (
         "files that lose their name vanish, and the collector deletes their chunks, so a disk that "
-        "returns later does not bring them back; `dynamo check` lists the files that lose chunks"
+        "returns later may not bring them back; `dynamo check` lists only those that lose chunks"
     )
+    yield "stop scheduled backups first: with --keep they would drop those that have the lost files"

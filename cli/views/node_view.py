@@ -244,6 +244,8 @@ def _ring_lines(name: str, ring: Mapping[str, Any]) -> Iterator[str]:
 def _disk_lines(name: str, disk: Mapping[str, Any]) -> Iterator[str]:
     if disk.get("upgrading"):
         yield f"{name} is upgrading the format of its data; its partitions may seem too small"
+    if disk.get("space", "ok") != "ok":
+        yield f"while {name} lacks space, deleted files are not kept for `dynamo undelete`"
 
 
 SECTIONS: Mapping[str, Callable[[str, Any], Iterator[str]]] = {

@@ -74,6 +74,16 @@ def surplus(own: Sequence[Backup], keep: int) -> list[int]:
     return [one.number for one in own if one.number not in kept]
 
 
+def is_safe_to_drop(folder: Folder, numbers: Collection[int], latest: int) -> bool:
+    """False if the backup `latest` has damage that the backups `numbers` may be free of. Segments
+    that all of them share are not read: damage there hurts each alike."""
+    shared = set.intersection(*({one.name for one in folder.backup(n).segments} for n in numbers))
+    own = [segment for segment in folder.backup(latest).segments if segment.name not in shared]
+    with Pipeline(4) as extents:
+        inspector = Inspector(folder, extents, int)
+        return not any(inspector.inspect(segment).damage for segment in own)
+
+
 def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], None]) -> None:
     """Delete these backups, and all objects that no other one needs. Raises `Damaged`, and deletes
     nothing, if it can't tell what the others need."""

@@ -232,7 +232,8 @@ class LocalDisk(ABC):
         if self._broken.startswith("Corruption"):  # it would open, and soon fail again
             raise ReadOnly(
                 f"{self.title} in {self._folder} is damaged ({self._broken}): stop the node, move "
-                "all files out of its folder and start it; it copies its data from the other nodes"
+                "all files out of its folder, keep them, and start it. It copies what other "
+                "replicas have; without any, restore a backup"
             )
         self._room.check(REOPENING_BYTES, "make room there")
         self._room.check_inodes(reserves=0.25)

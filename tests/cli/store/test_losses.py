@@ -106,6 +106,22 @@ def test_a_cluster_that_is_built_again_drops_no_backup_of_the_lost_one(tmp_path)
     assert [back_up("probe"), back_up("probe")] == [([], True), ([3], True)]
 
 
+def test_no_intact_backup_is_dropped_for_a_damaged_one(tmp_path):
+    config, backups = cluster(tmp_path), tmp_path / "backups"
+    with running(config), client(config) as store:
+        write(store, "/first", os.urandom(2 * MIB))
+        done(dynamo(config, "backup", backups))
+        intact = set((backups / "extents").iterdir())
+        write(store, "/second", os.urandom(2 * MIB))
+        done(dynamo(config, "backup", backups))
+        for path in set((backups / "extents").iterdir()) - intact:
+            path.write_bytes(b"")
+        failed(dynamo(config, "backup", backups, "--keep", 2), 1, "--repair")
+        assert len(json.loads(dynamo(config, "backup", backups, "--list", "--json").stdout)) == 3
+        result = done(dynamo(config, "backup", backups, "--repair", "--keep", 2, "--json"))
+        assert sorted(json.loads(result.stdout)["dropped"]) == [1, 2]
+
+
 def test_a_restore_is_refused_if_it_does_not_fit_or_is_damaged(tmp_path):
     config, backups = cluster(tmp_path), tmp_path / "backups"
     with running(config), client(config) as store:

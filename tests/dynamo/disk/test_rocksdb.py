@@ -46,7 +46,7 @@ def test_damage_that_compaction_can_t_pass_ends_in_advice_not_in_waiting(
     with pytest.raises(ReadOnly, match="can't compact"):
         for number in range(200):
             disk.commit([Write(b"%03d" % number, bytes(1 << 16))], sync=False)
-    with pytest.raises(ReadOnly, match="move the folder away"):
+    with pytest.raises(ReadOnly, match="move all files out of its folder"):
         disk.recover()
     disk.close()
 
