@@ -8,10 +8,12 @@ from dynamo.disk.contract import COPIES, HINTS, MemoryDisk, key_of_copy, owner_a
 from dynamo.simulation.network import Way, both_ways
 from dynamo.simulation.plan import stream
 from dynamo.simulation.world import Machine, World, siblings_in
+from dynamo.values.cluster import Member
 from dynamo.values.versions import Siblings, reconcile
 
 CLOCK_JUMPS_S = (-7200.0, -60.0, -5.0, 5.0, 60.0, 7200.0)
 """Possible errors of a wall clock."""
+UNKNOWN = Member("")
 
 Snapshot = dict[bytes, bytes]
 """The contents of a disk."""
@@ -210,15 +212,29 @@ class Faults:
         """Start at least two members, but not all, with empty folders."""
         world = self._world
         members = [world.machines[name] for name in world.cluster.ring_state.live]
-        if self._losses.unsound() or not all(world.would_detect_old_disk(m, {}) for m in members):
+        are_known = all(world.would_detect_old_disk(machine, {}) for machine in members)
+        if self._losses.unsound() or not are_known or not self._spares_know(members):
             self._after(0.1, self._unmount, random)
             return
         absent = self._losses.absent
-        for machine in random.sample(members, random.randint(2, len(members) - 1)):
+        struck = random.sample(members, random.randint(2, len(members) - 1))
+        if {machine.name for machine in struck}.issuperset(world.plan.node_names):
+            struck.remove(world.machines[world.plan.node_names[0]])  # or they form a new cluster
+        for machine in struck:
             note = "starts without its disk"
             absent[machine.name] = self._swap_disk(machine, {}, 0.3 * random.random(), note)
         for name in absent:
             self._clock.after(random.uniform(1.0, 4.0), self._mount, world.machines[name], random)
+
+    def _spares_know(self, members: list[Machine]) -> bool:
+        """False if a spare machine may have only the state of the cluster's first moment, before
+        the members announced themselves. It would let empty nodes take themselves for new."""
+        machines = self._world.machines
+        views = [machines[name].view for name in self._world.plan.spare_names]
+        return all(
+            view and all(view.cluster.members.get(one.name, UNKNOWN).version for one in members)
+            for view in views
+        )
 
     def _mount(self, machine: Machine, random: Random) -> None:
         """Give a machine its disk back, also after the faults have ended. That hides what it has
