@@ -285,7 +285,9 @@ class Run:
         return all(map(self.store.truth, manifest.chunk_keys))
 
     def _check_file(self, path, manifest):
-        if manifest in among(self.store.truth(path)) and not self._is_whole(manifest):
+        """A commit gives its parts another time, so a file is recognized by its chunks."""
+        stored = [list(one.chunk_keys) for one in among(self.store.truth(path))]
+        if list(manifest.chunk_keys) in stored and not self._is_whole(manifest):
             self._violated(f"{path} has lost a chunk")
 
     def _after_delete(self, key):
