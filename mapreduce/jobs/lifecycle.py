@@ -241,7 +241,7 @@ class Lifecycle:
         yield from requests.ConfirmTerm()  # or two leaders might use the same numbers for attempts
         journals = self._restore(stored)
         decided = stored.decisions.get(run.last.name)
-        winners = [won for journal in journals.values() for won in journal.done]
+        winners = [won for done, _ in journals.values() for won in done]
         if stored.is_retracted:
             named = (part for result in stored.results.values() for part in result.named_parts)
             run.visible = (*(part for won in winners for part in won.result.parts), *named)
