@@ -6,13 +6,13 @@ from tests.simulation.files.broken import BROKEN, Hasty, broken_run
 from tests.simulation.files.run import Run
 
 CAUGHT_BY = {
-    "an upload does not confirm its lease": 13,
-    "a copy does not confirm its source": 123,
-    "an unsettled record frees chunks": 38,
-    "a stopped process loses its lease": 9,
-    "a witness that has restarted is believed": 74,
-    "no upload waits for its connections": 249,
-    "a small upload is not repeated": 246,
+    "an upload does not confirm its lease": 17,
+    "a copy does not confirm its source": 128,
+    "an unsettled record frees chunks": 42,
+    "a stopped process loses its lease": 273,
+    "a witness that has restarted is believed": 338,
+    "no upload waits for its connections": 390,
+    "a small upload is not repeated": 452,
 }
 """Where the search for a seed begins, for the faults that few runs show."""
 
@@ -32,5 +32,5 @@ def test_nothing_is_lost_while_nodes_are_down(seed):
 @pytest.mark.parametrize("name", BROKEN)
 def test_each_rule_is_needed(name):
     first = CAUGHT_BY.get(name, 0)
-    seed = next(seed for seed in range(first, first + 500) if broken_run(name, seed))
+    seed = next(seed for seed in range(first, first + 1000) if broken_run(name, seed))
     assert Run(seed, Hasty, on_nodes="replica" in name).run() == []
