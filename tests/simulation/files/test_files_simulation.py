@@ -9,8 +9,8 @@ CAUGHT_BY = {
     "an upload does not confirm its lease": 17,
     "a copy does not confirm its source": 128,
     "an unsettled record frees chunks": 42,
-    "a stopped process loses its lease": 273,
-    "a witness that has restarted is believed": 338,
+    "a stopped process loses its lease": 432,
+    "a witness that has restarted is believed": 347,
     "no upload waits for its connections": 390,
     "a small upload is not repeated": 452,
 }
@@ -32,5 +32,5 @@ def test_nothing_is_lost_while_nodes_are_down(seed):
 @pytest.mark.parametrize("name", BROKEN)
 def test_each_rule_is_needed(name):
     first = CAUGHT_BY.get(name, 0)
-    seed = next(seed for seed in range(first, first + 1000) if broken_run(name, seed))
+    seed = next(seed for seed in range(first, first + 500) if broken_run(name, seed))
     assert Run(seed, Hasty, on_nodes="replica" in name).run() == []
