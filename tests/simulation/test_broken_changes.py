@@ -99,7 +99,7 @@ class TrustsItsOldDisk(Node):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.gossip._start_bootstrap = lambda partitions: None
+        self.gossip._start_rebuild = lambda partitions: None
 
 
 class AnswersNoClient(Node):

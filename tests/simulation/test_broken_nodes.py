@@ -328,7 +328,7 @@ class ReplacingReplica(Replica):
         return super().write(put)
 
     def _replace_if_corrupt(self, key: str) -> None:
-        if self._is_corrupt(key):
+        if self.is_corrupt(key):
             self._stage(key, Copy("", versions.EMPTY), durable=False)
 
 
