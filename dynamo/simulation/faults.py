@@ -8,12 +8,10 @@ from dynamo.disk.contract import COPIES, HINTS, MemoryDisk, key_of_copy, owner_a
 from dynamo.simulation.network import Way, both_ways
 from dynamo.simulation.plan import stream
 from dynamo.simulation.world import Machine, World, siblings_in
-from dynamo.values.cluster import Member
 from dynamo.values.versions import Siblings, reconcile
 
 CLOCK_JUMPS_S = (-7200.0, -60.0, -5.0, 5.0, 60.0, 7200.0)
 """Possible errors of a wall clock."""
-UNKNOWN = Member("")
 
 Snapshot = dict[bytes, bytes]
 """The contents of a disk."""
@@ -213,7 +211,7 @@ class Faults:
         world = self._world
         members = [world.machines[name] for name in world.cluster.ring_state.live]
         are_known = all(world.would_detect_old_disk(machine, {}) for machine in members)
-        if self._losses.unsound() or not are_known or not self._spares_know(members):
+        if self._losses.unsound() or not are_known:
             self._after(0.1, self._unmount, random)
             return
         absent = self._losses.absent
@@ -226,24 +224,18 @@ class Faults:
         for name in absent:
             self._clock.after(random.uniform(1.0, 4.0), self._mount, world.machines[name], random)
 
-    def _spares_know(self, members: list[Machine]) -> bool:
-        """False if a spare machine may have only the state of the cluster's first moment, before
-        the members announced themselves. It would let empty nodes take themselves for new."""
-        machines = self._world.machines
-        views = [machines[name].view for name in self._world.plan.spare_names]
-        return all(
-            view and all(view.cluster.members.get(one.name, UNKNOWN).version for one in members)
-            for view in views
-        )
-
     def _mount(self, machine: Machine, random: Random) -> None:
         """Give a machine its disk back, also after the faults have ended. That hides what it has
-        stored meanwhile, so this waits until no other machine has lost the same data."""
+        stored meanwhile, so this waits until no other machine has lost the same data. If the
+        machine has rebuilt all its data, the disk is an old copy, and waits as in `_restore`."""
         losses, name = self._losses, machine.name
         hidden = stored_copies(machine.disk)
         is_member = name in self._world.cluster.ring_state.live
         is_detected = self._world.would_detect_old_disk(machine, losses.absent[name])
-        if not losses.may_lose(name, hidden) or (is_member and not is_detected):
+        is_safe = losses.may_lose(name, hidden) and (
+            name in losses.rebuilding() or not losses.rebuilding()
+        )
+        if not is_safe or (is_member and not is_detected):
             self._clock.after(0.1, self._mount, machine, random)
             return
         losses.lose(name, hidden)
@@ -304,15 +296,19 @@ class Losses:
         entries = [view.cluster.members.get(name) for view in views]
         self._last_versions[name] = max((e.version for e in entries if e), default=0)
 
-    def unsound(self) -> set[str]:
-        """The members that are destroyed, or whose disk is absent or not rebuilt yet."""
-        members, machines = self._world.cluster.ring_state.members, self._world.machines
+    def rebuilding(self) -> set[str]:
+        """The live members that got another disk, and have not rebuilt it yet."""
         for name, version in list(self._last_versions.items()):
-            view = machines[name].view
+            view = self._world.machines[name].view
             entry = view.cluster.members.get(name) if view else None
             if entry and entry.version > version and not entry.stands_in_for:
                 del self._last_versions[name]
-        in_doubt = {*self._last_versions, *self.absent}
+        return self._last_versions.keys() & self._world.cluster.ring_state.live
+
+    def unsound(self) -> set[str]:
+        """The members that are destroyed, or whose disk is absent or not rebuilt yet."""
+        members, machines = self._world.cluster.ring_state.members, self._world.machines
+        in_doubt = {*self.rebuilding(), *self.absent}
         return {name for name in members if name in in_doubt or machines[name].destroyed}
 
     def may_lose(self, name: str, stored: Iterable[bytes]) -> bool:

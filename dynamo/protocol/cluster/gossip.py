@@ -151,7 +151,7 @@ class Gossiper(Requester):
 
     @property
     def idle_until(self) -> float:
-        if self._awaits_bootstrap or not self.settled:
+        if self._awaits_bootstrap or self._own_entry.stands_in_for or not self.settled:
             return -math.inf
         return self._next_round if self._next_round < self._rumours_at else self._rumours_at
 
@@ -225,7 +225,7 @@ class Gossiper(Requester):
             return []
         sent = []
         if message.cluster is not None:
-            if not self._is_ours(message.cluster.ring_state):
+            if not self._accepts(message.cluster.ring_state, envelope.sender):
                 return []
             self._merge_received(message.cluster, now)
             delta = states.delta(self._view.cluster, message.cluster)
@@ -239,13 +239,18 @@ class Gossiper(Requester):
 
     def _on_rumour(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         delta: Delta = envelope.message.news  # type: ignore[union-attr]
-        if delta.ring_state is None or self._is_ours(delta.ring_state):
+        if delta.ring_state is None or self._accepts(delta.ring_state, envelope.sender):
             self._merge_received(delta, now)
         return [envelope.reply(RumourReply(envelope.message.id))]
 
-    def _is_ours(self, ring_state: RingState) -> bool:
-        """False if the ring state is of another cluster, or does not fit the configuration."""
+    def _accepts(self, ring_state: RingState, sender: str) -> bool:
+        """False if the ring state is of another cluster, or does not fit the configuration.
+
+        A node with an empty folder believes only members: others may never have heard that it ran.
+        """
         mine = self._view.table
+        if mine.ring_version.epoch == 0 and sender not in ring_state.members:
+            return False
         if len(ring_state.owners) != self._view.partitions:
             if mine.ring_version.epoch == 0 and ring_state.ring_version.epoch > 0:
                 self.incompatible = (

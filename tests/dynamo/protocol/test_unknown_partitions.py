@@ -14,9 +14,10 @@ from dynamo.protocol.messages import (
     GetReply,
     GiveUpPartitions,
     ListKeys,
+    Rumour,
 )
 from dynamo.protocol.node import Node
-from dynamo.values.cluster import initial_state
+from dynamo.values.cluster import Delta, initial_state
 from tests.dynamo.protocol.bench import Bench, cluster_of, key_owned_by
 from tests.dynamo.protocol.benches import COMPARING, Benches, version
 
@@ -148,6 +149,19 @@ def test_empty_nodes_say_whom_they_wait_for():
     assert (error.reason, error.silent) == (ErrorReason.QUORUM, ())
     assert error.detail == cluster["n1"].node.status(0.0, 0.0)["starting"]
     assert error.detail.endswith("n3")
+
+
+def test_empty_nodes_do_not_believe_a_stranger_who_knows_only_the_first_moment():
+    cluster = Cluster()
+    cluster.down.add("n3")
+    cluster.unmount("n1", "n2")
+    for name in ("n1", "n2"):
+        cluster.send(name, Rumour(1, Delta(*cluster_of(cluster.ring))), sender="spare")
+    cluster.run(8.0)
+    assert "empty folder" in cluster.get().detail
+    cluster.down.clear()
+    cluster.run(8.0)
+    assert cluster.unknown()
 
 
 def test_the_error_of_a_listing_is_that_of_the_partition_with_the_fewest_replicas():
