@@ -1,6 +1,6 @@
 r"""The format "csv": fields separated by commas, in quotes if necessary.
 
-    file   = *(row end) [row]              end = LF / CR LF
+    file   = *(row end) [row]              end = LF / CR LF / CR CR LF
     row    = field *(delimiter field)
     field  = *character / DQUOTE *(character / delimiter / end / DQUOTE DQUOTE) DQUOTE
 
@@ -30,7 +30,8 @@ from typing import Any, ClassVar, Self
 from mapreduce.data.formats.contract import ReadFormat
 from mapreduce.data.formats.encodings import UTF8
 from mapreduce.data.formats.headers import Reading, Row, best_delimiters
-from mapreduce.data.formats.rows import OTHERS, ReadRows, Rows, WriteRows
+from mapreduce.data.formats.row_writing import WriteRows
+from mapreduce.data.formats.rows import OTHERS, ReadRows, Rows
 from mapreduce.data.formats.separators import NAMES, delimiter_name
 from mapreduce.data.formats.textfile import TextBlock, place
 from mapreduce.data.slices import Slice
@@ -38,7 +39,7 @@ from mapreduce.errors import BadRecord
 
 BATCH_ROWS = 4096
 
-_LONE_CR = re.compile(r"\r(?!\n|\Z)")
+_LONE_CR = re.compile(r"\r(?!\r?\n|\Z)")
 _CR = "\ud800"
 """Replaces each lone CR before csv.reader gets the text, because csv.reader would end the line
 there. It can't occur in a file: it is half of a surrogate pair."""
@@ -49,6 +50,7 @@ _FOR_EXCEL = re.compile(r'sep=([^"\r])')
 class ReadCsv(ReadRows):
     """(position, fields). By default the delimiter is the comma, unless the file shows another."""
 
+    escapes: bool = False
     delimiter: str | None = None
     quotes: bool = True
     multiline: bool = True

@@ -61,8 +61,8 @@ def find_header(rows: Sequence[Row]) -> Header:
         return Header(at, False) if may_be_names and (has_gap or names_numbers) else Header()
     if has_gap:
         return Header(at, may_be_names and (bool(below) or len(names) > 2))
-    # Otherwise the header may just lack its second name, or the title be the top of one column.
-    if names_numbers and len(rows[0]) != 2 and at <= _ROWS_WITHOUT_GAP:
+    # A first row with empty cells may also be a header that lacks names, as in "name,,".
+    if names_numbers and len(rows[0]) == 1 and at <= _ROWS_WITHOUT_GAP:
         return Header(at)
     return Header(at, False) if may_be_names else Header()
 

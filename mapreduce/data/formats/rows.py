@@ -1,42 +1,32 @@
-"""Rows of fields: the common part of "csv" and "tsv".
+"""Reads rows of fields: the common part of the input formats "csv" and "tsv".
 
-    read:     key: the position of the row in its file in bytes; value: its fields as a list of
-              texts. With header=yes the value is a dict, whose keys are the names in the file's
-              first line below any title (`headers`); with header=N the names are in line N.
-              With pairs=yes the first field is the key, or with key_fields=N a tuple of the first
-              N; the value is the next field, or the list of the others if there are several. With
-              trim=yes the spaces around fields are removed.
-    written:  str(key), then str(value). A value that is a list or tuple becomes several fields, and
-              so does the key with key_fields=N. With keys=no only the value is written.
-              header=name,name,... writes these names as the first line of a file.
+The key is the position of a row in its file in bytes, and the value its fields as a list of texts.
+With header=yes the value is a dict, whose keys are the names in the file's first line below any
+title (`headers`); with header=N the names are in line N. With pairs=yes the first field is the key,
+or with key_fields=N a tuple of the first N; the value is the next field, or the list of the others
+if there are several. With trim=yes the spaces around fields are removed.
 
+A row may also end with CR CR LF, which Python's csv module writes to a text file on Windows.
 Blank lines are not rows.
 """
 
 import dataclasses
-import functools
 import itertools
 import re
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from codecs import BOM_UTF8
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Self
+from typing import ClassVar, Self
 
 import msgspec
 
 from mapreduce.api import Pair
-from mapreduce.data.codecs import Compressor
 from mapreduce.data.formats import binary_files
 from mapreduce.data.formats.contract import (
     Batch,
-    BlockEncoder,
-    BlockFormat,
-    Encoder,
-    Errors,
     TableBatch,
     as_pair,
-    fields_of_key,
     shown,
 )
 from mapreduce.data.formats.encodings import UTF8
@@ -44,7 +34,6 @@ from mapreduce.data.formats.headers import Header, Row, find_header
 from mapreduce.data.formats.ranges import Lookahead
 from mapreduce.data.formats.sampled_lines import sampled_lines
 from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter_name
-from mapreduce.data.formats.text_output import encoded
 from mapreduce.data.formats.textfile import LineFormat, TextBlock, ends_with_cr, place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
@@ -67,7 +56,7 @@ class ReadRows(LineFormat):
     pairs: bool = False
     key_fields: int = 1
     trim: bool = False
-    escapes: bool = False
+    escapes: bool | None = False
     hive: bool = False
 
     has_delimiter_line: ClassVar[bool] = False
@@ -157,7 +146,7 @@ class ReadRows(LineFormat):
             and not data.startswith((b"\n", b"\r\n", BOM_UTF8))
             and not any(blank in data for blank in (b"\n\n", b"\n\r\n"))
             and data.count(b"\r") == data.count(b"\r\n")
-            and not (self.escapes and b"\\" in data)
+            and not (self.escapes is not False and b"\\" in data)
         )
 
     def _with_names(
@@ -195,9 +184,10 @@ class ReadRows(LineFormat):
             if lines.end_with_cr(has_quoting=self.has_quoting):
                 found = dataclasses.replace(self, ends="cr")
                 lines = sampled_lines(found, part.path, head)
-        found, first = found.with_delimiter(part, lines.texts)
+        texts = [text.removesuffix("\r") for text in lines.texts]
+        found, first = found.with_delimiter(part, texts)
         if self.header:
-            first = found._header_line(part, lines.texts, first)
+            first = found._header_line(part, texts, first)
         return found, lines.positions[first] if self.header <= 1 else 0
 
     def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
@@ -257,7 +247,7 @@ class ReadRows(LineFormat):
                 yield block
 
     def _check_top(self, block: TextBlock) -> None:
-        if self.header and block.data.startswith((b"\n", b"\r\n")):
+        if self.header and block.data.startswith((b"\n", b"\r\n", b"\r\r\n")):
             line = "first line" if self.header == 1 else f"line {self.header}"
             raise BadRecord(
                 f"{block.part.path!r} has no header: its {line} is blank; set the line that has "
@@ -369,101 +359,3 @@ def _of_length(part: Slice, rows: list[Row], positions: list[int], names: Row) -
                 f"{len(row)}: {shown(row)}; {remedy}"
             )
     return [row for row, _ in not_blank], [at for _, at in not_blank]
-
-
-# Writing -----------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, kw_only=True)
-class WriteRows(BlockFormat, ABC):
-    """Base of output formats that write rows."""
-
-    header: str = ""
-    """The names of the fields."""
-    dicts: bool = False
-    """Values are dicts, and the first of each file names the fields."""
-    keys: bool = True
-    key_fields: int = 1
-    errors: Errors = "strict"
-
-    def __post_init__(self) -> None:
-        check_key_fields(self.key_fields)
-        if self.dicts and (self.keys or self.header):
-            raise ValueError(
-                "dicts=yes takes the header from the values: add keys=no, and leave header out"
-            )
-
-    @property
-    def has_header(self) -> bool:
-        return self.dicts or bool(self.header)
-
-    @property
-    def mergeable(self) -> bool:  # type: ignore[override]
-        return not self.dicts
-
-    def encoder(self, first_part: bool = True) -> Encoder:
-        if not self.dicts:
-            return super().encoder(first_part)
-        compressor = None if self.compress == "no" else Compressor(self.compress)
-        return BlockEncoder(functools.partial(self._write_dicts, {}), b"", compressor)
-
-    def _write_dicts(self, names: dict[Any, None], pairs: list[Pair]) -> bytes:
-        """Like `write`, with dicts=yes. The first call fills `names`, and writes them too."""
-        rows: list[Pair] = []
-        for pair in pairs:
-            if not isinstance(row := pair[1], dict) or (names and not row.keys() <= names.keys()):
-                raise BadRecord(
-                    f"the row {shown(row)} is no dict with the fields of the first row, "
-                    f"{shown(list(names))}: name all columns in the format, as in header=id,name"
-                )
-            if not names:
-                names.update(dict.fromkeys(row))
-                rows.append((None, list(names)))
-            rows.append((None, list(map(row.get, names))))
-        return self.write(rows)
-
-    @abstractmethod
-    def lines(self, rows: list[list[Any]]) -> list[str]:
-        """The line of each row, with its newline. The fields are not bytes."""
-
-    def head(self) -> bytes:
-        return "".join(self.lines([list(self._names)])).encode() if self.header else b""
-
-    def write(self, pairs: list[Pair]) -> bytes:
-        rows = list(self._rows(pairs))
-        if bytes in set(map(type, itertools.chain.from_iterable(rows))):
-            raise _has_bytes(rows, pairs)
-        if self.header and not set(map(len, rows)) <= {len(self._names)}:
-            raise self._other_length(rows, pairs)
-        return encoded(self.lines(rows), pairs, self.errors)
-
-    @property
-    def _names(self) -> Row:
-        return self.header.split(",")
-
-    def _rows(self, pairs: Iterable[Pair]) -> Iterator[list[Any]]:
-        for pair in pairs:
-            key, value = pair
-            fields = value if isinstance(value, list | tuple) else (value,)
-            if not self.keys:
-                yield [*fields]
-            elif self.key_fields == 1:
-                yield [key, *fields]
-            else:
-                yield [*fields_of_key(pair, self.key_fields), *fields]
-
-    def _other_length(self, rows: list[list[Any]], pairs: list[Pair]) -> BadRecord:
-        count = len(self._names)
-        row, pair = next((r, p) for r, p in zip(rows, pairs) if len(r) != count)
-        return BadRecord(
-            f"the pair {shown(pair)} has {len(row)} fields, and the header {self.header} names "
-            f"{count}"
-        )
-
-
-def _has_bytes(rows: list[list[Any]], pairs: list[Pair]) -> BadRecord:
-    pair = next(p for row, p in zip(rows, pairs) if any(type(field) is bytes for field in row))
-    return BadRecord(
-        f"the pair {shown(pair)} contains bytes, and rows are text: decode them, or write the "
-        "format pickle or raw"
-    )

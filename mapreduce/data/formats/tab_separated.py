@@ -1,6 +1,6 @@
 r"""The format "tsv": each row is a line with fields separated by tabs.
 
-    file   = *(row end) [row]              end = LF / CR LF
+    file   = *(row end) [row]              end = LF / CR LF / CR CR LF
     row    = field *(TAB field)
     field  = *(character / "\t" / "\n" / "\r" / "\b" / "\f" / "\v" / "\\") / "\N"
 
@@ -8,6 +8,9 @@ The escapes are those of C; a field \N is None. Any other backslash is an ordina
 escapes=no every backslash is read as an ordinary character. Sources: Linear TSV
 (dataprotocols.org/linear-tsv), which defines \t \n \r and \\, and the output of PostgreSQL's COPY.
 COPY also reads octal and hexadecimal escapes but never writes them; we don't read them.
+
+Quotes are ordinary characters. Unless escapes=yes says that a file is of this kind, one that seems
+to be saved with quotes and without escapes is refused (`tab_dialects`).
 
 A row with a single empty field is written as a blank line, which is a row only with blank=yes.
 """
@@ -18,11 +21,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from mapreduce.data.formats.contract import ReadFormat
+from mapreduce.data.formats.contract import ReadFormat, shown
 from mapreduce.data.formats.headers import Row
-from mapreduce.data.formats.rows import ReadRows, Rows, WriteRows
+from mapreduce.data.formats.row_writing import WriteRows
+from mapreduce.data.formats.rows import ReadRows, Rows
+from mapreduce.data.formats.tab_dialects import Signs
 from mapreduce.data.formats.textfile import TextBlock
-from mapreduce.data.slices import Slice
+from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
 _NONE = r"\N"
@@ -36,16 +41,37 @@ _ESCAPES = str.maketrans({character: text for text, character in _WRITTEN.items(
 class ReadTsv(ReadRows):
     """(position, fields)."""
 
-    escapes: bool = True
+    escapes: bool | None = None
     blank: bool = False
 
     def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
         super().check_header(part, names, rows)
-        if all(name and len(name) > 1 and name[0] == name[-1] == '"' for name in names):
-            raise BadRecord(
-                f"the names in the header of {part.path!r} are in quotes, which are data in tsv: "
-                "read it with csv:delimiter=tab"
-            )
+        is_quoted = all(name and len(name) > 1 and name[0] == name[-1] == '"' for name in names)
+        if is_quoted and not self.escapes:
+            raise self._other_dialect(part, "the names in its header are in quotes")
+
+    def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
+        signs = Signs()
+        for block in super()._content(part, reader, top):
+            if not self.escapes:
+                self._check_dialect(part, signs, block.utf8())
+            yield block
+
+    def _check_dialect(self, part: Slice, signs: Signs, data: bytes) -> None:
+        if field := signs.quoted_field(data):
+            raise self._other_dialect(part, f"the field {_shown(field)} is in quotes")
+        if self.escapes is None and (field := signs.false_escape(data)):
+            raise self._other_dialect(part, f"a backslash in {_shown(field)} may be no escape")
+
+    def _other_dialect(self, part: Slice, sign: str) -> BadRecord:
+        header = {0: "", 1: ":header=yes"}.get(self.header, f":header={self.header}")
+        options = header + ":pairs=yes" * self.pairs
+        quoted = f"csv{options}:delimiter=tab"
+        plain = f"tsv{options}:escapes=yes" if self.escapes is None else f"{quoted}:quotes=no"
+        return BadRecord(
+            f"{part.path!r} seems to be saved by pandas or a spreadsheet, as {sign}: read it with "
+            f"the format {quoted}, or with {plain} if a database or a job wrote it"
+        )
 
     @property
     def separator(self) -> str:
@@ -58,10 +84,12 @@ class ReadTsv(ReadRows):
         for block in blocks:
             lines = block.lines()
             texts, positions = lines.texts, list(lines.positions())[: len(lines.texts)]
+            if b"\r\r\n" in block.data:
+                texts = [text.removesuffix("\r") for text in texts]
             rows: list[Any] = [line.split("\t") for line in texts if line or self.blank]
             if len(rows) != len(texts):
                 positions = [at for at, line in zip(positions, texts) if line]
-            if self.escapes and b"\\" in block.data:
+            if self.escapes is not False and b"\\" in block.data:
                 rows = [[_unescaped(field) for field in row] for row in rows]
             yield rows, positions
 
@@ -83,9 +111,14 @@ class WriteTsv(WriteRows):
             pairs=self.keys,
             header=self.has_header,
             key_fields=self.key_fields,
+            escapes=True,
             blank=not self.keys,
             errors=self.errors,
         )
+
+
+def _shown(field: bytes) -> str:
+    return shown(field.decode(errors="replace"))
 
 
 def _unescaped(field: str) -> str | None:

@@ -24,7 +24,7 @@ TITLES = {
     "alone": [["Sales in March"]],
     "with a gap": [["Sales in March"], []],
     "padded": [["Sales, March", "", ""], ["", "", ""]],
-    "centred, with a subtitle": [["", "Sales", ""], ["2024", "", ""]],
+    "centred, with a subtitle": [["", "Sales", ""], ["2024", "", ""], []],
 }
 
 
@@ -42,7 +42,7 @@ def items(text, name="csv:header=yes", **options):
 @pytest.mark.parametrize("title", TITLES)
 @pytest.mark.parametrize("delimiter", ",;\t|")
 def test_what_the_csv_module_writes_is_read(title, delimiter):
-    for end in ("\n", "\r\n", "\r"):
+    for end in ("\n", "\r\n", "\r", "\r\r\n"):
         for quoting in (csv.QUOTE_MINIMAL, csv.QUOTE_ALL):
             rows = TITLES[title] + ROWS
             text = saved(rows, delimiter=delimiter, lineterminator=end, quoting=quoting)
@@ -54,7 +54,9 @@ def test_what_the_csv_module_writes_is_read(title, delimiter):
 @pytest.mark.parametrize(
     ("name", "delimiter"), [("csv:header=yes:multiline=no", ";"), ("tsv:header=yes", "\t")]
 )
-@pytest.mark.parametrize(("end", "encoding"), [("\n", "utf-8-sig"), ("\r", "utf-8")])
+@pytest.mark.parametrize(
+    ("end", "encoding"), [("\n", "utf-8-sig"), ("\r", "utf-8"), ("\r\r\n", "utf-8")]
+)
 def test_records_and_tables_do_not_depend_on_cuts(name, delimiter, end, encoding):
     text = saved(TITLES["padded"] + ROWS, delimiter=delimiter, lineterminator=end)
     content = text.encode(encoding)
@@ -125,6 +127,7 @@ def test_whatever_is_below_plain_names_they_are_the_header(width, data):
         ("name;price, EUR\nann;3,5\n", {"name": "ann", "price, EUR": "3,5"}),
         ("name;price, EUR\nann;3\n", {"name": "ann", "price, EUR": "3"}),
         ("Sales, March\n\nname;price\nann;3,5\n", {"name": "ann", "price": "3,5"}),
+        ("Sales\nname,n\na,1\n", {"name": "a", "n": "1"}),
         ('Sales "Q1\n\nname;n\na;1\n', {"name": "a", "n": "1"}),
         ("People,,\n,,\nland,2020,2021\nNo,5,6\n", {"land": "No", "2020": "5", "2021": "6"}),
     ],
@@ -141,6 +144,7 @@ def test_plain_cases(text, wanted):
             "Staff,\nname,city\nann,Oslo\n",
             r"header=2 if the names are \['name', 'city'\].*header=1",
         ),
+        ("name,,\nann,Oslo,n/a\nbo,Rome,3\n", "header=2 if .* or with header=1 if"),
         ("name\nSmith, John\nDoe, Jane\n", "title above its header"),
         ("Account,12,\nMonth,May,\n,,\nday,text,sum\n1,tea,3\n2,jam,4\n", "header=4 if"),
         ("a,b\n1,2\n\nx,y,z\nq,r,s\nt,u,v\n", "header=4 if"),
@@ -155,6 +159,30 @@ def test_plain_cases(text, wanted):
 def test_doubtful_files_are_refused_with_the_choices(text, says):
     with pytest.raises(BadRecord, match=says):
         items(text)
+
+
+@given(st.integers(2, 4), st.data())
+def test_a_header_with_one_name_is_not_taken_for_a_title(width, data):
+    cell = st.sampled_from(["1", "2.5", "1e-05", "2020", "nan", "ann"])
+    rows = data.draw(st.lists(st.lists(cell, min_size=width, max_size=width), max_size=4))
+    text = saved([["name"] + [""] * (width - 1), *rows])
+    try:
+        found = items(text)
+    except BadRecord as error:
+        assert "or with header=1" in str(error)
+        assert not {"1", "2.5"} & set(rows[0])
+        found = items(text, "csv:header=1")
+    assert [list(row.values()) for row in found] == rows
+
+
+@pytest.mark.parametrize(("name", "delimiter"), [("csv", ","), ("tsv", "\t")])
+def test_rows_that_the_csv_module_wrote_to_a_text_file_on_windows(name, delimiter):
+    file = io.StringIO(newline="\r\n")
+    csv.writer(file, delimiter=delimiter).writerows([*ROWS, [], ["cy", "", ""]])
+    text = file.getvalue()
+    assert text.endswith("\r\r\n")
+    wanted = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter)
+    assert items(text, name, block_sizes=[5]) == [row for row in wanted if row]
 
 
 def test_the_options_settle_a_doubt():

@@ -43,7 +43,7 @@ def test_so_are_options_and_their_values(name: str, says: str) -> None:
         ("text", "pairs"),
         ("text:keys=no:compress=xz", "text"),
         ("csv:header=a,b:delimiter=colon", "csv:header=yes:pairs=yes:delimiter=colon"),
-        ("tsv:errors=replace", "tsv:pairs=yes:errors=replace"),
+        ("tsv:errors=replace", "tsv:pairs=yes:escapes=yes:errors=replace"),
         ("jsonlines", "jsonlines:pairs=yes"),
         ("pickle:compress=lz4", "pickle"),
         ("parquet:columns=a,b", "parquet:pairs=yes"),

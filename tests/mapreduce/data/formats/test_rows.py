@@ -56,8 +56,8 @@ def test_keys_of_several_fields() -> None:
 @pytest.mark.parametrize("name", ["csv", "csv:multiline=no", "csv:quotes=no", "tsv", "text"])
 def test_a_lone_cr_is_data(name: str) -> None:
     tab = b"\t" if name == "tsv" else b","
-    content = b"a\rb,c\r\n\rd,\r\r\ne,f\n".replace(b",", tab)
-    rows = [(0, ["a\rb", "c"]), (7, ["\rd", "\r"]), (13, ["e", "f"])]
+    content = b"a\rb,c\r\n\rd,\r.\ne,f\n".replace(b",", tab)
+    rows = [(0, ["a\rb", "c"]), (7, ["\rd", "\r."]), (13, ["e", "f"])]
     lines = [(at, ",".join(row)) for at, row in rows]
     for size in range(1, len(content) + 1):
         found = read(name, content, block_sizes=[size])
@@ -155,7 +155,7 @@ def test_decimal_commas_in_such_a_file_lead_to_the_delimiter() -> None:
 
 
 def test_quotes_around_all_names_are_no_part_of_them() -> None:
-    with pytest.raises(BadRecord, match=r"are in quotes, .*csv:delimiter=tab"):
+    with pytest.raises(BadRecord, match=r"are in quotes: .*csv:header=yes:delimiter=tab"):
         read("tsv:header=yes", b'"a"\t"b"\n"1"\t"2"\n')
     assert read("tsv:header=yes", b'"a"\tb\n1\t2\n') == [(6, {'"a"': "1", "b": "2"})]
 

@@ -67,7 +67,7 @@ def table(rows: Sequence[Sequence[str]], delimiter: str, end: str, finished: boo
 @pytest.mark.parametrize(
     ("name", "delimiter"),
     [
-        ("tsv", "\t"),
+        ("tsv:escapes=yes", "\t"),
         ("tsv:escapes=no", "\t"),
         ("csv:multiline=no", ","),
         ("csv:quotes=no:delimiter=semicolon", ";"),
@@ -85,7 +85,7 @@ def test_rows(
 ) -> None:
     content = table(rows, delimiter, end, finished)
     wanted = [(at, line.split(delimiter)) for at, line in lines_of(content) if line]
-    if name == "tsv":
+    if name == "tsv:escapes=yes":
         wanted = [(at, list(map(_unescaped, row))) for at, row in wanted]
     assert read(name, content, cuts, block_sizes) == wanted
 

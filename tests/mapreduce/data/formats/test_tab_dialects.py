@@ -1,0 +1,95 @@
+"""Tab-separated files of pandas and the csv module are read rightly or refused; ours are read."""
+
+import csv
+import io
+import re
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mapreduce import Dataset
+from mapreduce.data import formats
+from mapreduce.data.slices import Slice
+from mapreduce.errors import BadRecord, JobError
+from tests.mapreduce.data.formats.reads import BytesReader, encoded, read
+
+CELLS = ['say "hi"', '"', "a\tb", "two\nlines", r"C:\new", r"data\raw\all", r"\\host\share"]
+
+
+def values(name, content):
+    return [row for _, row in read(name, content)]
+
+
+def advised(error):
+    """The formats that a refusal names: for a saved table, and for one of a database."""
+    return re.search(r"the format (\S+), or with (\S+) if", str(error)).groups()
+
+
+@pytest.mark.parametrize("cell", CELLS)
+def test_a_table_of_pandas_is_refused_with_the_format_that_reads_it(tmp_path, cell):
+    pandas = pytest.importorskip("pandas")
+    path = tmp_path / "a.tsv"
+    notes = ["plain"] * 20_000 + [cell]  # beyond the head of the file
+    pandas.DataFrame({"id": "x", "note": notes, "n": "1"}).to_csv(path, sep="\t", index=False)
+    with pytest.raises(JobError, match="saved by pandas") as refusal:
+        Dataset.read(path).collect(runner="inline")
+    found = Dataset.read(path, format=advised(refusal.value)[0]).collect(runner="inline")
+    assert found == pandas.read_csv(path, sep="\t", dtype=str).to_dict("records")
+    content = path.read_bytes()
+    tables = formats.reading("tsv:header=yes").read_tables
+    with pytest.raises(BadRecord, match="saved by pandas"):
+        list(tables(Slice("file", 0, len(content)), BytesReader(content)))
+
+
+@given(
+    st.sampled_from(["tsv", "tsv:escapes=no", "tsv:header=yes"]),
+    st.sampled_from([csv.QUOTE_MINIMAL, csv.QUOTE_ALL, csv.QUOTE_NONNUMERIC]),
+    st.integers(1, 3),
+    st.data(),
+)
+def test_what_the_csv_module_writes_never_gives_other_values(name, quoting, width, data):
+    cell = st.sampled_from([*CELLS, "", "plain", "a, b", r"old\new", 1.5])
+    rows = data.draw(st.lists(st.lists(cell, min_size=width, max_size=width), max_size=4))
+    file = io.StringIO()
+    csv.writer(file, delimiter="\t", quoting=quoting).writerows([list("xyz"[:width]), *rows])
+    reader = csv.DictReader if "header" in name else csv.reader
+    wanted = list(reader(io.StringIO(file.getvalue()), delimiter="\t"))
+    content = file.getvalue().encode()
+    try:
+        found = values(name, content)
+    except BadRecord as error:
+        found = values(advised(error)[0], content)
+    assert found == wanted
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        [[cell, "1"] for cell in CELLS],
+        [['"Call', "1"], ['"No,"', "2"], ['me."', "1"], ['"Yes', "1"]],
+        [['"Call', "1"], ["me", "1"], ['now"', "1"]],
+        [['"Emma"', "a novel"], ["Q:\nWhy?", '{"a": "b\\n"}']],
+        [["C:\new", None]],
+    ],
+)
+def test_our_own_files_need_no_option(rows):
+    content = encoded("tsv:keys=no", [(0, row) for row in rows])
+    assert values("tsv", content) == rows
+
+
+@pytest.mark.parametrize("cell", ['"5"" wide"', "C:\new"])
+def test_those_that_look_saved_are_read_as_results_or_with_the_option(tmp_path, cell):
+    rows = [{"note": cell}]
+    result = Dataset.from_items(rows).write(tmp_path / "out.tsv", runner="inline")
+    assert Dataset.read(result).collect(runner="inline") == rows
+    with pytest.raises(JobError) as refusal:
+        Dataset.read(tmp_path / "out.tsv").collect(runner="inline")
+    own = advised(refusal.value)[1]
+    assert Dataset.read(tmp_path / "out.tsv", format=own).collect(runner="inline") == rows
+
+
+def test_signs_count_across_blocks():
+    with pytest.raises(BadRecord, match=r"a backslash in 'old\\\\new'"):
+        read("tsv", b"old\\new\nsome\\dir\n", block_sizes=[8])
+    assert len(read("tsv", b'5" wide\n"a, b"\n', block_sizes=[8])) == 2
