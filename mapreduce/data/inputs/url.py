@@ -68,6 +68,8 @@ class UrlSource:
                 files = {name: File.of(fs, *found) for name, found in infos.items()}
                 files = _settled(files, split_bytes)
             except FileNotFoundError as error:
+                if failure := remote.web_failure(error):
+                    raise JobError(f"the input {path!r} can't be looked up: {failure}") from error
                 reason = error.__cause__ or f"there is nothing at {error.filename or error}"
                 raise InputMissing(path, str(reason)) from error
 
@@ -184,10 +186,8 @@ def _look_up(part: Slice, url: str, *, refresh: bool = True) -> File:
 
 def _gone(part: Slice, error: FileNotFoundError) -> JobError:
     """The error for a planned file that can't be found, or for another problem of a web server."""
-    reason = error.__cause__
-    if reason is None or getattr(reason, "status", 0) in (404, 410):
-        return changed(part)
-    return JobError(f"{part.path!r} can't be read: {reason}")
+    failure = remote.web_failure(error)
+    return JobError(f"{part.path!r} can't be read: {failure}") if failure else changed(part)
 
 
 def _check_version(part: Slice, earlier: str, later: str) -> None:

@@ -143,6 +143,17 @@ def is_archive(fs: FileSystem) -> bool:
     return isinstance(fs, AbstractArchiveFileSystem)
 
 
+def web_failure(error: FileNotFoundError) -> str:
+    """What went wrong, or "" if the file is really missing. fsspec raises this error for any
+    failure of a web server."""
+    cause: Any = error.__cause__
+    if cause is None or str(error).partition("://")[0] not in _WEB:
+        return ""
+    if status := getattr(cause, "status", None):
+        return "" if status in (404, 410) else f"its server answered {status} {cause.message}"
+    return str(cause) or type(cause).__name__
+
+
 @contextlib.contextmanager
 def job_errors(url: str, participle: str, subject: str | None = None) -> Iterator[None]:
     """Turn the errors of all protocols' libraries into `JobError`: "URL can't be PARTICIPLE: ...".

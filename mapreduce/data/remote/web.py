@@ -97,7 +97,9 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
         """What the page at `url` lists; nothing if that is no HTML."""
         session: ClientSession = await self.set_session()
         async with session.get(self.encode_url(url), **self.kwargs) as response:
-            self._raise_not_found_for_status(response, url)
+            if response.status in (404, 410):
+                raise FileNotFoundError(url)
+            response.raise_for_status()
             is_page = response.content_type == "text/html" or "Content-Type" not in response.headers
             names = linked_below(url, await response.text(errors="ignore") if is_page else "")
         if not names and url.endswith("/"):

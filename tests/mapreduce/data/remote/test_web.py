@@ -4,12 +4,13 @@ import itertools
 import os
 import time
 import zipfile
+from http import HTTPStatus
 
 import pytest
 
 from mapreduce import Job
 from mapreduce.data.inputs import url as url_source
-from mapreduce.errors import JobError
+from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce.data.inputs.places import WithoutRanges, WithRanges, WrongHead, served
 from tests.mapreduce.data.inputs.test_urls import content, plan
 
@@ -86,6 +87,20 @@ def test_a_response_that_is_not_the_file_is_not_read(status, tmp_path):
 
     with served(Other, tmp_path) as address, pytest.raises(JobError, match=f"answered {status}"):
         read(f"{address}/a.txt")
+
+
+@pytest.mark.parametrize("status", [403, 404, 410, 500, 503])
+@pytest.mark.parametrize("form", ["{}/a.txt", "{}/a?v=1", "{}/", "{}/*.txt", "zip://a::{}/a.zip"])
+def test_an_error_names_the_status_and_only_a_missing_file_is_no_input(status, form, tmp_path):
+    class Failing(WithoutRanges):
+        def send_head(self):
+            self.send_error(status)
+
+    with served(Failing, tmp_path) as address, pytest.raises(JobError) as failure:
+        read(form.format(address))
+    is_missing = status in (404, 410)
+    assert isinstance(failure.value, InputMissing) == is_missing
+    assert is_missing or HTTPStatus(status).phrase in str(failure.value)
 
 
 def with_clock(modified_at):
