@@ -25,6 +25,16 @@ def found_nothing(words: Sequence[str], status: int, stderr: str) -> bool:
     return status == 1 and not has_errors and _has_status_of_grep(words)
 
 
+def dropped_matches(stderr: str) -> bool:
+    """True if GNU grep has taken its input for binary. It then prints no more matches, and exits
+    with 0.
+
+    >>> dropped_matches("grep: (standard input): binary file matches")
+    True
+    """
+    return "grep: (standard input): binary file matches" in stderr
+
+
 def _has_status_of_grep(words: Sequence[str]) -> bool:
     program, *arguments = list(itertools.dropwhile(_ASSIGNMENT.match, words)) or [""]
     name = PurePosixPath(program).name

@@ -281,6 +281,12 @@ class ExecutableTask:
             if ended.status == 1 and not tail:
                 errors += " (if a grep in it has found nothing, write `grep ... || [ $? = 1 ]`)"
             raise ProgramFailed(f"{self._description} {ended}; {errors}", ended.status)
+        if grep.dropped_matches(tail):
+            raise ProgramFailed(
+                f"{self._description} has dropped matches, because grep takes input with a NUL or "
+                f"invalid bytes for binary: write `grep -a`; {errors}",
+                ended.status,
+            )
         if ended.unread:
             raise ProgramFailed(
                 f"{self._description} {ended} without reading all of its input: let it read to "

@@ -1,5 +1,7 @@
 """A split without a match does not fail a job of grep; all other failures still do."""
 
+import subprocess
+
 import pytest
 
 from mapreduce import Executable, Job
@@ -46,6 +48,18 @@ def test_a_reducer_may_find_nothing_at_all(tmp_path):
 def test_other_failures_fail_the_job(tmp_path, mapper, says):
     with pytest.raises(JobError, match=says):
         run(tmp_path, mapper=mapper)
+
+
+def test_matches_that_grep_drops_as_binary_fail_the_job(tmp_path):
+    book = tmp_path / "book.txt"
+    book.write_bytes(b"a whale\n\0\nthe whale\n")
+    said = subprocess.run(["grep", "whale", book], capture_output=True, check=True).stderr
+    if b"binary file matches" not in said:
+        pytest.skip("this grep does not say so on stderr")
+    with pytest.raises(JobError, match=r"dropped matches.*grep -a"):
+        Job("find", mapper=Executable("grep whale")).run(book, runner="inline")
+    found = Job("find", mapper=Executable("grep -a whale")).run(book, runner="inline")
+    assert [line for line, _ in found] == [b"a whale", b"the whale"]
 
 
 def test_a_warning_is_no_error_text():
