@@ -8,6 +8,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           action: "`mapreduce up` on its host starts it again; its log says why it ended."
+      - alert: NodeCutOff
+        expr: max by (instance) (dynamo_member_up) == 0
+        for: 2m
+        annotations:
+          summary: "The node at {{ $labels.instance }} runs, but reaches no other node"
+          action: "If the others run, check the network and the firewall of its host."
+      - alert: NodeUnreachable
+        # Only for a member that is scraped, and only from a node that reaches some other.
+        expr: >
+          dynamo_member_up == 0
+          and on (member) label_replace(dynamo_node_info, "member", "$1", "node", "(.*)")
+          and on (instance) dynamo_member_up == 1
+        for: 2m
+        annotations:
+          summary: "{{ $labels.member }} runs, but the node at {{ $labels.instance }} can't reach it"
+          action: "`dynamo status` names the nodes and their addresses. Check the network and the firewalls."
       - alert: DiskFull
         expr: dynamo_disk_space{state="full"} == 1
         annotations:
@@ -66,7 +82,13 @@ groups:
         for: 1m
         annotations:
           summary: "No master leads: no task starts"
-          action: "A majority of the masters must run and reach each other."
+          action: "A majority of the masters must run and reach each other: see `mapreduce status`."
+      - alert: WorkerCutOff
+        expr: mapreduce_worker_has_master == 0 and on () mapreduce_master_leads == 1
+        for: 2m
+        annotations:
+          summary: "The worker at {{ $labels.instance }} runs, but the leading master gets no reports from it"
+          action: "Its log says why. Check the network and the firewall of its host."
       - alert: NoWorkerForTasks
         expr: sum(mapreduce_tasks{state="waiting"}) > 0 unless sum(mapreduce_slots) > 0
         for: 2m

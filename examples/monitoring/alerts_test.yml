@@ -85,7 +85,7 @@ tests:
         exp_alerts:
           - exp_annotations:
               summary: "No master leads: no task starts"
-              action: "A majority of the masters must run and reach each other."
+              action: "A majority of the masters must run and reach each other: see `mapreduce status`."
       - { eval_time: 2m, alertname: NoWorkerForTasks, exp_alerts: [] }
       - eval_time: 6m
         alertname: NoWorkerForTasks
@@ -93,3 +93,48 @@ tests:
           - exp_annotations:
               summary: "5 tasks wait, and no worker is up"
               action: "`mapreduce up` starts the workers."
+  # n3 is cut off from minute 1 on, with its worker. Then it is down, and so is the master.
+  - interval: 1m
+    input_series:
+      - { series: 'dynamo_node_info{instance="h1", node="n1"}', values: "1x10" }
+      - { series: 'dynamo_member_up{instance="h1", member="n2"}', values: "1x10" }
+      - { series: 'dynamo_member_up{instance="h1", member="n3"}', values: "1 0x9" }
+      - { series: 'dynamo_node_info{instance="h2", node="n2"}', values: "1x10" }
+      - { series: 'dynamo_member_up{instance="h2", member="n1"}', values: "1x10" }
+      - { series: 'dynamo_member_up{instance="h2", member="n3"}', values: "1 0x9" }
+      - { series: 'dynamo_node_info{instance="h3", node="n3"}', values: "1x5 stale" }
+      - { series: 'dynamo_member_up{instance="h3", member="n1"}', values: "1 0x4 stale" }
+      - { series: 'dynamo_member_up{instance="h3", member="n2"}', values: "1 0x4 stale" }
+      - { series: 'mapreduce_master_leads{instance="h1"}', values: "1x5 0x4" }
+      - { series: 'mapreduce_worker_has_master{instance="h1"}', values: "1x5 0x4" }
+      - { series: 'mapreduce_worker_has_master{instance="h3"}', values: "1 0x4 stale" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: NodeCutOff, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: NodeCutOff
+        exp_alerts:
+          - exp_labels: { instance: h3 }
+            exp_annotations:
+              summary: "The node at h3 runs, but reaches no other node"
+              action: "If the others run, check the network and the firewall of its host."
+      - eval_time: 3m
+        alertname: NodeUnreachable
+        exp_alerts:
+          - exp_labels: { instance: h1, member: n3 }
+            exp_annotations:
+              summary: "n3 runs, but the node at h1 can't reach it"
+              action: "`dynamo status` names the nodes and their addresses. Check the network and the firewalls."
+          - exp_labels: { instance: h2, member: n3 }
+            exp_annotations:
+              summary: "n3 runs, but the node at h2 can't reach it"
+              action: "`dynamo status` names the nodes and their addresses. Check the network and the firewalls."
+      - eval_time: 3m
+        alertname: WorkerCutOff
+        exp_alerts:
+          - exp_labels: { instance: h3 }
+            exp_annotations:
+              summary: "The worker at h3 runs, but the leading master gets no reports from it"
+              action: "Its log says why. Check the network and the firewall of its host."
+      - { eval_time: 10m, alertname: NodeCutOff, exp_alerts: [] }
+      - { eval_time: 10m, alertname: NodeUnreachable, exp_alerts: [] }
+      - { eval_time: 10m, alertname: WorkerCutOff, exp_alerts: [] }
