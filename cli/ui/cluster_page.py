@@ -147,9 +147,7 @@ def nodes(found: Mapping[str, Any], config: ClusterConfig) -> Table:
 
 
 def masters(infos: Mapping[str, Mapping[str, Any]], config: ClusterConfig) -> Table:
-    rows = [
-        servers_view.master_row(m.name, m.address, infos.get(m.address)) for m in config.masters
-    ]
+    rows = servers_view.master_rows(config, infos)
     return Table(("master", "address", "state", "details"), [row[1:] for row in rows])
 
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from dynamo.cli.views import show
+from dynamo.cli.views import reach_view, show
 from dynamo.config import ClusterConfig, NodeConfig
 from dynamo.store import Store
 from dynamo.values.histogram import Histogram
@@ -48,7 +48,8 @@ def statuses(store: Store, config: ClusterConfig) -> dict[str, Any]:
     asked_at = time.time()
     told = store.status()  # type: ignore[attr-defined]
     answered_at = time.time()
-    for status in answered(told).values():
+    for address, status in answered(told).items():
+        status["address"] = address
         # The node read its clock between these two times, so a slow answer is no skew.
         if clock := status.get("clock"):
             status["clock_skew_s"] = clock - min(max(clock, asked_at), answered_at)
@@ -398,16 +399,21 @@ def clock_skew(status: Mapping[str, Any]) -> str:
 
 
 def _down_lines(statuses: Statuses) -> Iterator[str]:
-    """For each member that is seen as down: the nodes that see it so, and those that don't."""
+    """For each member that is seen as down: the nodes that see it so, and those that don't. If it
+    has answered this command, the network between them is at fault."""
     for member in sorted({member for status in statuses.values() for member in status["members"]}):
         sees = seen_as_down_by(member, statuses)
         others = [name for name in statuses if name not in (*sees, member)]
         if not sees:
             continue
         longest_s = max(statuses[name]["down_s"].get(member, 0.0) for name in sees)
-        text = f"{_list(sees, 'sees', 'see')} {member} as down"
-        text += f" for {show.duration(longest_s)}" if longest_s else ""
-        yield text + (f"; {_list(others, 'does', 'do')} not" if others else "")
+        since = f" for {show.duration(longest_s)}" if longest_s else ""
+        if member in statuses:
+            place = f"{member} at {statuses[member]['address']}"
+            yield f"{listed(sees)} can't reach {place}{since}, though it runs; {reach_view.ADVICE}"
+        else:
+            text = f"{_list(sees, 'sees', 'see')} {member} as down{since}"
+            yield text + (f"; {_list(others, 'does', 'do')} not" if others else "")
 
 
 def _differing(what: str, section: str, unit: str, statuses: Statuses) -> Iterator[str]:

@@ -1,22 +1,25 @@
 """The state of every server of cluster.ini: `mapreduce status` without a job."""
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 import msgspec
 
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import open_master, open_store
-from dynamo.cli.views import node_view, show
-from dynamo.config import ClusterConfig
+from dynamo.cli.views import node_view, reach_view, show
+from dynamo.config import ClusterConfig, WorkerConfig
 from dynamo.errors import DynamoError
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.scheduling.resources import Resources
 
 Row = tuple[str, str, str, str, str]
+Infos = Mapping[str, Mapping[str, Any]]
+"""The masters' answers to the call `leader`, by address."""
 SERVER_COLUMNS = ("kind", "name", "address", "pid", "state", "details")
 DASHBOARD = "`mapreduce ui` prints a link"
+NO_LEADER = "not known while no master leads"
 
 
 def print_servers(config: ClusterConfig, as_json: bool) -> None:
@@ -24,8 +27,11 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
     rows = _with_pids(config, _rows(config))
     value = [dict(zip(SERVER_COLUMNS, row)) for row in rows]
     show.answer(as_json, value, [show.Table(SERVER_COLUMNS, rows)])
-    if silent := [f"{kind} {name}" for kind, name, _, _, state, _ in rows if state != "up"]:
-        raise CommandError(f"no answer from {', '.join(silent)}; start them with `mapreduce up`")
+    if silent := [server for server in value if server["state"] != "up"]:
+        names = ", ".join(f"{server['kind']} {server['name']}" for server in silent)
+        may_run = all(server["pid"] or server["details"] == NO_LEADER for server in silent)
+        advice = "see the details above" if may_run else "start them with `mapreduce up`"
+        raise CommandError(f"no answer from {names}; {advice}")
 
 
 def silent(config: ClusterConfig) -> list[str]:
@@ -34,7 +40,10 @@ def silent(config: ClusterConfig) -> list[str]:
 
 
 def _rows(config: ClusterConfig) -> list[Row]:
-    return [*_node_rows(config), *_master_and_worker_rows(config)]
+    with open_store(config, may_be_down=True) as store:
+        found = node_view.statuses(store, config)
+    hosts_up = {config.node(name).host for name in node_view.answered(found)}
+    return [*_node_rows(config, found), *_master_and_worker_rows(config, hosts_up)]
 
 
 def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
@@ -50,20 +59,20 @@ def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
     return [*((*row[:3], pids.get(row[:2], ""), *row[3:]) for row in rows), *dashboards]
 
 
-def _node_rows(config: ClusterConfig) -> list[Row]:
-    with open_store(config, may_be_down=True) as store:
-        found = node_view.statuses(store, config)
+def _node_rows(config: ClusterConfig, found: Mapping[str, Any]) -> list[Row]:
     return [
-        ("node", node.name, node.address, "up", _node_details(answer))
+        ("node", node.name, node.address, "up", _node_details(node.name, node_view.answered(found)))
         if isinstance(answer := found[node.name], dict)
         else ("node", node.name, node.address, "no answer", str(answer))
         for node in config.nodes
     ]
 
 
-def _node_details(status: dict[str, Any]) -> str:
+def _node_details(name: str, statuses: node_view.Statuses) -> str:
+    status = statuses[name]
     unknown = status.get("anti_entropy", {}).get("unknown")
     problems = (
+        reach_view.of_node(name, statuses),
         *status.get("incompatible", {}).values(),
         node_view.clock_skew(status),
         status.get("starting", ""),
@@ -72,12 +81,12 @@ def _node_details(status: dict[str, Any]) -> str:
     return "; ".join(filter(None, problems))
 
 
-def _master_and_worker_rows(config: ClusterConfig) -> list[Row]:
+def _master_and_worker_rows(config: ClusterConfig, hosts_up: Collection[str]) -> list[Row]:
     if not config.masters:
         return []
     masters = open_master(config)
     leader_infos = masters.leader_infos()
-    rows = [master_row(m.name, m.address, leader_infos.get(m.address)) for m in config.masters]
+    rows = master_rows(config, leader_infos)
     workers = {}
     expected = [worker.name for worker in config.workers]
     if any(info["leads"] for info in leader_infos.values()):
@@ -86,11 +95,24 @@ def _master_and_worker_rows(config: ClusterConfig) -> list[Row]:
     for worker in config.workers:
         alive = workers.get(worker.name)
         state = "up" if alive else "no answer"
-        rows.append(("worker", worker.name, f"next to {worker.node}", state, _slots(alive)))
+        details = _slots(alive) or _why_silent(config, worker, leader_infos, hosts_up)
+        rows.append(("worker", worker.name, f"next to {worker.node}", state, details))
     # Other hosts may run more workers than cluster.ini names, and others may have joined.
     others = [alive for name, alive in workers.items() if name not in expected]
     rows += [("worker", w["name"], _place(w), "up", _slots(w)) for w in others]
     return rows
+
+
+def _why_silent(
+    config: ClusterConfig, worker: WorkerConfig, infos: Infos, hosts_up: Collection[str]
+) -> str:
+    """Nothing if the masters or the worker's host are down: their rows say it."""
+    if not any(info["leads"] for info in infos.values()):
+        return NO_LEADER if infos else ""
+    runs = any(s.label == f"worker-{worker.name}" for s in ClusterProcesses(config).running())
+    if not runs and worker.host not in hosts_up:
+        return ""
+    return reach_view.of_silent_worker(config.master_addresses.values(), runs=runs)
 
 
 def _place(worker: dict[str, Any]) -> str:
@@ -120,6 +142,15 @@ def resources(worker: Mapping[str, Any]) -> str:
     has = msgspec.convert(worker.get("capacity", {}), Resources)
     reserved = msgspec.convert(worker.get("claimed", {}), Resources)
     return f"{has} (reserved: {reserved})" if reserved else str(has)
+
+
+def master_rows(config: ClusterConfig, infos: Infos) -> list[Row]:
+    rows = []
+    for master in config.masters:
+        row = master_row(master.name, master.address, infos.get(master.address))
+        problem = reach_view.of_master(master.name, infos.values())
+        rows.append((*row[:-1], f"{row[-1]}; {problem}") if problem else row)
+    return rows
 
 
 def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:

@@ -5,11 +5,14 @@ hosts don't reach each other, and all others reach both.
 """
 
 import contextlib
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig, load
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
@@ -103,6 +106,47 @@ def test_a_host_that_another_one_does_not_hear(network: Network, tmp_path: Path)
     network.drop("n3", "n2")
     with ClusterOnHosts(tmp_path, network, masters=1) as cluster:
         job_of(cluster, tmp_path).check_end()
+
+
+# What status says --------------------------------------------------------------------------------
+
+
+@pytest.mark.slow
+def test_status_names_the_servers_that_do_not_reach_each_other(
+    network: Network, tmp_path: Path
+) -> None:
+    def problems() -> dict[str, str]:
+        command = ("status", "--json", "--config", str(cluster.config.path))
+        rows = json.loads(CliRunner().invoke(main, command).stdout)
+        details = {row["name"]: row["details"].split("; ") for row in rows}
+        named = ("reach", "runs", "not known")
+        return {
+            name: part
+            for name, parts in details.items()
+            for part in parts
+            if any(word in part for word in named)
+        }
+
+    with ClusterOnHosts(tmp_path, network, masters=3) as cluster:
+        network.separate(["n3"], ["n1", "n2"])
+        cut_off = {
+            "n1": "can't reach n3 at 10.0.0.3:7401",
+            "n2": "can't reach n3 at 10.0.0.3:7401",
+            "n3": "can't reach n1 at 10.0.0.1:7401 and n2 at 10.0.0.2:7401",
+            "m1": "can't reach m3 at 10.0.0.3:7403 for the election",
+            "m2": "can't reach m3 at 10.0.0.3:7403 for the election",
+            "m3": "can't reach m1 at 10.0.0.1:7403 and m2 at 10.0.0.2:7403 for the election",
+            "w3": "runs, but no master at 10.0.0.1:7402, 10.0.0.2:7402, 10.0.0.3:7402 takes its "
+            "reports",
+        }
+        wait_until(lambda: problems() == cut_off, "every pair")
+        network.separate(["n1"], ["n2"])
+        wait_until(lambda: problems().get("w1") == "not known while no master leads", "no leader")
+        network.heal()
+        wait_until(lambda: not problems(), "peace")
+        cluster.processes.down(lambda _: None, only=("node-n3", "master-m3", "worker-w3"))
+        assert not any("3 at" in problem for problem in problems().values())
+        assert "w3" not in problems()
 
 
 # The election ------------------------------------------------------------------------------------

@@ -134,6 +134,13 @@ class Election:
         return self._log_trouble or (lost if self._lost else "")
 
     @property
+    def unheard(self) -> list[str] | None:
+        """The names of the masters that are down or can't reach this one's port. None just after a
+        start or a pause, when that is not known."""
+        addresses = None if self.was_paused else self._raft.unheard()
+        return None if addresses is None else [self._names[address] for address in addresses]
+
+    @property
     def decided(self) -> dict[str, str]:
         """All decisions. A leader has those of all earlier terms."""
         return dict(self._decisions.decided)

@@ -213,6 +213,11 @@ class Raft(SyncObj):  # type: ignore[misc]
         self._snapshots = snapshots
         super().__init__(*args, **options)
 
+    def unheard(self) -> list[str] | None:
+        """See `RaftTransport.unheard`. A single master misses nobody."""
+        transport = self._SyncObj__transport
+        return transport.unheard() if isinstance(transport, RaftTransport) else []
+
     @property
     def _SyncObj__raftLog(self) -> RaftLog:  # noqa: N802, theirs
         return self.log

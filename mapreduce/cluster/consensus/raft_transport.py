@@ -158,6 +158,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         self._me = me
         self._listen = listen or me.address
         self._peers = {node.address: _Peer(node, cluster) for node in others}
+        self._began_at = time.monotonic()
         self._read_key = read_key
         self._key = read_key()
         self._sockets: dict[Any, Callable[..., None]] = {}
@@ -177,6 +178,13 @@ class RaftTransport(Transport):  # type: ignore[misc]
         """For how many seconds there has been no connection to another master; 0.0 if there is."""
         peer = self._peers[node.address]
         return 0.0 if peer.is_connected else time.monotonic() - peer.connected_at
+
+    def unheard(self) -> list[str] | None:
+        """The addresses of the masters whose messages don't arrive here; None if it is too early to
+        tell. For any thread."""
+        if time.monotonic() - self._began_at < SILENCE_S:
+            return None
+        return [address for address, peer in self._peers.items() if peer.is_silent]
 
     def destroy(self) -> None:
         for socket in self._sockets:

@@ -116,6 +116,15 @@ class Leadership:
         """Why this master can't lead or vote; "" if it can."""
         return self._election.trouble if self._election else ""
 
+    @property
+    def unheard(self) -> list[str] | None:
+        """See `Election.unheard`."""
+        return self._election.unheard if self._election else None
+
+    @property
+    def election_address(self) -> str:
+        return self._masters[self._name].election
+
     def _follow(self, election: Election) -> None:
         """Begin and end terms as the election decides."""
         while True:

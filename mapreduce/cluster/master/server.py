@@ -115,7 +115,9 @@ class MasterService:
     def leader(self) -> dict[str, Any]:
         """Which master leads. "master" is this master's name, "leads" whether it leads itself,
         "term" its term, "leader" the name of the leading master or "", and "trouble" why this one
-        can't lead or vote, or "". Standbys answer this call too."""
+        can't lead or vote, or "". "election" is its address for the election, and "unheard" names
+        the masters whose messages don't arrive there, or is None if that is not known yet. Standbys
+        answer this call too."""
         term, leader = self._leadership.leader_info
         return {
             "master": self._name,
@@ -123,6 +125,8 @@ class MasterService:
             "term": term,
             "leader": leader,
             "trouble": self._leadership.trouble,
+            "election": self._leadership.election_address,
+            "unheard": self._leadership.unheard,
         }
 
     @_call(Role.SERVER)

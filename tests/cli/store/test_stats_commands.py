@@ -119,11 +119,18 @@ def test_a_silent_node_is_named_with_the_reason_and_fails_the_command(
     assert "no answer from n2; start nodes" in result.stderr
 
 
+def test_a_node_that_runs_and_is_not_reached_is_named_with_its_port(config: ClusterConfig) -> None:
+    result = run(config, {**at_peace(), "n1": status("n1", down=("n2",))}, "status")
+    assert result.stdout.endswith(
+        f"warning: n1 can't reach n2 at {config.node('n2').address} for 12.00 s, though it runs; "
+        "check the network and the firewalls\n"
+    )
+
+
 def test_who_sees_whom_as_down_and_who_does_not() -> None:
-    found = {**at_peace(), "n1": status("n1", down=("n2",))}
-    assert list(node_view.warnings(found)) == ["n1 sees n2 as down for 12.00 s; n3 does not"]
+    found = {**at_peace(), "n1": status("n1", down=("n2",)), "n2": "no answer: nothing listens"}
+    assert list(node_view.warnings(found))[1:] == ["n1 sees n2 as down for 12.00 s; n3 does not"]
     found["n3"] = status("n3", down=("n2",))
-    found["n2"] = "no answer: nothing listens"
     assert list(node_view.warnings(found)) == [
         "n2: no answer: nothing listens",
         "n1 and n3 see n2 as down for 12.00 s",

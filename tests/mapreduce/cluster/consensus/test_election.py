@@ -214,3 +214,11 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_until_there_is_room(
     said = [record.getMessage() for record in caplog.records]
     assert ["until there is space" in line for line in said] == [True, False]
     assert "m3 can write its log again" in said[1]
+
+
+def test_a_master_knows_whom_it_does_not_hear(masters):
+    three = masters(3)
+    three.start("m1", "m2")
+    wait_until(lambda: three.alive["m1"].unheard == ["m3"], "that m1 misses m3")
+    three.start("m3")
+    wait_until(lambda: all(one.unheard == [] for one in three.alive.values()), "all are heard")

@@ -1,0 +1,58 @@
+"""Which servers can't reach each other, for `status` and the dashboard.
+
+Only servers that answer the command are named. One that is down is out of everybody's reach, and
+its own row says so.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from dynamo.values.wording import listed
+
+ADVICE = "check the network and the firewalls"
+
+
+def of_node(name: str, statuses: Mapping[str, Mapping[str, Any]]) -> str:
+    """The nodes that the node `name` can't reach, or "". `statuses` are of those that answered.
+
+    >>> n1 = {"members": {"n2": False, "n3": False}}
+    >>> print(of_node("n1", {"n1": n1, "n2": {"address": "10.0.0.6:7401"}}))
+    can't reach n2 at 10.0.0.6:7401
+    """
+    members = statuses[name].get("members", {})
+    return _cannot_reach(
+        {other: told["address"] for other, told in statuses.items() if members.get(other) is False}
+    )
+
+
+def of_master(name: str, infos: Iterable[Mapping[str, Any]]) -> str:
+    """The masters that get no messages from the master `name`, or "". `infos` are the answers to
+    the call `leader`. A master that has only just started is not judged.
+
+    >>> m2 = {"master": "m2", "election": "10.0.0.6:7402", "unheard": ["m1"]}
+    >>> print(of_master("m1", [{"master": "m1", "unheard": []}, m2]))
+    can't reach m2 at 10.0.0.6:7402 for the election
+    >>> of_master("m1", [{"master": "m1", "unheard": None}, m2])
+    ''
+    """
+    settled = {info["master"]: info for info in infos if info.get("unheard") is not None}
+    missed = {other: info["election"] for other, info in settled.items() if name in info["unheard"]}
+    return f"{_cannot_reach(missed)} for the election" if missed and name in settled else ""
+
+
+def of_silent_worker(masters: Collection[str], *, runs: bool) -> str:
+    """Why the leader lacks a worker on a host that is up. Workers have no port, so only a command
+    on its host knows whether one `runs`.
+
+    >>> print(of_silent_worker(["10.0.0.5:7400"], runs=True))
+    runs, but no master at 10.0.0.5:7400 takes its reports; its log says why
+    """
+    places = ", ".join(masters)
+    if runs:
+        return f"runs, but no master at {places} takes its reports; its log says why"
+    return f"does not run, or reaches no master at {places}"
+
+
+def _cannot_reach(addresses: Mapping[str, str]) -> str:
+    places = [f"{name} at {address}" for name, address in addresses.items()]
+    return f"can't reach {listed(places)}" if places else ""
