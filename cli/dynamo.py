@@ -15,6 +15,7 @@ from dynamo.cli.errors import CommandGroup, Later
 from dynamo.cli.options import (
     CONTEXT_SETTINGS,
     become_server,
+    config_file_option,
     config_option,
     json_option,
     local_files,
@@ -56,7 +57,7 @@ def main() -> None:
 
 @main.command(short_help="Run a store node.")
 @click.argument("node")
-@config_option
+@config_file_option
 @ready_option
 def serve(node: str, config: ClusterConfig, ready_fd: int | None) -> None:
     """Run the store node NODE of cluster.ini until it is stopped (Ctrl-C or SIGTERM).

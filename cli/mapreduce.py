@@ -7,7 +7,7 @@ from dynamo.cli.errors import CommandGroup, Later
 from dynamo.cli.options import (
     CONTEXT_SETTINGS,
     become_server,
-    config_option,
+    config_file_option,
     ready_option,
     say_ready,
 )
@@ -50,7 +50,7 @@ for command in (
 
 @main.command(short_help="Run a master.")
 @click.argument("name")
-@config_option
+@config_file_option
 @ready_option
 def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     """Run the master NAME of cluster.ini until it is stopped (Ctrl-C or SIGTERM).

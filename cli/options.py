@@ -16,6 +16,7 @@ import click
 from dynamo import addresses, ending, keyfiles
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
+from dynamo.config.from_key import load_for_client
 from dynamo.errors import ConfigError, Unreachable
 from dynamo.store import Store
 from mapreduce.cluster.launch import worker_counts
@@ -32,9 +33,10 @@ atexit.register(gc.freeze)
 CONTEXT_SETTINGS = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 
 
-def load_config(ctx: click.Context, path: str) -> ClusterConfig:
-    """Read a cluster.ini, and choose the key of the command's clients."""
-    config = worker_counts.applied(load(path))
+def load_config(ctx: click.Context, path: str, *, needs_file: bool = False) -> ClusterConfig:
+    """Read a cluster.ini, and choose the key of the command's clients. Unless the command
+    `needs_file`, the addresses in its key file can stand for the file."""
+    config = worker_counts.applied(load(path) if needs_file else load_for_client(path))
     use_key(ctx, config)
     return config
 
@@ -87,7 +89,11 @@ _config_option = partial(
     help="The cluster's configuration file.",
 )
 config_option = _config_option(callback=lambda ctx, _, path: load_config(ctx, path))
-"""The command gets a checked `ClusterConfig`."""
+"""The command gets a checked `ClusterConfig`, perhaps with only the addresses of a key file."""
+config_file_option = _config_option(
+    callback=lambda ctx, _, path: load_config(ctx, path, needs_file=True)
+)
+"""For commands that run servers or change the cluster as cluster.ini says: they need the file."""
 unread_config_option = _config_option()
 """The command gets the path, for `load_config`."""
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")

@@ -7,7 +7,8 @@ A key file is a JSON object, for example
 
 `public` and `secret` are a CURVE key pair, `servers` the public keys of the cluster's servers; all
 are in Z85, 40 characters. Whoever has the file can act as this person, so only its owner may read
-it. The servers of a cluster share one key, `server.key` in the folder `keys` of cluster.ini.
+it. The servers of a cluster share one key, `server.key` in the folder `keys` of cluster.ini. A
+person's file also has `addresses`, so that it needs no cluster.ini.
 """
 
 import enum
@@ -53,6 +54,24 @@ class Role(enum.StrEnum):
 _ORDER = {role: position for position, role in enumerate(Role)}
 
 
+class Place(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A node or a master, as in its section of cluster.ini."""
+
+    name: str
+    address: str
+    host: str
+    zone: str = ""
+
+
+class Addresses(msgspec.Struct, frozen=True, kw_only=True):
+    """What a client needs of cluster.ini, as it was when the key was made."""
+
+    cluster: str
+    timeout_s: Annotated[float, msgspec.Meta(gt=0)]
+    nodes: Annotated[tuple[Place, ...], msgspec.Meta(min_length=1)]
+    masters: tuple[Place, ...]
+
+
 class KeyFile(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The contents of a key file. Its `repr` lacks the secret."""
 
@@ -68,6 +87,8 @@ class KeyFile(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For the servers' key: they listen without keys. See `plain_until`."""
     plain_until: float = 0.0
     """Connections to servers that have no keys yet are allowed until then (seconds since 1970)."""
+    addresses: Addresses | None = None
+    """None in the servers' key, and in files of earlier releases."""
     path: str = ""
     """Where it was read."""
 

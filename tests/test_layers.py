@@ -30,6 +30,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.addresses",
         "dynamo.cpus",
         "dynamo.inifile",
+        "dynamo.keyfiles",
         "dynamo.sizes",
     ),
     "dynamo.disk": ("dynamo.errors", "dynamo.sizes", "dynamo.values"),

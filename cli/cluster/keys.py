@@ -10,9 +10,17 @@ from msgspec.structs import replace
 from dynamo import keyfiles, people
 from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.errors import CommandGroup
-from dynamo.cli.options import CONTEXT_SETTINGS, config_option, json_option, open_store, ssh_option
+from dynamo.cli.options import (
+    CONTEXT_SETTINGS,
+    config_file_option,
+    config_option,
+    json_option,
+    open_store,
+    ssh_option,
+)
 from dynamo.cli.views import servers_view, show
 from dynamo.config import ClusterConfig
+from dynamo.config.from_key import addresses_of
 from dynamo.config.keys import name_of
 from dynamo.errors import RequestError, Unreachable
 from dynamo.keyfiles import KeyFile, Role
@@ -53,7 +61,7 @@ def keys_group() -> None:
 @keys_group.command(short_help="Make the servers' key of an existing cluster.")
 @click.option("--rolling", is_flag=True,
               help="Serve clients without keys too, until `mapreduce keys require`.")  # fmt: skip
-@config_option
+@config_file_option
 def init(rolling: bool, config: ClusterConfig) -> None:
     """Make the servers' key of an existing cluster. `mapreduce init` does it for a new one.
 
@@ -111,7 +119,8 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
     user    may also write data, and run jobs and change their own
     admin   may also change the members, the keys, and everyone's jobs
 
-    Give the file to the person, with cluster.ini. Whoever has a copy of it can act as NAME.
+    Give the file to the person. It has the servers' addresses, so they need no cluster.ini. Whoever
+    has a copy of it can act as NAME.
 
     \b
     Examples:
@@ -121,7 +130,7 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
     path = to or Path(f"{name}.key")
     own = _own_key(config, Role.ADMIN)
     key = new_key(name, Role(role), cluster=own.cluster, servers=own.servers)
-    key = replace(key, plain_until=own.plain_until)
+    key = replace(key, plain_until=own.plain_until, addresses=addresses_of(config))
     try:
         keyfiles.write(path, key)
     except FileExistsError:
@@ -134,8 +143,7 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
         raise
     _wait_until_accepted(config, path)
     click.echo(
-        f"{path} written. Give it to {name}, with {config.path.name}; commands use it with "
-        f"{keyfiles.ENVIRONMENT}={path}"
+        f"{path} written. Give it to {name}; commands use it with {keyfiles.ENVIRONMENT}={path}"
     )
 
 
@@ -176,7 +184,7 @@ def revoke(name: str, config: ClusterConfig) -> None:
 
 @keys_group.command(short_help="Refuse clients without a key from now on.")
 @ssh_option
-@config_option
+@config_file_option
 def require(over_ssh: bool, config: ClusterConfig) -> None:
     """Refuse clients without a key from now on, after `mapreduce keys init --rolling`.
 
@@ -195,7 +203,7 @@ def require(over_ssh: bool, config: ClusterConfig) -> None:
 @keys_group.command(short_help="Change the servers' key.")
 @click.option("--now", is_flag=True, help="Finish immediately: the old key may be known to others.")
 @ssh_option
-@config_option
+@config_file_option
 def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
     """Change the key of the servers, in two calls, while they serve.
 

@@ -9,7 +9,7 @@ import click
 from dynamo import addresses
 from dynamo.cli.cluster import init as init_command
 from dynamo.cli.cluster import remote_hosts
-from dynamo.cli.options import config_option, open_master, ssh_option, use_key
+from dynamo.cli.options import config_file_option, open_master, ssh_option, use_key
 from dynamo.cli.ui import command as ui_command
 from dynamo.config import ENVIRONMENT, ClusterConfig, load
 from dynamo.errors import DynamoError, RequestError
@@ -97,7 +97,7 @@ def up(
 @click.argument("labels", nargs=-1, metavar="[SERVER]...")
 @click.option("--host", metavar="NAME", help="Stop only the servers of host NAME, on this machine.")
 @ssh_option
-@config_option
+@config_file_option
 def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: ClusterConfig) -> None:
     """Stop the servers that `mapreduce up` started on this machine, or only SERVER. Data is kept.
 

@@ -80,7 +80,7 @@ def worker(
         if flags or settings:
             given = f"--{next(iter(flags), 'slots')} and --set"
             raise click.UsageError(f"{given} need --join; else edit [worker {name}]")
-        _serve(load_config(ctx, config), name, idle_exit_s, ready_fd)
+        _serve(load_config(ctx, config, needs_file=True), name, idle_exit_s, ready_fd)
         return
     if ctx.get_parameter_source("config") is ParameterSource.COMMANDLINE:
         raise click.UsageError("--join needs no cluster.ini; give either --join or --config")

@@ -8,6 +8,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from dynamo import keyfiles
 from dynamo.cli.options import json_option, load_config, open_master, unread_config_option
 from dynamo.cli.views import show
 from dynamo.errors import RequestError, Unreachable
@@ -48,7 +49,7 @@ def cache(
     config: str,
 ) -> None:
     """List or clear the finished work that is kept for --reuse: on this machine, and on the cluster
-    if there is a cluster.ini.
+    if there is a cluster.ini or a key file with addresses.
 
     JOB is the name of the job that has saved the work, or a pattern such as 'wc-*'. Without it, all
     jobs are meant. `clear` removes only your own entries. It harms no running job, and no output.
@@ -63,7 +64,7 @@ def cache(
     if all_users and (action != "clear" or (local and not cluster)):
         raise RequestError("--all-users is for `mapreduce cache clear` on a cluster")
     is_named = ctx.get_parameter_source("config") is not ParameterSource.DEFAULT
-    wants_cluster = cluster or all_users or (not local and (is_named or Path(config).exists()))
+    wants_cluster = cluster or all_users or (not local and (is_named or _has_cluster(config)))
     master = open_master(load_config(ctx, config)) if wants_cluster else None
     folder = CacheFolder.default() if local or not cluster else None
     if action == "clear":
@@ -116,6 +117,10 @@ def _listed(listings: Mapping[str, Listing]) -> Iterator[str | show.Table]:
         owner: show.Cells = {"owner": lambda one: one["owner"] or "-"} if has_owners else {}
         if listing["jobs"]:
             yield show.table({**_COLUMNS, **owner}, listing["jobs"])
+
+
+def _has_cluster(path: str) -> bool:
+    return Path(path).exists() or bool((key := keyfiles.chosen()) and key.addresses)
 
 
 def _clear(

@@ -2,7 +2,7 @@
 
 import click
 
-from dynamo.cli.options import config_option
+from dynamo.cli.options import config_file_option
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.disk import conversion, engines
@@ -11,7 +11,7 @@ from mapreduce.runners.bars import copy_bar
 
 @click.command()
 @click.argument("node")
-@config_option
+@config_file_option
 def convert(node: str, config: ClusterConfig) -> None:
     """Copy the data of NODE to the storage engine that cluster.ini names for it.
 

@@ -2,14 +2,14 @@
 
 import click
 
-from dynamo.cli.options import config_option
+from dynamo.cli.options import config_file_option
 from dynamo.config import ClusterConfig
 from dynamo.net.server import relocation
 
 
 @click.command()
 @click.argument("nodes", nargs=-1, required=True, metavar="NODE...")
-@config_option
+@config_file_option
 def detach(nodes: tuple[str, ...], config: ClusterConfig) -> None:
     """Let copied data folders start at new addresses, as a cluster of their own.
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from dynamo.cli.options import check_listening, config_option, json_option
+from dynamo.cli.options import check_listening, config_file_option, config_option, json_option
 from dynamo.cli.store.planning import Plan, plan_of
 from dynamo.cli.views import plan_view, show, tolerance_view, transfers_view
 from dynamo.config import ClusterConfig
@@ -27,7 +27,7 @@ POLL_S = 0.2
 
 @click.command()
 @click.argument("node")
-@config_option
+@config_file_option
 def join(node: str, config: ClusterConfig) -> None:
     """Plan to add NODE, which is running, to the cluster.
 
@@ -46,7 +46,7 @@ def join(node: str, config: ClusterConfig) -> None:
 
 @click.command()
 @click.argument("node")
-@config_option
+@config_file_option
 def leave(node: str, config: ClusterConfig) -> None:
     """Plan that the member NODE hands its data to the others and leaves the cluster.
 
@@ -62,7 +62,7 @@ def leave(node: str, config: ClusterConfig) -> None:
 @click.command()
 @click.argument("node")
 @click.argument("by")
-@config_option
+@config_file_option
 def replace(node: str, by: str, config: ClusterConfig) -> None:
     """Plan that BY, which is running, replaces the member NODE and takes over its partitions.
 
@@ -79,7 +79,7 @@ def replace(node: str, by: str, config: ClusterConfig) -> None:
 @click.command()
 @click.argument("node")
 @click.option("--yes", is_flag=True, help="Confirm that NODE will not come back.")
-@config_option
+@config_file_option
 def remove(node: str, yes: bool, config: ClusterConfig) -> None:
     """Plan to remove NODE, which is permanently lost. New owners copy its partitions from the
     others.
@@ -102,7 +102,7 @@ def remove(node: str, yes: bool, config: ClusterConfig) -> None:
 @click.command()
 @click.option("--clear", is_flag=True, help="Discard the planned changes of members.")
 @json_option
-@config_option
+@config_file_option
 def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
     """Show the planned changes: partitions of each node before and after, and the data to move.
 
@@ -149,7 +149,7 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
     show_default=True,
     help="Seconds to wait until all members know of the change.",
 )
-@config_option
+@config_file_option
 def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
     """Start the planned changes; with the name of a PLAN only if that is still the current plan.
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from dynamo import ending
-from dynamo.cli.options import config_option, ready_option, say_ready
+from dynamo.cli.options import config_file_option, ready_option, say_ready
 from dynamo.config import ClusterConfig
 from dynamo.config.keys import address as checked
 from dynamo.config.keys import check_open, check_reach, public_url
@@ -25,7 +25,7 @@ PACKAGES = ("jinja2", "starlette", "uvicorn")
     help="Where browsers reach it through a proxy; default: `ui_url` in cluster.ini.",
 )
 @ready_option
-@config_option
+@config_file_option
 def ui(address: str | None, url: str | None, ready_fd: int | None, config: ClusterConfig) -> None:
     """Show the cluster, its jobs and its data in a browser, until Ctrl-C.
 

@@ -18,9 +18,10 @@ def describe(reply: GetRingReply, config: ClusterConfig, is_changing: bool) -> d
     """
     ring = reply.ring
     sites = layout.sites(config, {node: reply.addresses.get(node, node) for node in ring.members})
+    can_advise = not (is_changing or config.is_from_key)
     return {
         "tolerance": sentence(ring, reply.r, reply.w, sites, config),
-        "warnings": [] if is_changing else list(_warnings(ring, sites, config)),
+        "warnings": list(_warnings(ring, sites, config)) if can_advise else [],
     }
 
 

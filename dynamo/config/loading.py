@@ -48,6 +48,11 @@ def load(path: str | os.PathLike[str], worker_counts: Mapping[str, int] = {}) ->
     )
 
 
+def defaults(node_count: int) -> dict[str, Any]:
+    """The values of a section [cluster] without keys."""
+    return _cluster_values(Section(Path(), "cluster", "", 1, {}), min(node_count, REPLICAS))
+
+
 def _cluster_values(section: Section, node_count: int) -> dict[str, Any]:
     values = {row.name: section.get(row.name) for row in CLUSTER_KEYS}
     replicas = values["replicas"] = values["replicas"] or min(REPLICAS, node_count)

@@ -145,6 +145,9 @@ class ClusterConfig:
     cache_mb: int = CACHE_MB
     cache_days: int = CACHE_DAYS
     """The limits of the finished work that the cluster keeps for reuse."""
+    is_from_key: bool = False
+    """True if `path` is a key file. Then only the name, the timeout and the places of nodes and
+    masters are the cluster's; all else is a default."""
 
     def node(self, name: str) -> NodeConfig:
         """The store node `name`; raises `ConfigError` if there is none."""

@@ -5,6 +5,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from dynamo import config, keyfiles
+from dynamo.config.from_key import load_for_client
 from dynamo.errors import RequestError
 from dynamo.net.client import Client
 
@@ -34,14 +35,14 @@ def config_path(given: LocalPath | None) -> Path:
 
 
 def client_of_config(path: Path, key: LocalPath | None) -> Client:
-    cluster = _cluster(path)
+    cluster = _cluster(path, key)
     addresses = tuple(cluster.node_addresses.values())
     return client_of_nodes(addresses, key_for(path, key), cluster.timeout_s, cluster.required_name)
 
 
 def key_for(path: Path, key: LocalPath | None) -> LocalPath:
     """The key file for the cluster of the configuration file `path`, unless `key` names one."""
-    return keyfiles.of_cluster(_cluster(path).keys) if key is None else key
+    return keyfiles.of_cluster(_cluster(path, key).keys) if key is None else key
 
 
 def client_of_nodes(
@@ -56,8 +57,8 @@ def client_of_nodes(
     return _clients[cluster]
 
 
-def _cluster(path: Path) -> config.ClusterConfig:
-    return _load(path, path.stat().st_mtime_ns if path.exists() else 0)
+def _cluster(path: Path, key: LocalPath | None) -> config.ClusterConfig:
+    return _load(path, path.stat().st_mtime_ns) if path.exists() else load_for_client(path, key)
 
 
 @lru_cache(maxsize=1)

@@ -40,7 +40,7 @@ class DynamoFileSystem(FileTree):
     `address` is "host:port" of a node, or several. Without it the nodes are those of the
     configuration file `config`, by default the one that the environment variable DYNAMO_CONFIG
     names, or cluster.ini in the current folder. `key` is the path of a key file, by default the one
-    that DYNAMO_KEY names.
+    that DYNAMO_KEY names. In a folder without cluster.ini, the nodes are those of the key file.
 
     A listing always has the files of the store, or those of `listings_expiry_time` seconds ago.
 

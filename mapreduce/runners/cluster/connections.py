@@ -4,7 +4,8 @@ import os
 import weakref
 from pathlib import Path
 
-from dynamo import config, keyfiles
+from dynamo import keyfiles
+from dynamo.config.from_key import load_for_client
 from dynamo.errors import ConfigError
 from dynamo.finalizers import in_a_thread
 from dynamo.net.client import Client
@@ -24,7 +25,7 @@ class Connections:
             raise ConfigError(
                 f"{path!r} is not a cluster.ini: name the file that has the addresses"
             )
-        self.config = config.load(path)
+        self.config = load_for_client(path, key)
         if not self.config.masters:
             raise ConfigError(f"{self.config.path}: no [master NAME], and so no jobs; add one")
         key = keyfiles.of_cluster(self.config.keys) if key is None else key

@@ -1,0 +1,71 @@
+"""The configuration of a client that has a key file and no cluster.ini."""
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+
+from dynamo import keyfiles
+from dynamo.config import keys
+from dynamo.config.loading import defaults, load
+from dynamo.config.model import ClusterConfig, MasterConfig, NodeConfig
+from dynamo.errors import ConfigError
+from dynamo.keyfiles import Addresses, KeyFile, Place
+
+NO_FOLDER = Path(os.devnull)
+"""For the servers' folders, which such a client does not have."""
+
+
+def addresses_of(config: ClusterConfig) -> Addresses:
+    """What a new key file takes from `config`."""
+    return Addresses(
+        cluster=config.name,
+        timeout_s=config.timeout_s,
+        nodes=_places(config.nodes),
+        masters=_places(config.masters),
+    )
+
+
+def load_for_client(
+    path: str | os.PathLike[str], key: str | os.PathLike[str] | None = None
+) -> ClusterConfig:
+    """Like `load`. But if `path` is cluster.ini in the current folder and there is none, the
+    addresses are those of the key file `key`, by default that of this process."""
+    is_default = Path(path).absolute() == Path("cluster.ini").absolute()
+    found = keyfiles.chosen(key) if is_default and not os.path.lexists(path) else None
+    return _config_of(found) if found else load(path)
+
+
+def _places(servers: Iterable[NodeConfig | MasterConfig]) -> tuple[Place, ...]:
+    return tuple(Place(one.name, one.address, one.host, one.zone) for one in servers)
+
+
+def _config_of(key: KeyFile) -> ClusterConfig:
+    path, known = Path(key.path), key.addresses
+    if known is None:
+        raise ConfigError(
+            f"cluster.ini: no such file, and {path} has no addresses; get a copy of cluster.ini, "
+            "or a new key file from `mapreduce keys add`"
+        )
+    own = {"name": known.cluster, "timeout_s": known.timeout_s, "keys": path.parent}
+    return ClusterConfig(
+        path=path,
+        **defaults(len(known.nodes)) | own | {"data": NO_FOLDER},
+        nodes=tuple(
+            NodeConfig(n.name, _address(path, n), NO_FOLDER, n.host, zone=n.zone)
+            for n in known.nodes
+        ),
+        masters=tuple(
+            MasterConfig(m.name, _address(path, m), "", NO_FOLDER, m.host, zone=m.zone)
+            for m in known.masters
+        ),
+        workers=(),
+        hosts=(),
+        is_from_key=True,
+    )
+
+
+def _address(path: Path, place: Place) -> str:
+    try:
+        return keys.address(place.address)
+    except ValueError as error:
+        raise ConfigError(f"{path}: the address of {place.name}: {error}") from None

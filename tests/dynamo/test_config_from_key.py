@@ -1,0 +1,53 @@
+"""The addresses of a key file, in a folder without cluster.ini."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from dynamo import keyfiles
+from dynamo.config import load
+from dynamo.config.from_key import addresses_of, load_for_client
+from dynamo.errors import ConfigError
+from dynamo.net.transport.sockets import new_key
+
+INI = """
+[cluster]
+name = shop
+timeout_s = 25
+keys = keys
+[node n1]
+address = 127.0.0.1:7401
+host = one
+zone = east
+[master m1]
+address = [::1]:7400
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("shop.ini").write_text(INI)
+    key = new_key("ann", keyfiles.Role.USER, cluster="shop")
+    keyfiles.write(Path("ann.key"), replace(key, addresses=addresses_of(load("shop.ini"))))
+
+
+def test_a_client_gets_the_name_the_timeout_and_the_places() -> None:
+    config = load_for_client("cluster.ini", "ann.key")
+    assert (config.required_name, config.timeout_s) == ("shop", 25)
+    assert config.master_addresses == {"m1": "[::1]:7400"}
+    assert [(n.address, n.host, n.zone) for n in config.nodes] == [
+        ("127.0.0.1:7401", "one", "east")
+    ]
+
+
+def test_cluster_ini_comes_first() -> None:
+    Path("cluster.ini").write_text(INI.replace("7401", "7409"))
+    assert load_for_client("cluster.ini", "ann.key").node_addresses == {"n1": "127.0.0.1:7409"}
+
+
+def test_a_wrong_address_is_named_with_its_file() -> None:
+    Path("ann.key").write_text(Path("ann.key").read_text().replace(":7401", ""))
+    with pytest.raises(ConfigError, match=r"ann\.key: the address of n1: "):
+        load_for_client("cluster.ini", "ann.key")
