@@ -46,7 +46,7 @@ class Cluster:
     `key` is the path of a key file, by default the one that the environment variable DYNAMO_KEY
     names, or that of the cluster's servers if it is on this machine. `cluster.store` is a client of
     the store (`dynamo.net.client.Client`), for inputs and outputs. `close` closes the connections.
-    Otherwise they are closed when the cluster and all its handles and results are
+    Otherwise they are closed when the cluster, its `store` and all its handles and results are
     garbage-collected. Raises `ConfigError` if the file is not valid or has no master.
     """
 

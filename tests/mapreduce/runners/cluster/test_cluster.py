@@ -1,5 +1,6 @@
 """A job on a cluster from a Python program: over real store nodes, master and worker."""
 
+import gc
 import io
 import subprocess
 import sys
@@ -177,6 +178,23 @@ def test_a_job_step_by_step(cluster):
 def test_results_wait_for_the_jobs_end_and_outlive_the_cluster(ini):
     result = Cluster(ini).submit(Job("late", mapper=Words, reducer=Sum), "/books").results()
     assert list(result) == EXPECTED
+
+
+def test_the_store_outlives_its_cluster_and_is_closed_when_it_is_dropped_too(ini):
+    store = Cluster(ini).store
+    gc.collect()
+    files.write(store, "/colour", io.BytesIO(b"green"))
+    assert b"".join(files.read(store, "/colour")) == b"green"
+    hub = store._hub
+    del store
+    wait_until(lambda: gc.collect() >= 0 and not hub.is_usable, "the end of the client")
+
+
+def test_a_request_in_flight_keeps_the_store_open(ini):
+    written = Cluster(ini).store.put_async("shade", b"dark")
+    gc.collect()
+    written.result(DEADLINE_S)
+    assert Cluster(ini).store.get("shade").value == b"dark"
 
 
 def test_waiting_has_an_end_and_a_killed_job_has_no_results(cluster):
