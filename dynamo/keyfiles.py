@@ -197,7 +197,5 @@ def person(path: str | os.PathLike[str] | None = None) -> str:
 
 def of_cluster(folder: Path | None) -> str:
     """The key file for a client of a cluster that has its keys in `folder`: the one that DYNAMO_KEY
-    names, or that of its servers. "" if the cluster has no keys."""
-    if folder is None:
-        return ""
-    return os.environ.get(ENVIRONMENT) or str(folder / SERVER_KEY)
+    names, or that of its servers. "" if there is neither."""
+    return os.environ.get(ENVIRONMENT) or ("" if folder is None else str(folder / SERVER_KEY))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from dynamo import addresses
+from dynamo import addresses, keyfiles
 from dynamo.cli.cluster import init as init_command
 from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.options import config_file_option, open_master, ssh_option, use_key
@@ -75,6 +75,8 @@ def up(
     config = worker_counts.applied(load(path))
     cluster_keys.check(config)
     use_key(click.get_current_context(), config)
+    if config.keys is None:  # the servers that start now have none, whatever DYNAMO_KEY names
+        keyfiles.use("")
     if not with_caller:  # which has warned already
         _warn_of_open_servers(config)
     if over_ssh:

@@ -167,7 +167,8 @@ class Connection:
             return KeyRefused, (
                 f"the server at {self._address} needs a key: name a key file with DYNAMO_KEY"
                 if key is None
-                else f"the server at {self._address} has no keys, or other ones than {key} names"
+                else f"the server at {self._address} has no keys, or other ones than {key} names; "
+                "name the right key file, or for a cluster without keys unset DYNAMO_KEY"
             )
         self._context.handshakes_failed.pop(self._address, None)
         if event is Event.CLOSED:

@@ -13,6 +13,7 @@ from click.testing import CliRunner, Result
 from dynamo.cli.dynamo import main as dynamo_main
 from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig, load
+from mapreduce import Cluster
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.cluster.sshd import ROOT
@@ -212,3 +213,33 @@ def test_a_revoked_key_is_refused_within_seconds(elsewhere: ClusterConfig) -> No
     failed(mapreduce("keys", "revoke", "rob", *listing[2:]), 2, "rob has no valid key")
     add(elsewhere, "rob", "-o", "new.key")
     done(dynamo("status", key="new.key"))
+
+
+@pytest.mark.slow
+def test_the_key_variable_counts_beside_a_cluster_ini_without_keys(
+    elsewhere: ClusterConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    add(elsewhere, "ida")
+    ini = Path("cluster.ini")
+    lines = ini.read_text().splitlines(keepends=True)
+    ini.write_text("".join(line for line in lines if not line.startswith("keys")))
+    failed(mapreduce("jobs"), 2, "name a key file with DYNAMO_KEY")
+    done(mapreduce("jobs", key="ida.key"))
+    done(dynamo("ls", key="ida.key"))
+    monkeypatch.setenv("DYNAMO_KEY", "ida.key")
+    with Cluster(ini) as cluster:
+        assert len(cluster.workers()) == 1
+
+
+@pytest.mark.slow
+def test_a_cluster_without_keys_starts_beside_the_key_variable_and_names_it_later(
+    elsewhere: ClusterConfig,
+) -> None:
+    add(elsewhere, "jon")
+    Path("open").mkdir()
+    ini = write_config(Path("open").absolute(), nodes=1, workers=1).path
+    try:
+        done(mapreduce("up", "--config", str(ini), key="jon.key"))
+        failed(mapreduce("jobs", "--config", str(ini), key="jon.key"), 2, "unset DYNAMO_KEY")
+    finally:
+        done(mapreduce("down", "--config", str(ini), key="jon.key"))
