@@ -5,8 +5,7 @@ So `run_job` can report files that have changed, and can create the job again fr
 """
 
 import contextlib
-import tempfile
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,7 +14,7 @@ import msgspec
 
 from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs.job_description import describe
-from dynamo.cli.jobs.waiting import wait_and_tell
+from dynamo.cli.jobs.waiting import Start, wait_and_tell
 from dynamo.cli.options import open_store
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
@@ -27,12 +26,9 @@ from mapreduce.cluster.master import replacement
 from mapreduce.data.locations import is_uploaded
 from mapreduce.jobs import store_keys, variables
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.runners.cluster import input_copies, transfers
+from mapreduce.runners.cluster import input_copies, outages, submission, transfers
 from mapreduce.terminal import safe_name
-from mapreduce.usercode.shipping import modules, sidefiles
-
-Start = Callable[[str], object]
-"""A function that starts the job of that name."""
+from mapreduce.usercode.shipping import sidefiles
 
 
 class NewJob(NamedTuple):
@@ -168,21 +164,20 @@ def send(
     replace: bool = False,
     start: bool = False,
     reuse_options: Sequence[str] = (),
+    gives_up: outages.GivesUp = outages.never,
 ) -> None:
     """Create a job on the master, and start it with `start`. `reuse_options` are for that run of a
     job that replaces another."""
     spec, code, _ = job
-    with open_store(config) as store, tempfile.TemporaryDirectory() as folder:
-        sidefiles.check_files(spec)
-        sent = sidefiles.uploaded(modules.zipped(spec, Path(folder)), store)
-        try:
-            if start and not replace:
-                master.submit_job(sent, code)  # does both or neither
-            else:
-                master.new_job(sent, code, replace=replace)
-        except DynamoError:
-            sidefiles.remove(store, sent)
-            raise
+
+    def create(sent: JobSpec) -> None:
+        if start and not replace:
+            master.submit_job(sent, code)  # does both or neither
+        else:
+            master.new_job(sent, code, replace=replace)
+
+    with open_store(config) as store:
+        submission.send(store, spec, create, gives_up)
     if start and replace:
         master.run_job(spec.name, reuse_options)
 
@@ -190,9 +185,8 @@ def send(
 def preview(config: ClusterConfig, master: Connection, job: NewJob) -> list[str]:
     """Lines on what a job would reuse. Its side files are in the store only meanwhile."""
     spec, code, _ = job
-    with open_store(config) as store, tempfile.TemporaryDirectory() as folder:
-        sidefiles.check_files(spec)
-        sent = sidefiles.uploaded(modules.zipped(spec, Path(folder)), store)
+    with open_store(config) as store:
+        sent = submission.uploaded(store, spec)
         try:
             return master.preview_job(sent, code)
         finally:
@@ -213,7 +207,7 @@ def unchanged(
         if Path(path).is_file() and transfers.digest(Path(path)) != digest
     ]
 
-    def start(name: str) -> None:
+    def start(name: str, gives_up: outages.GivesUp) -> None:
         master.run_job(name, reuse_options)
         if changed:
             click.echo(
@@ -231,8 +225,14 @@ def updated(
     """Create a job again, from its files as they are now, and start it."""
     job = described_again(config, master, name)
     upload(config, master, job, replace=True)
-    return lambda _: send(
-        config, master, job, replace=True, start=True, reuse_options=reuse_options
+    return lambda _, gives_up: send(
+        config,
+        master,
+        job,
+        replace=True,
+        start=True,
+        reuse_options=reuse_options,
+        gives_up=gives_up,
     )
 
 

@@ -1,6 +1,7 @@
 """The commands of `mapreduce` that create and run jobs on the cluster."""
 
 import contextlib
+import functools
 import itertools
 import pdb
 import signal
@@ -27,7 +28,7 @@ from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.jobs import masking
 from mapreduce.processes.masked_output import data_output, masked_output
-from mapreduce.runners.cluster import input_copies, local_inputs
+from mapreduce.runners.cluster import input_copies, local_inputs, outages
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
@@ -137,7 +138,7 @@ def run_job(
     if wait:
         job_creation.run_and_wait(config, master, name, start)
         return
-    start(name)
+    start(name, outages.never)
     click.echo(f"job {name} is running; `mapreduce status {name}` shows its progress")
 
 
@@ -300,9 +301,11 @@ def submit(
             _print_preview(job_creation.preview(config, master, job))
             return
 
-        def start(name: str) -> None:
-            job_creation.send(config, master, job, replace=replace, start=True)
-            if not input_copies.are_stored(store, job.local):  # perhaps before the job was planned
+        def start(name: str, gives_up: outages.GivesUp) -> None:
+            job_creation.send(config, master, job, replace=replace, start=True, gives_up=gives_up)
+            # They may have been deleted before the job was planned.
+            are_stored = functools.partial(input_copies.are_stored, store, job.local)
+            if not outages.about_job(name, are_stored, gives_up):
                 _refuse(master, name)
 
         run_and_wait(config, master, name, start)

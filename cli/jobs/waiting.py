@@ -16,33 +16,34 @@ from dynamo.config import ClusterConfig
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.processes import wait_for
 from mapreduce.runners.bars import job_bars
-from mapreduce.runners.cluster import polling
+from mapreduce.runners.cluster import outages, polling
 from mapreduce.runners.cluster.logs import ShownLogs
 
 AGAIN_S = 2.0
 """Time for a second Ctrl-C, at a terminal."""
+
+Start = Callable[[str, outages.GivesUp], object]
+"""A function that starts the job of that name."""
 
 
 def wait_and_tell(
     config: ClusterConfig,
     master: Connection,
     name: str,
-    start: Callable[[str], object] | None = None,
+    start: Start | None = None,
 ) -> None:
     """Start a job, or join one that is running, wait for its end and print a summary.
 
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
     question."""
     with ending.held_back([signal.SIGTERM, signal.SIGHUP]) as signals, ctrl_c() as presses:
+
+        def detached() -> bool:
+            return bool(signals) or presses() > 0
+
         if start:
-            start(name)
-        record = wait_for_end(
-            config,
-            master,
-            name,
-            detached=lambda: bool(signals) or presses() > 0,
-            was_started=start is not None,
-        )
+            start(name, lambda lost_s: detached())
+        record = wait_for_end(config, master, name, detached, was_started=start is not None)
         if not job_view.ended(record):
             _print_how_to_return(name)
             again = not signals and _pressed_again(presses)
@@ -67,9 +68,14 @@ def wait_for_end(
 
     Returns the last record of the job. The output of a job that has ended already is only shown if
     the caller has started it."""
+
+    def gives_up(lost_s: float) -> bool:
+        """A cluster that has never answered may not have the job."""
+        return detached() or (not was_started and lost_s > outages.BRIEF_S)
+
     with open_store(config, may_be_down=True) as store, job_bars() as show_bars:
         show_logs = ShownLogs(store)
-        for record in polling.records(lambda: master.await_job(name)):
+        for record in polling.records(name, lambda: master.await_job(name), gives_up):
             show_bars(record)
             was_started = was_started or not job_view.ended(record)
             if was_started:

@@ -66,6 +66,10 @@ RETRY_S = 0.1
 Record = dict[str, Any]
 
 
+class Unanswered(Unreachable):
+    """A master got a call that changes something, and may have carried it out."""
+
+
 class Connection:
     """The masters at `addresses` ("host:port", one or several), for any number of threads. Each
     call goes to the current leader. `key` and `cluster` are as for `dynamo.net.client.Client`.
@@ -195,7 +199,7 @@ class Connection:
 
     @OneLineInterrupt()
     def _call(self, method: str, *args: object) -> Any:
-        deadline = time.monotonic() + self._timeout_s
+        deadline, failure = time.monotonic() + self._timeout_s, Unreachable
         while True:
             any_listens, refusal = False, ""
             for address in sorted(self.addresses, key=lambda one: one != self._leader):
@@ -206,19 +210,23 @@ class Connection:
                 except Incompatible as error:
                     refusal = str(error)
                     continue
+                except _TermOver:
+                    any_listens = True
+                    failure = Unreachable if method in READ_ONLY_CALLS else Unanswered
+                    continue
                 except (_NotLeading, _TimedOut, _Disconnected):
                     any_listens = True
                     continue
                 self._leader = address
                 return answer
             if not any_listens:
-                raise Unreachable(
+                raise failure(
                     refusal
                     or f"no master answers at {', '.join(self.addresses)} "
                     "(start it with `mapreduce up`)"
                 )
             if time.monotonic() > deadline:
-                raise Unreachable(
+                raise failure(
                     f"none of the masters at {', '.join(self.addresses)} became leader within "
                     f"{self._timeout_s:g} s; a majority of them must be up: see "
                     "`mapreduce status`"
@@ -242,7 +250,7 @@ class Connection:
             if method in READ_ONLY_CALLS:
                 raise
             problem = f"ended before it answered {method}"
-        raise Unreachable(
+        raise Unanswered(
             f"the master at {address} {problem}; "
             "it may still have carried it out: see `mapreduce jobs`"
         )
@@ -344,6 +352,10 @@ class _NotLeading(DynamoError):
     """Another master leads."""
 
 
+class _TermOver(_NotLeading):
+    """A master stopped leading during a call, which it may have carried out."""
+
+
 class _TimedOut(DynamoError):
     """A process listens at an address but does not answer in time."""
 
@@ -372,8 +384,10 @@ def _check_port(address: str, timeout_s: float) -> None:
 
 def _translated(error: zerorpc.RemoteError) -> DynamoError:
     """The master's error as one of this package; an unexpected error keeps its name."""
-    if error.name in ("NotLeader", "TermOver"):
+    if error.name == "NotLeader":
         return _NotLeading(error.msg)
+    if error.name == "TermOver":
+        return _TermOver(error.msg)
     if (error.name, error.msg) == ("NameError", "describe"):
         return job_errors.JobError(
             "that is a store node, or a master of an older release; `mapreduce status` shows the "

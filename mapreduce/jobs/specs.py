@@ -117,6 +117,8 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     """For a job with a generated name: that of its `Job`. Reuse compares the runs of a series."""
     arguments: bytes = b""
     """The arguments of the command that created the job: see `dynamo.cli.jobs.job_creation`."""
+    submission: str = ""
+    """A random text of the client. A call that creates a job can be repeated with the same one."""
 
     def has_backups(self, step: StepSpec) -> bool:
         """True if slow tasks of a step get a second attempt. Async mappers usually call other

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import gevent
 import msgspec
 
-from dynamo.errors import DynamoError
+from dynamo.errors import CorruptData, DynamoError
 from dynamo.keyfiles import Role
 from dynamo.net.transport.access import caller
 from mapreduce.cluster import history, records
@@ -71,6 +71,8 @@ class ClientService:
         self._reserved = dispatcher.reserved
         self._submitted: dict[str, str] = {}
         """The outputs of jobs that are being stored and started, by name."""
+        self._arriving: set[str] = set()
+        """The `JobSpec.submission` of each call that is creating a job."""
         self._sums: dict[str, Sums] = {}
 
     # Calls that change something -----------------------------------------------------------------
@@ -78,7 +80,46 @@ class ClientService:
     def new_job(self, spec: JobSpec, code: bytes) -> JobRecord:
         """Store a job. Of the specification, name, inputs (a list of paths in the store) and output
         are needed. A job of one step may have the fields of its `StepSpec` there too. `code` is the
-        text of the source file."""
+        text of the source file. With a `submission` the call can be repeated."""
+        return self._once(self._create, spec, code)
+
+    def replace_job(self, spec: JobSpec, code: bytes) -> JobRecord:
+        """Store a job, as `new_job` does, in the place of the one of the same name, if there is
+        one. If the new job is not valid, or the old one is running, the old one stays as it is. The
+        output of the old job stays until the new one commits to the same folder."""
+        return self._once(self._replace, spec, code)
+
+    def submit_job(self, spec: JobSpec, code: bytes) -> JobRecord:
+        """Store a job, as `new_job` does, and start it. If it can't start, nothing is stored.
+        Checks and planning run in parallel."""
+        return self._once(self._submit, spec, code)
+
+    def _once(
+        self, create: Callable[[JobSpec, bytes], JobRecord], spec: JobSpec, code: bytes
+    ) -> JobRecord:
+        """Create a job, unless an earlier call with the same `submission` has done that."""
+        if not spec.submission:
+            return create(spec, code)
+        while spec.submission in self._arriving:
+            gevent.sleep(POLL_S)
+            self._dispatcher.check_term()
+        self._arriving.add(spec.submission)
+        try:
+            return self.record(spec.name) if self._was_created(spec) else create(spec, code)
+        finally:
+            self._arriving.remove(spec.submission)
+
+    def _was_created(self, spec: JobSpec) -> bool:
+        self._await_idle(spec.name)
+        if not self._dispatcher.knows_all_jobs:
+            self._dispatcher.find(spec.name)
+        if spec.name in self._records:
+            with contextlib.suppress(CorruptData):  # such a job can still be replaced
+                stored, _ = self._blocking(records.read_spec, self._store, spec.name)
+                return bool(stored.submission == spec.submission)
+        return False
+
+    def _create(self, spec: JobSpec, code: bytes) -> JobRecord:
         self._check_paths(records.new(spec))
         with self._new(spec.name), self._dispatcher.vault.sealed(spec) as spec:
             spec = self._blocking(records.check, self._store, spec, code)
@@ -86,16 +127,13 @@ class ClientService:
             self._records[spec.name] = record
         return record
 
-    def replace_job(self, spec: JobSpec, code: bytes) -> JobRecord:
-        """Store a job, as `new_job` does, in the place of the one of the same name, if there is
-        one. If the new job is not valid, or the old one is running, the old one stays as it is. The
-        output of the old job stays until the new one commits to the same folder."""
+    def _replace(self, spec: JobSpec, code: bytes) -> JobRecord:
         self._check_paths(records.new(spec))
         name = spec.name
         self._dispatcher.find(name)
         self._await_idle(name)
         if name not in self._records:
-            return self.new_job(spec, code)
+            return self._create(spec, code)
         old = self._own(name)
         replacement.check_replaceable(old)
         with self._dispatcher.reserving(name), self._dispatcher.vault.sealed(spec) as spec:
@@ -105,9 +143,7 @@ class ClientService:
             self._records[name] = record
         return record
 
-    def submit_job(self, spec: JobSpec, code: bytes) -> JobRecord:
-        """Store a job, as `new_job` does, and start it. If it can't start, nothing is stored.
-        Checks and planning run in parallel."""
+    def _submit(self, spec: JobSpec, code: bytes) -> JobRecord:
         self._check_paths(records.new(spec))
         self.await_workers([])
         self._check_workers()

@@ -7,7 +7,6 @@ import contextlib
 import fnmatch
 import os
 import secrets
-import tempfile
 import weakref
 from pathlib import Path
 from typing import Any, Protocol
@@ -20,12 +19,12 @@ from dynamo.finalizers import in_a_thread
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce.cluster.connection import Record
 from mapreduce.data.locations import is_uploaded
+from mapreduce.errors import JobFailed
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.runners.cluster import notebook
+from mapreduce.runners.cluster import notebook, outages, submission
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.usercode.shipping import modules, sidefiles
 
 TEMPORARY = "/tmp/mapreduce"
 """The folder in the store for outputs without a name."""
@@ -116,7 +115,8 @@ class Cluster:
         records.check_output(self.store, records.complete(spec, code), None)
         input_copies.upload(self.store, found, shown=progress)
         self._create(spec, code)
-        if not input_copies.are_stored(self.store, found):  # perhaps before the job was planned
+        # They may have been deleted before the job was planned.
+        if not outages.about_job(spec.name, lambda: input_copies.are_stored(self.store, found)):
             with contextlib.suppress(RequestError):  # it has ended already
                 self._master.kill_job(spec.name)
             raise RequestError(
@@ -124,15 +124,7 @@ class Cluster:
             )
 
     def _create(self, spec: JobSpec, code: bytes) -> None:
-        if spec.files or spec.modules:
-            sidefiles.check_files(spec)
-            with tempfile.TemporaryDirectory() as folder:
-                spec = sidefiles.uploaded(modules.zipped(spec, Path(folder)), self.store)
-        try:
-            self._master.submit_job(spec, code)
-        except DynamoError:
-            sidefiles.remove(self.store, spec)
-            raise
+        submission.send(self.store, spec, lambda sent: self._master.submit_job(sent, code))
 
     @OneLineInterrupt()
     def run(
@@ -145,28 +137,42 @@ class Cluster:
     ) -> RunResult:
         """Run a job over `inputs` as for `submit`, and wait for its end. Without an `output`, the
         pairs are deleted when the result is garbage-collected. If the wait is interrupted, the job
-        is killed. Raises `JobFailed`."""
+        is killed, but not if the cluster is lost. Raises `JobFailed`."""
         running = self.submit(
             job, *inputs, output=output, progress=progress is True, first_bytes=first_bytes
         )
         try:
             running.wait(progress=progress, printed=True)
             result = running.results()
-        except BaseException as error:
-            kept = ""
-            with contextlib.suppress(DynamoError):
-                if self._master.interrupt_job(running.name)["has_kept_work"]:
-                    kept = "; its finished work is kept: to continue, run it with reuse=True"
-            if isinstance(error, KeyboardInterrupt):
-                # A new one: the old one says that the job is still running.
-                raise KeyboardInterrupt(f"job {running.name} was killed{kept}") from None
+        except (JobFailed, RequestError):
+            self._interrupt(running)
             raise
-        finally:
-            with contextlib.suppress(DynamoError):
-                running.forget_files()
+        except DynamoError as error:  # the job is not at fault, and may still succeed
+            outages.note_how_to_attach(error, running.name)
+            raise
+        except KeyboardInterrupt:
+            # A new one: the old one says that the job is still running.
+            raise KeyboardInterrupt(self._interrupt(running)) from None
+        except BaseException:
+            self._interrupt(running)
+            raise
+        _forget_files(running)
         if output is None:
             weakref.finalize(result, in_a_thread, _remove_files, self._to, result.output)
         return result
+
+    def _interrupt(self, running: JobHandle) -> str:
+        """Kill a job and delete its side files. Returns what has become of it."""
+        kept = ""
+        try:
+            with contextlib.suppress(RequestError):  # it has ended already
+                if self._master.interrupt_job(running.name)["has_kept_work"]:
+                    kept = "; its finished work is kept: to continue, run it with reuse=True"
+        except DynamoError as error:
+            command = f"mapreduce kill_job {running.name}"
+            return f"job {running.name} may still be running, `{command}` kills it: {error}"
+        _forget_files(running)
+        return f"job {running.name} was killed{kept}"
 
     def job(self, name: str) -> JobHandle:
         """The job `name`. Raises `JobError` if it does not exist."""
@@ -207,6 +213,11 @@ class Cluster:
 
     def _repr_html_(self) -> str:
         return notebook.jobs(reversed(self._records()))
+
+
+def _forget_files(ended: JobHandle) -> None:
+    with contextlib.suppress(DynamoError):  # they go with the job
+        ended.forget_files()
 
 
 def _remove_files(to: Connections, folder: str) -> None:

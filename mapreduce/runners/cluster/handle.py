@@ -18,7 +18,7 @@ from mapreduce.data import outputs
 from mapreduce.errors import JobFailed
 from mapreduce.jobs.summary import summarise
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import logs, notebook, polling
+from mapreduce.runners.cluster import logs, notebook, outages, polling
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.runners.output_decoder import decoder_for
@@ -68,7 +68,8 @@ class JobHandle:
 
         `progress` is a function to call with the status, or True for progress bars. Notebooks show
         bars by default. `printed` shows on stderr what the tasks print. Ctrl-C stops the wait, but
-        not the job. If no master answers, the wait continues for up to ten seconds.
+        not the job. If no master answers, it says so on stderr and tries again for ten minutes, or
+        until `timeout_s` is over, but at least for ten seconds. Then it raises `Unreachable`.
         """
         show_logs = logs.ShownLogs(self._store) if printed else lambda record: None
         with self._shown(progress) as show_progress:
@@ -87,8 +88,12 @@ class JobHandle:
         def ask() -> Record:
             return self._master.await_job(self.name, max(0.0, deadline - time.monotonic()))
 
+        def gives_up(lost_s: float) -> bool:
+            is_over = time.monotonic() > deadline or not self._to.is_open
+            return is_over and lost_s > outages.BRIEF_S
+
         try:
-            for record in polling.records(ask):
+            for record in polling.records(self.name, ask, gives_up):
                 show(record)
                 if time.monotonic() > deadline:
                     break
