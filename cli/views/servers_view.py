@@ -95,11 +95,11 @@ def _master_and_worker_rows(config: ClusterConfig, hosts_up: Collection[str]) ->
     for worker in config.workers:
         alive = workers.get(worker.name)
         state = "up" if alive else "no answer"
-        details = _slots(alive) or _why_silent(config, worker, leader_infos, hosts_up)
+        details = _worker_details(alive) or _why_silent(config, worker, leader_infos, hosts_up)
         rows.append(("worker", worker.name, f"next to {worker.node}", state, details))
     # Other hosts may run more workers than cluster.ini names, and others may have joined.
     others = [alive for name, alive in workers.items() if name not in expected]
-    rows += [("worker", w["name"], _place(w), "up", _slots(w)) for w in others]
+    rows += [("worker", w["name"], _place(w), "up", _worker_details(w)) for w in others]
     return rows
 
 
@@ -119,13 +119,21 @@ def _place(worker: dict[str, Any]) -> str:
     return f"next to {worker['node']}" if worker["node"] else f"on {worker['host']}"
 
 
-def _slots(worker: dict[str, Any] | None) -> str:
+def _worker_details(worker: dict[str, Any] | None) -> str:
     if worker is None:
         return ""
     draining = ", draining" if worker["draining"] else ""
-    return (
-        f"{slots_in_use(worker)} of {worker['slots']} slots in use{draining}; {resources(worker)}"
-    )
+    slots = f"{slots_in_use(worker)} of {worker['slots']} slots in use{draining}"
+    return "; ".join(filter(None, (slots, resources(worker), _versions(worker))))
+
+
+def _versions(worker: Mapping[str, Any]) -> str:
+    """
+    >>> _versions({"python": "3.11.7", "version": "0.1.0"})
+    'Python 3.11.7, version 0.1.0'
+    """
+    known = (("Python", worker.get("python")), ("version", worker.get("version")))
+    return ", ".join(f"{what} {number}" for what, number in known if number)
 
 
 def slots_in_use(worker: Mapping[str, Any]) -> int:

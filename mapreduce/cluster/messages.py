@@ -58,6 +58,9 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     capacity: Capacity = Capacity()
     installed: str = ""
     """A digest of its libraries: see `mapreduce.jobs.library_versions`."""
+    python: str = ""
+    version: str = ""
+    """As in `WorkerStatus`."""
 
 
 class ReportReply(msgspec.Struct, frozen=True, kw_only=True):

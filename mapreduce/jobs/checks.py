@@ -1,6 +1,6 @@
 """Checks a job specification. All runners do this before they read or change anything."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
@@ -54,6 +54,25 @@ def check_requests(spec: JobSpec, capacities: Mapping[str, Capacity], remedy: st
                 f"each task of {step.label(index)} asks for {step.request}, but "
                 f"{what_they_have(capacities)}: ask for less, or {remedy}"
             )
+
+
+def can_load(spec: JobSpec, pythons: Collection[str]) -> bool:
+    """False if it is certain that none of the versions `pythons`, such as "3.11.7", can load the
+    job's code. "" is an unknown version."""
+    if spec.code.kind != "pickle" or not spec.python or not pythons:
+        return True
+    return any(not python or python.startswith(f"{spec.python}.") for python in pythons)
+
+
+def check_python(spec: JobSpec, pythons: Collection[str]) -> None:
+    """Raise `JobError` if the workers, which run the versions `pythons`, can't load the code."""
+    if not can_load(spec, pythons):
+        theirs = " or ".join(sorted({python.rpartition(".")[0] for python in pythons}))
+        raise JobError(
+            f"the code of job {spec.name!r} was pickled by Python {spec.python}, which workers "
+            f"with Python {theirs} can't load: run the program with Python {theirs}, start workers "
+            f"with Python {spec.python}, or send the job as a source file (`mapreduce submit`)"
+        )
 
 
 def _check_numbers(spec: JobSpec) -> None:

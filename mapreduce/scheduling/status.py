@@ -135,6 +135,10 @@ class WorkerStatus(msgspec.Struct, frozen=True):
     capacity: Capacity = Capacity()
     claimed: dict[str, int] = {}
     """The "slots", "memory_bytes" and "gpus" that its attempts take."""
+    python: str = ""
+    """Its version of Python, such as "3.11.7". The master adds this; "" if it is not known."""
+    version: str = ""
+    """Its version of this package, likewise."""
 
 
 class Scoreboard(msgspec.Struct, frozen=True):

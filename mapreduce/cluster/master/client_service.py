@@ -456,12 +456,19 @@ class ClientService:
 
     def workers(self) -> list[WorkerStatus]:
         """The workers that are up."""
-        return self._scheduler.workers()
+        return list(map(self._with_versions, self._scheduler.workers()))
 
     def scoreboard(self) -> Scoreboard:
         """All workers that have reported to this leader: what they run, the time of their last
         report, their strikes."""
-        return self._scheduler.scoreboard()
+        board = self._scheduler.scoreboard()
+        workers, gone = (list(map(self._with_versions, one)) for one in (board.workers, board.gone))
+        return msgspec.structs.replace(board, workers=workers, gone=gone)
+
+    def _with_versions(self, worker: WorkerStatus) -> WorkerStatus:
+        if mailbox := self._dispatcher.mailboxes.get(worker.name):
+            return msgspec.structs.replace(worker, python=mailbox.python, version=mailbox.version)
+        return worker
 
     def _known(self, name: str) -> JobRecord:
         self._dispatcher.find(name)
@@ -500,10 +507,12 @@ class ClientService:
 
     def _check_needs(self, spec: JobSpec) -> None:
         """Raise `JobError` if no worker that is up can run the tasks of a step."""
-        if any(step.request for step in spec.steps):
+        pythons = {worker.python for worker in self.workers()}
+        if any(step.request for step in spec.steps) or not checks.can_load(spec, pythons):
             # At the start of a term, not all workers have reported.
             gevent.sleep(max(0.0, self._began_at + WORKERS_WAIT_S - time.monotonic()))
             self._check_workers()
+            checks.check_python(spec, {worker.python for worker in self.workers()})
             capacities = {worker.name: worker.capacity for worker in self.workers()}
             checks.check_requests(spec, capacities, "start a larger worker (docs/resources.md)")
 

@@ -44,6 +44,7 @@ class WorkerService:
         hold_s = HOLD_S if report.session == mailbox.session else 0.0
         self._check_session(mailbox, report)
         mailbox.connection = connection.get()
+        mailbox.python, mailbox.version = report.python, report.version
         self._remember(report)
         self._note_libraries(mailbox, "" if report.goodbye else report.installed)
         for outcome in report.finished:

@@ -7,8 +7,10 @@ since the last one. It keeps results until a master has accepted them.
 
 import contextlib
 import functools
+import importlib.metadata
 import logging
 import math
+import platform
 import queue
 import secrets
 import signal
@@ -132,6 +134,7 @@ class TaskServer:
         self._store = open_store()
         self._session = secrets.token_hex(8)
         self._server_log = ServerLog(f"worker-{name}", self._session)
+        self._version = _own_version()
         self._number = 0
         self._client: Connection | None = None
         self._last_clients: dict[str, Connection] = {}
@@ -345,6 +348,8 @@ class TaskServer:
             has_joined=self._has_joined,
             capacity=self._allowance.capacity,
             installed=_installed(int(time.monotonic() / LIBRARIES_S)),
+            python=platform.python_version(),
+            version=self._version,
         )
 
     def _carry_out(self, reply: ReportReply) -> None:
@@ -419,6 +424,13 @@ class TaskServer:
 @functools.lru_cache(1)
 def _installed(period: int) -> str:
     return library_versions.installed_digest()
+
+
+def _own_version() -> str:
+    try:
+        return importlib.metadata.version("dynamo-mapreduce")
+    except importlib.metadata.PackageNotFoundError:  # it runs from a folder of sources
+        return ""
 
 
 def _how_it_ended(outcome: Outcome) -> str:

@@ -20,6 +20,7 @@ from dynamo.interrupts import OneLineInterrupt
 from mapreduce.cluster.connection import Record
 from mapreduce.data.locations import is_uploaded
 from mapreduce.errors import JobFailed
+from mapreduce.jobs import checks
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import notebook, outages, submission
 from mapreduce.runners.cluster.connections import Connections
@@ -90,13 +91,15 @@ class Cluster:
 
         The default for `name` is a new name that begins with `job.name`. Without an `output`, the
         pairs are stored as objects in the folder /tmp/mapreduce/NAME. Raises `JobError` if the job
-        is not valid; then no job was created.
+        is not valid, or no worker has this version of Python; then no job was created.
         """
         series = "" if name else job.name
         name = name or f"{job.name[:90]}-{secrets.token_hex(4)}"
         folder = f"{TEMPORARY}/{name}" if output is None else str(output)
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
         spec = msgspec.structs.replace(spec, name=name, series=series)
+        workers = self._master.workers([worker.name for worker in self.config.workers])
+        checks.check_python(spec, {worker["python"] for worker in workers})
         if any(is_uploaded(one.path) for one in spec.inputs):
             self._create_with_copies(spec, code, progress, first_bytes)
         else:

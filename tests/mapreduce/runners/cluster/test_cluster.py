@@ -1,25 +1,33 @@
 """A job on a cluster from a Python program: over real store nodes, master and worker."""
 
 import gc
+import importlib.metadata
 import io
+import platform
 import subprocess
 import sys
 import threading
 from pathlib import Path
 
+import msgspec
 import pytest
+from click.testing import CliRunner
 
 from dynamo import config, files
+from dynamo.cli.mapreduce import main
 from dynamo.errors import ConfigError
 from dynamo.net.client import Client
-from examples import hadoop_wordcount
+from examples import hadoop_wordcount, wordcount
 from mapreduce import Cluster, Job, Mapper, Reducer
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.errors import JobError, JobFailed
+from mapreduce.jobs import checks
+from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.replay import replay
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.tasknames import parse_task
+from mapreduce.usercode.shipping import loading
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -292,6 +300,43 @@ def test_side_files_go_when_their_job_has_ended(ini, tmp_path):
         job.run("/nothing", runner="cluster", cluster=ini)
     with open_store(ini) as store:
         assert files.paths_under(store, "/_jobs") == []
+
+
+def test_a_program_with_another_python_is_refused_before_any_upload(cluster, tmp_path, monkeypatch):
+    theirs = loading.PYTHON
+    monkeypatch.setattr(loading, "PYTHON", "3.1")  # the beginning of theirs
+    monkeypatch.chdir(tmp_path)
+    Path("local.txt").write_text("to be\n")
+    monkeypatch.setattr(cluster.store, "_begin", lambda *args: pytest.fail("it has used the store"))
+    job = Job("foreign", mapper=Words, reducer=Sum, files=["local.txt"])
+    with pytest.raises(JobError, match=rf"by Python 3\.1, .*run the program with Python {theirs},"):
+        cluster.submit(job, "local.txt")
+    assert cluster.jobs("foreign-*") == []
+
+
+def test_the_master_refuses_a_pickle_of_another_python_but_not_a_source_file(cluster):
+    job = Job("foreign", mapper=Words, reducer=Sum)
+    spec, code = job.pickled("/books", output="/out/foreign", as_objects=False)
+    spec = msgspec.structs.replace(spec, python="3.4")
+    with pytest.raises(JobError, match=r"pickled by Python 3\.4"):
+        cluster._master.submit_job(spec, code)
+    of_source = JobSpec(name="foreign", inputs=spec.inputs, output=spec.output, python="3.4")
+    cluster._master.submit_job(of_source, Path(wordcount.__file__).read_bytes())
+    assert cluster.job("foreign").wait(DEADLINE_S).state is JobState.SUCCEEDED
+
+
+@pytest.mark.parametrize("pythons", [[], [""], ["3.4.1", "3.5.0"], ["3.5.0", ""]])
+def test_a_pickle_is_accepted_if_some_worker_may_load_it(pythons):
+    spec, _ = Job("mixed", mapper=Words, reducer=Sum).pickled("/in", output="/out", as_objects=True)
+    checks.check_python(msgspec.structs.replace(spec, python="3.4"), pythons)
+
+
+def test_status_shows_the_versions_of_each_worker(ini, cluster):
+    python, version = platform.python_version(), importlib.metadata.version("dynamo-mapreduce")
+    status = CliRunner().invoke(main, ["status", "--config", str(ini)])
+    assert f"; Python {python}, version {version}" in status.stdout
+    for worker in (*cluster.workers(), *cluster.scoreboard()["workers"]):
+        assert (worker["python"], worker["version"]) == (python, version)
 
 
 def test_a_cluster_without_a_master_is_named(tmp_path):
