@@ -44,6 +44,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """Prefetched attempts that would wait too long for a slot."""
     missed_updates: tuple[AttemptId, ...] = ()
     """Reduce attempts that started early and may have missed an update."""
+    unanswered: tuple[int, ...] = ()
+    """The numbers of its last reports whose replies it has not carried out, and never will."""
     prefetch: int = 0
     """How many attempts may wait there for a slot: see `mapreduce.processes.prefetch`."""
     progress: tuple[AttemptProgress, ...] = ()

@@ -1,10 +1,20 @@
 """Assignments that wait for a worker's next report, and the report that waits for assignments."""
 
+from typing import NamedTuple
+
 from gevent.event import Event
 
-from mapreduce.cluster.messages import ReportReply
+from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
 from mapreduce.scheduling.events import AttemptId
+
+
+class _Sent(NamedTuple):
+    """An assignment in the reply to the report with this `number`."""
+
+    number: int
+    subjob: SubjobSpec
+    task: TaskSpec
 
 
 class Mailbox:
@@ -29,6 +39,8 @@ class Mailbox:
         self._run: dict[AttemptId, TaskSpec] = {}
         self._subjobs: dict[str, SubjobSpec] = {}
         """Those of the tasks in `_run`, by name."""
+        self._sent: dict[AttemptId, _Sent] = {}
+        """Assignments that no report has confirmed yet."""
         self._kill: dict[AttemptId, None] = {}
         self._updates: list[MapOutputUpdate] = []
         self._drain: bool | None = None
@@ -44,6 +56,7 @@ class Mailbox:
         """Start a new session: the worker's process was restarted."""
         self.session, self.number, self._last = session, 0, 0
         self._not_journaled.clear()
+        self._sent.clear()
 
     def received(self, number: int, entries: int) -> None:
         """Note a report that is covered once the journal has stored `entries` entries."""
@@ -63,6 +76,17 @@ class Mailbox:
         self._subjobs[subjob.name] = subjob
         self._changed.set()
 
+    def resend(self, report: Report) -> list[TaskSpec]:
+        """Queue the assignments again whose reply the worker has not got; returns them. That an
+        attempt is missing in a report is not enough: it could run twice."""
+        for attempt in (*report.running, *report.returned, *(o.attempt for o in report.finished)):
+            self._sent.pop(attempt, None)
+        lost = [sent for sent in self._sent.values() if sent.number in report.unanswered]
+        for _, subjob, task in lost:
+            del self._sent[task.attempt]
+            self.run(subjob, task)
+        return [sent.task for sent in lost]
+
     def update_reduce(self, update: MapOutputUpdate) -> None:
         """Send further pieces to a reduce attempt that started early."""
         self._updates.append(update)
@@ -70,6 +94,7 @@ class Mailbox:
 
     def kill(self, attempt: AttemptId) -> None:
         """Kill an attempt; if its assignment has not been sent, only drop that."""
+        self._sent.pop(attempt, None)
         if self._run.pop(attempt, None) is None:
             self._kill[attempt] = None
             self._changed.set()
@@ -87,8 +112,8 @@ class Mailbox:
             return reported
         return not reported
 
-    def collect(self, hold_s: float) -> ReportReply:
-        """The reply to a report: what there is, or what arrives within `hold_s`."""
+    def collect(self, number: int, hold_s: float) -> ReportReply:
+        """The reply to the report `number`: what there is, or what arrives within `hold_s`."""
         self._turn += 1
         turn = self._turn
         self._changed.set()
@@ -105,6 +130,8 @@ class Mailbox:
             map_output_updates=tuple(self._updates),
             drain=self._drain,
         )
+        for attempt, task in self._run.items():
+            self._sent[attempt] = _Sent(number, self._subjobs[attempt.task.job], task)
         self._updates.clear()
         self._kill.clear()
         self._run.clear()

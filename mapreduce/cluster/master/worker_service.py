@@ -53,6 +53,9 @@ class WorkerService:
             self._dispatcher.tracker.resend_updates(attempt, report.worker)
         for attempt in report.returned:
             self._handle(events.AttemptReturned(attempt, report.worker))
+        for task in mailbox.resend(report):
+            if task.maps_left:  # the worker has ignored the updates of an attempt that it lacked
+                self._dispatcher.tracker.resend_updates(task.attempt, report.worker)
         mailbox.received(report.number, self._dispatcher.journal.noted)
         self._dispatcher.notes[report.worker] = report.progress
         if report.goodbye:
@@ -62,7 +65,7 @@ class WorkerService:
             mailbox.number = report.number
             heartbeat = _as_heartbeat(report, mailbox.is_draining(report.draining))
             self._handle(msgspec.structs.replace(heartbeat, complete=report.term == term))
-        reply = mailbox.collect(hold_s)
+        reply = mailbox.collect(report.number, hold_s)
         journaled = mailbox.journaled(self._dispatcher.journal.kept)
         ended = tuple(filter(self._has_ended, report.kept_for))
         return msgspec.structs.replace(reply, term=term, journaled=journaled, ended=ended)

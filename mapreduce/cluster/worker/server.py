@@ -58,6 +58,8 @@ LIBRARIES_S = 10.0
 """How often it looks which libraries are installed."""
 CONCURRENT_REPORTS = 2
 """One that the master holds, and one with new results."""
+UNANSWERED_LIMIT = 32
+"""Covers the reports that can fail within `Policy.order_timeout_s`."""
 
 
 def serve(
@@ -150,6 +152,8 @@ class TaskServer:
         self._returned: list[AttemptId] = []
         self._missed_updates: set[AttemptId] = set()
         """Reduces that started early and may have missed an update."""
+        self._unanswered: deque[int] = deque(maxlen=UNANSWERED_LIMIT)
+        """They stay in all later reports: a master may get the reports themselves much later."""
         self._in_flight = 0
         """How many reports have no reply yet."""
         self._stopping = False
@@ -315,6 +319,7 @@ class TaskServer:
     def _not_accepted(self, report: Report, address: str, reason: str) -> None:
         """Keep the contents of a report for the next one, and try the next master."""
         self._unsent[:0], self._returned[:0] = report.finished, report.returned
+        self._unanswered.append(report.number)
         self._missed_updates.update(self._executor.early)
         self._log_once(reason)
         self._failed_calls, self._is_relayed = self._failed_calls + 1, False
@@ -340,6 +345,7 @@ class TaskServer:
             finished=tuple(finished),
             returned=tuple(returned),
             missed_updates=tuple(missed_updates),
+            unanswered=tuple(self._unanswered),
             prefetch=0 if goodbye else self._executor.prefetch,
             progress=() if goodbye else self._executor.progress,
             kept_for=() if goodbye else self._executor.kept_for,

@@ -24,7 +24,7 @@ from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.policy import Policy
 from tests.mapreduce.cluster.serving import OneNode
 from tests.mapreduce.specs import job_spec
-from tests.waiting import yield_until
+from tests.waiting import FOREVER_S, yield_until
 
 SOURCE = b"""
 from mapreduce import Mapper, Reducer
@@ -166,6 +166,60 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
         lines = b"".join(b"".join(files.read(store, name)) for name in names).decode().splitlines()
         found = dict(line.split("\t") for line in lines)
         assert found == {word: str(6 * count) for word, count in Counter(TEXT.split()).items()}
+    finally:
+        leadership.stop()
+
+
+class LosesAssignments:
+    """A master whose first reply with each attempt is lost. It holds up the maps until a reduce has
+    started early, and loses the assignment of that until its last update was sent too."""
+
+    def __init__(self, leadership: Leadership, gate: Path) -> None:
+        self._hear = leadership.term.reports.report
+        self._gate = gate
+        self._has_last_update = False
+        self.sent = Counter()
+
+    def report(self, data: bytes) -> bytes:
+        reply = self._hear(messages.decode_report(data))
+        self.sent.update(task.attempt for task in reply.run)
+        is_early = any(task.maps_left for task in reply.run)
+        if is_early:
+            self._gate.touch()
+        is_lost = is_early and not self._has_last_update
+        self._has_last_update |= any(not one.maps_left for one in reply.map_output_updates)
+        if is_lost or any(self.sent[task.attempt] == 1 for task in reply.run):
+            raise DynamoError("lost on the way back")
+        return messages.encode(reply)
+
+
+@pytest.mark.slow
+def test_an_assignment_whose_reply_is_lost_is_sent_again(tmp_path, monkeypatch):
+    # After a timeout the worker would ask for the updates itself.
+    monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
+    folder, gate = tmp_path / "store", tmp_path / "gate"
+    folder.mkdir()
+    store = OneNode(folder)
+    files.write(store, "/books/0", io.BytesIO(TEXT.encode()))
+    files.write(store, "/books/1", io.BytesIO(b"last\n"))
+    waits = f"while value == 'last' and not os.path.exists({str(gate)!r}): time.sleep(0.01)"
+    source = b"import os, time" + SOURCE.replace(b'self.context.count("lines")', waits.encode())
+    policy = Policy(order_timeout_s=FOREVER_S, worker_timeout_s=FOREVER_S, backup_after_s=FOREVER_S)
+    me = MasterConfig("m1", "127.0.0.1:1", "", tmp_path / "m1")
+    leadership = Leadership("m1", [me], store, policy)
+    leadership.start()
+    try:
+        yield_until(lambda: leadership.leader_info.term, "its term")
+        requests = leadership.term.requests
+        master = LosesAssignments(leadership, gate)
+        with served(master) as address, working(folder, address):
+            yield_until(requests.workers, "the worker")
+            requests.submit_job(job_spec(reducers=1, task_per_file=True, slow_start=0.5), source)
+            yield_until(lambda: requests.record("wc").state.ended, "the end")
+        assert requests.record("wc").state is JobState.SUCCEEDED
+        assert [attempt.number for attempt in master.sent] == [1, 1, 1]
+        output = b"".join(files.read(store, "/out/wc/part-00000"))
+        assert output == b"be\t2\nlast\t1\nnot\t1\nor\t1\nto\t2\n"
     finally:
         leadership.stop()
 
