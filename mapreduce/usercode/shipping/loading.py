@@ -190,7 +190,7 @@ def _unpickled(spec: JobSpec, data: bytes) -> Program:
     for filename, text in sources.items():
         _show_lines(filename, text)
     for (module, name), value in others.items():
-        setattr(sys.modules.setdefault(module, _PartialModule(module)), name, value)
+        setattr(_module_for(module), name, value)
     return Program(*program)
 
 
@@ -228,6 +228,23 @@ class _PartialModule(ModuleType):
             f"{name!r} of the program's module {self.__name__!r} was not sent: send the whole file "
             "with the job, modules=[...]"
         )
+
+
+def _module_for(name: str) -> ModuleType:
+    """The module that gets the names which were sent. pickle imports the packages above it too, so
+    partial ones stand for those that this machine lacks."""
+    if name not in sys.modules:
+        package, _, last = name.rpartition(".")
+        top = name.partition(".")[0]
+        if package and _is_missing(top):
+            setattr(_module_for(package), last, sys.modules.setdefault(name, _PartialModule(name)))
+    return sys.modules.setdefault(name, _PartialModule(name))
+
+
+def _is_missing(package: str) -> bool:
+    if package in sys.modules:
+        return isinstance(sys.modules[package], _PartialModule)
+    return importlib.util.find_spec(package) is None
 
 
 def _remove_partial_modules() -> None:

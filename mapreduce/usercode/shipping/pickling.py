@@ -16,12 +16,13 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any, BinaryIO
 
 import cloudpickle
+import msgspec
 
 from mapreduce.api import Step
 from mapreduce.errors import JobError
 from mapreduce.jobs import options
 from mapreduce.jobs.specs import Code, StepSpec
-from mapreduce.usercode.shipping import loading
+from mapreduce.usercode.shipping import loading, structs
 from mapreduce.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.ownership import installed_folders, is_own_file, location_of
@@ -131,7 +132,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 self.sources[name] = "".join(linecache.getlines(name))
             make, parts = self.dispatch_table[CodeType](value)
             return loading.make_code, (name, make, parts)
+        if isinstance(value, msgspec.Meta):
+            return structs.reduced_constraints(value)
         reduced = super().reducer_override(value)
+        if isinstance(value, type(msgspec.Struct)) and reduced is not NotImplemented:
+            return structs.with_fields(value, reduced)
         is_sent = isinstance(value, FunctionType) and reduced is not NotImplemented
         if is_sent:
             self.functions.append(value)
@@ -169,6 +174,13 @@ def _own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[Mod
         and name.partition(".")[0] not in others
         and (name == "__main__" or is_own_file(location_of(module), installed))
     ]
+
+
+def own_modules_in(data: bytes) -> tuple[str, ...]:
+    """The program's own modules that a pickle may name. Code that has these names is sent with the
+    classes of these modules."""
+    names = (module.__name__ for module in _own_modules(False, ()))
+    return tuple(sorted(name for name in names if name.encode() in data))
 
 
 def _code_in(program: Program) -> list[Any]:
@@ -214,7 +226,9 @@ def _by_name(functions: Iterable[FunctionType]) -> dict[tuple[str, str], Any]:
 
 def _is_small(kind: type) -> bool:
     try:
-        return len(cloudpickle.dumps(kind, protocol=5)) <= CLASS_BYTES
+        file = io.BytesIO()
+        _Pickler(file).dump(kind)
+        return file.tell() <= CLASS_BYTES
     except Exception:  # the job may not need the class
         return False
 
