@@ -297,5 +297,5 @@ def _order_of_object(key: Any) -> Order:
         return 6, name, tuple(map(order, compared_fields(key).values()))
     raise TypeError(
         f"objects of the class {name}, such as {shown(key)}, have no order: "
-        "give the class __lt__, or the job a sort_key"
+        "give the class __lt__ (order=True in attrs and msgspec), or make it a frozen dataclass"
     )

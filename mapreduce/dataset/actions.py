@@ -7,11 +7,13 @@ from typing import Any
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.formats import by_ending
 from mapreduce.data.locations import KEYS
-from mapreduce.dataset import compiler, sizes, writers
+from mapreduce.dataset import compiler, records, results, sizes, writers
 from mapreduce.dataset.nodes import Node, Source, in_order
+from mapreduce.dataset.operations import Operation
 from mapreduce.errors import JobError
 from mapreduce.job import Job
-from mapreduce.runners.result import RunResult
+from mapreduce.runners.result import RunResult, report
+from mapreduce.usercode.shipping import pickling
 
 Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
@@ -44,8 +46,14 @@ def job_of(
         if is_partitioned and output_format == "text":
             output_format = "parquet"
     writer, written = writers.writer_for(output_format, output, is_partitioned)
-    steps = compiler.steps_of(last, writer, options["input_format"], small_sides)
-    return Job(steps=rewrite(steps), output_format=written, **options)
+
+    def steps_to(end: Operation) -> list[Step]:
+        return rewrite(compiler.steps_of(last, end, options["input_format"], small_sides))
+
+    for_objects = None if isinstance(writer, records.Pack) else lambda: steps_to(records.Pack())
+    return results.PipelineJob(
+        for_objects, steps=steps_to(writer), output_format=written, **options
+    )
 
 
 def run(
@@ -54,12 +62,24 @@ def run(
     output: str | None = None,
     output_format: str | None = "pickle",
 ) -> RunResult:
-    """Run the job. Without an `output` the result has records for `records.unpacked`."""
+    """Run the job. Without an `output` the result has the items themselves."""
     job, how = prepared(last, options, output or "", output_format)
     check_has_inputs(last)
     if output and output.startswith(KEYS) and how.get("runner") != "cluster":
         raise JobError(f'the output {output!r} names keys of the store: give runner="cluster"')
     return job.run(output=output, **how)
+
+
+def persisted(last: Node, options: Options) -> Source:
+    """Run the job, and return the source that reads its items."""
+    job, how = prepared(last, options, "", "pickle")
+    check_has_inputs(last)
+    result = job.run(**how)
+    report(result)
+    modules: tuple[str, ...] = ()
+    if how.get("runner") in ("cluster", "spark"):  # other tasks can import all but `__main__`
+        modules = pickling.own_modules_in(job.pickled(output=result.output, as_objects=True)[1])
+    return Source((), (result,), None, {"runner": "local", **how}, modules, last.depth)
 
 
 def check_has_inputs(last: Node) -> None:

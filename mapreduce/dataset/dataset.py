@@ -25,7 +25,6 @@ from mapreduce.dataset import (
     frames,
     groups,
     operations,
-    records,
     sizes,
     sources,
     taking,
@@ -38,7 +37,7 @@ from mapreduce.dataset.operations import Call, ExpectPairs, Operation, label_of
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
 from mapreduce.jobs.options import CONCURRENCY, check_range
-from mapreduce.runners.result import RunResult, import_pandas
+from mapreduce.runners.result import RunResult, import_pandas, report
 from mapreduce.usercode.awaiting import is_async
 
 T_co = TypeVar("T_co", covariant=True)
@@ -78,7 +77,7 @@ class Dataset(Generic[T_co]):
         inputs that a job file is run on. By default the format follows each file's ending. Items
         are pairs for the formats whose keys are data: pairs, pickle, whole, and with pairs=yes."""
         if format is not None:
-            formats.reading(format)
+            formats.reading(sources.with_header(format))
         if wrong := [one for one in paths if not isinstance(one, str | os.PathLike | Result)]:
             raise JobError(f"read takes paths, not {wrong[0]!r:.80}: for a list write read(*paths)")
         origins = tuple(one if isinstance(one, Result) else os.fspath(one) for one in paths)
@@ -356,7 +355,9 @@ class Dataset(Generic[T_co]):
 
     def collect(self, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
         """All items."""
-        return list(records.unpacked(iter(actions.run(self._node, {"runner": runner, **options}))))
+        result: Any = actions.run(self._node, {"runner": runner, **options})
+        report(result)
+        return list(result)
 
     def take(self, count: int, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
         """The first `count` items of `collect`. Of an input that no shuffle needs, only the
@@ -399,9 +400,7 @@ class Dataset(Generic[T_co]):
     def persist(self, *, runner: Runner | None = None, **options: Any) -> Dataset[T_co]:
         """Compute the items now, and return a dataset that reads them. Their temporary files are
         deleted when no dataset needs them any more."""
-        options = {"runner": runner, **options}
-        how = {"runner": "local", **actions.run_options(self._node, options)}
-        return Dataset(Source((), (actions.run(self._node, options),), runs_with=how))
+        return Dataset(actions.persisted(self._node, {"runner": runner, **options}))
 
     def explain(self, *, runner: Runner | None = None, **options: Any) -> None:
         """Print the steps that an action would run."""

@@ -28,6 +28,13 @@ class Source(Node):
     """None: the job's input format, or for a result the format that it was written in."""
     runs_with: Mapping[str, Any] = field(default_factory=dict)
     """For a persisted dataset, the runner and cluster that can read it."""
+    modules: tuple[str, ...] = ()
+    """For a persisted dataset, the user's modules whose classes its items may have."""
+    earlier_depth: int = 0
+    """For a persisted dataset, the depth of what it stands for."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "depth", self.earlier_depth)
 
 
 @dataclass(frozen=True, eq=False, repr=False)

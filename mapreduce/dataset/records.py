@@ -9,7 +9,17 @@ from mapreduce.data.formats.pickled import NO_KEY, unpacked
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.dataset.operations import Items, Operation
 
-__all__ = ["Listed", "Pack", "Pairs", "Unpack", "Values", "as_row", "flat", "unpacked"]
+__all__ = [
+    "Listed",
+    "Pack",
+    "Pairs",
+    "Unpack",
+    "UnpackStored",
+    "Values",
+    "as_row",
+    "flat",
+    "unpacked",
+]
 """The pickles of stored jobs name `as_row` and `flat` here."""
 
 
@@ -47,6 +57,15 @@ class Unpack(Operation):
         return unpacked(items)
 
 
+@dataclass(frozen=True)
+class UnpackStored(Unpack):
+    """The items that an earlier job has pickled."""
+
+    modules: tuple[str, ...]
+    """Those whose classes the items may have. A job is sent with the classes of the user's modules
+    that its code names."""
+
+
 # Writing -----------------------------------------------------------------------------------------
 
 
@@ -54,5 +73,9 @@ class Pack(Operation):
     """Records for a pickled file."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        for item in items:
-            yield item if type(item) is tuple and len(item) == 2 else (NO_KEY, item)
+        return packed(items)
+
+
+def packed(items: Items) -> Iterator[Pair]:
+    for item in items:
+        yield item if type(item) is tuple and len(item) == 2 else (NO_KEY, item)

@@ -14,7 +14,7 @@ from mapreduce.data.inputs.numbers import parsed
 from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
 from mapreduce.dataset.nodes import Source
 from mapreduce.dataset.operations import Operation
-from mapreduce.dataset.records import Listed, Pairs, Unpack, Values
+from mapreduce.dataset.records import Listed, Pairs, UnpackStored, Values
 
 ITEM_BYTES = 100
 """What an item is taken to need where only the number of items is known."""
@@ -39,29 +39,42 @@ def range_input(count: int, per_task: int | None) -> str:
 
 def inputs_of(source: Source, input_format: str) -> list[tuple[Input, Operation]]:
     """The inputs of a source, each with the operation that makes items of its records."""
-    return [_input(origin, source.format, input_format) for origin in source.origins]
+    return [_input(origin, source, input_format) for origin in source.origins]
 
 
-def _input(origin: Origin, own_format: str | None, job_format: str) -> tuple[Input, Operation]:
+def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Operation]:
     if isinstance(origin, Items) or _is_range(origin):
         return Input(origin), Listed() if isinstance(origin, Items) else Values()
+    own_format = source.format
     if isinstance(origin, Result) and own_format is None:
         is_partitioned = any("/" in name for name in origin.parts)
         own_format = formats.reading_back(origin.output_format, is_partitioned=is_partitioned)
     name = own_format or job_format
-    if name.startswith(("csv", "tsv")) and not isinstance(origin, Result):
-        name += "" if ":header=" in name or ":pairs=yes" in name else ":header=yes"
+    if not isinstance(origin, Result):
+        name = with_header(name)
     if name.startswith("json") and ":values=" not in name:
         name += ":values=yes"
     if name.startswith("parquet") and ":split=" not in name:
         name += ":split=yes"
     read_format = formats.reading(name)
     if name.startswith("pickle"):
-        return Input(origin, name), Unpack()
+        return Input(origin, name), UnpackStored(("__main__", *source.modules))
     if name.startswith(("pairs", "whole")) or getattr(read_format, "pairs", False):
         return Input(origin, name), Pairs()
     has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)
     return Input(origin, name), Values(name if has_tables else "")
+
+
+def with_header(input_format: str) -> str:
+    """The tables of a dataset have a header by default.
+
+    >>> with_header("csv:hive=yes"), with_header("tsv:header=no")
+    ('csv:hive=yes:header=yes', 'tsv:header=no')
+    """
+    is_settled = ":header=" in input_format or ":pairs=yes" in input_format
+    return input_format + ":header=yes" * (
+        input_format.startswith(("csv", "tsv")) and not is_settled
+    )
 
 
 def _is_range(origin: Origin) -> bool:

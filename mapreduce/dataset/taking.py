@@ -17,7 +17,7 @@ from mapreduce.dataset.chains import Chain
 from mapreduce.dataset.nodes import Node
 from mapreduce.dataset.operations import Items, Operation
 from mapreduce.errors import NotUploaded
-from mapreduce.runners.result import RunResult
+from mapreduce.runners.result import RunResult, report
 
 FIRST_BYTES = 4 << 20
 MORE = 8
@@ -41,10 +41,14 @@ def taken(last: Node, count: int, options: actions.Options) -> list[Any]:
     limits = Limits(splits=1, first_bytes=FIRST_BYTES, surplus=1)
     while True:
         result = _run(last, count, limits, options)
+        pairs = records.packed(itertools.islice(result, count))
         try:
-            return list(records.unpacked(_up_to_gap(itertools.islice(result, count))))
+            items = list(records.unpacked(_up_to_gap(pairs)))
         except _Gap as gap:
             limits = limits._replace(**{gap.limit: getattr(limits, gap.limit) * MORE})
+        else:
+            report(result)
+            return items
 
 
 def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> RunResult:

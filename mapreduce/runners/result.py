@@ -4,6 +4,7 @@ import importlib
 import itertools
 import numbers
 import shutil
+import sys
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any, overload
 
 from mapreduce.api import Pair
 from mapreduce.data.formats import hive
+from mapreduce.data.formats.pickled import unpacked
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.profiles import HotLine
@@ -31,7 +33,8 @@ class RunResult:
 
     Within a partition, pairs are in the order in which the reducer yielded them, which is key
     order. With the output format "pickle" they are the original objects. Other formats may return
-    other types, mostly texts (docs/formats.md). The format "raw" can't be read back.
+    other types, mostly texts (docs/formats.md). The format "raw" can't be read back. The job of a
+    `Dataset` has its items in place of pairs.
 
     Iterate over it, or use it like a list: `len(result)`, `result[0]`, `result[:10]`. Each use
     reads the output from its beginning, so make a list to use many pairs in any order.
@@ -77,9 +80,14 @@ class RunResult:
 
     def to_pandas(self) -> Any:
         """The pairs as a pandas.DataFrame with the columns "key" and "value"."""
-        return data_frame(list(self), ["key", "value"])
+        pairs = [one if type(one) is tuple and len(one) == 2 else (None, one) for one in self]
+        return data_frame(pairs, ["key", "value"])
 
     def __iter__(self) -> Iterator[Pair]:
+        is_pickled = self.output_format.startswith("pickle")
+        return unpacked(self._pairs()) if is_pickled else self._pairs()
+
+    def _pairs(self) -> Iterator[Pair]:
         partition_columns = hive.types_in(self.parts)
         for name in self.parts:
             pairs = self._decoder.pairs(name, self._read_part(name))
@@ -122,6 +130,18 @@ class RunResult:
     def remove_with_me(self, folder: Path) -> None:
         """Delete `folder` when this object is garbage-collected, at the latest at exit."""
         weakref.finalize(self, shutil.rmtree, folder, True)
+
+
+def report(result: RunResult) -> None:
+    """Print the warnings, the skipped records and the profile, for a caller that hands on only the
+    items of a result."""
+    lines = [str(note) for note in result.notes if note.topic == "warning"]
+    if count := result.counters.get("skipped_records"):
+        errors = (f"; the first error: {one['error']}" for one in result.summary.get("skipped", ()))
+        lines.append(f"warning: skipped records: {count:,}{next(errors, '')}")
+    lines += (f"profile: {line}" for line in result.profile[:ROWS_SHOWN])
+    for line in lines:
+        print(safe_name(line), file=sys.stderr)
 
 
 def import_pandas() -> Any:

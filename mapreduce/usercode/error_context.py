@@ -57,6 +57,12 @@ def with_error_context(
             error.add_note(context.where(True))
         if isinstance(error, ImportError):
             error.add_note(NO_MODULE)
+        if isinstance(error, FileNotFoundError) and str(error.filename) in context.file_names:
+            error.add_note(
+                f"{str(error.filename)!r} is a side file, which is not in the task's folder: a "
+                "Mapper or Reducer finds it with self.context.file(name); a function of a Dataset "
+                "needs an absolute path that all workers have"
+            )
         raise error
 
 

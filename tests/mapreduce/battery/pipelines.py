@@ -68,7 +68,7 @@ def check(pipeline: Pipeline, path: str, output: str, **options: Any) -> None:
     """Run a pipeline over the file `path`, which has `TEXT`."""
     options["split_bytes"] = SPLIT_BYTES
     result = pipeline.make(Dataset.read(path), options).write(output, **options)
-    assert [line for _, line in result] == pipeline.expected
+    assert list(result) == pipeline.expected
 
 
 def check_actions(path: str, **options: Any) -> None:

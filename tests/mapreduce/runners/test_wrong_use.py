@@ -239,7 +239,7 @@ WRONG: dict[str, tuple[dict[str, Any], list[str]]] = {
     ),
     "keys that can't be compared": (
         {"mapper": UnorderedKeys, "reducer": Sum},
-        ["Unordered to be", "no order", "__lt__", "sort_key", lines_of(UnorderedKeys.map), FIRST],
+        ["Unordered to be", "no order", "__lt__", "dataclass", lines_of(UnorderedKeys.map), FIRST],
     ),
     "a sort_key that can't be compared": (
         {"mapper": Words, "reducer": Sum, "sort_key": by_length, "reducers": 1},

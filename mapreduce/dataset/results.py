@@ -1,0 +1,59 @@
+"""What people get from the job of a dataset: items, where the engine has records."""
+
+import copy
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from mapreduce.api import Given, Step
+from mapreduce.data import formats
+from mapreduce.dataset import frames
+from mapreduce.job import Job
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.runners.result import RunResult, import_pandas
+
+
+class PipelineJob(Job):
+    """Its last step makes of the items what the output format takes. A run without an output stores
+    objects whatever that format is, so it needs the steps that `for_objects` returns."""
+
+    def __init__(self, for_objects: Callable[[], Sequence[Step]] | None, **options: Any) -> None:
+        super().__init__(**options)
+        self._for_objects = for_objects
+
+    def run(self, *inputs: Given, output: str | Path | None = None, **how: Any) -> RunResult:
+        job = self._of_objects() if output is None else self
+        return ItemsResult(Job.run(job, *inputs, output=output, **how))
+
+    def pickled(
+        self, *inputs: Given, output: str, as_objects: bool, same_machine: bool = False
+    ) -> tuple[JobSpec, bytes]:
+        job = self._of_objects() if as_objects else self
+        return Job.pickled(
+            job, *inputs, output=output, as_objects=as_objects, same_machine=same_machine
+        )
+
+    def _of_objects(self) -> "PipelineJob":
+        if self._for_objects is None:
+            return self
+        job = copy.copy(self)
+        job.steps, job._for_objects = tuple(self._for_objects()), None
+        return job
+
+
+class ItemsResult(RunResult):
+    """A result whose rows come without their positions in the files."""
+
+    def __init__(self, result: RunResult) -> None:
+        vars(self).update(vars(result))
+        self._result = result
+        """A temporary output lives as long as this."""
+
+    def __iter__(self) -> Iterator[Any]:
+        has_keys = getattr(formats.writing(self.output_format), "keys", True)
+        return iter(self._result) if has_keys else (row for _, row in self._result)
+
+    def to_pandas(self) -> Any:
+        """The items as the rows of a pandas.DataFrame."""
+        import_pandas()
+        return frames.frame_of(list(self), None)

@@ -1,0 +1,110 @@
+"""Actions return items, however their job was run, and hide nothing that it has said."""
+
+import subprocess
+import sys
+import time
+
+import attrs
+import pandas
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.errors import JobError
+
+INLINE = {"runner": "inline"}
+ROWS = [{"word": "be", "count": "2"}, {"word": "or", "count": "1"}]
+
+
+@pytest.mark.parametrize("format", ["pickle", "parquet", "jsonlines", "csv", "tsv:compress=gzip"])
+def test_the_result_of_write_has_the_items(tmp_path, format):
+    result = Dataset.from_items(ROWS).write(tmp_path / "out", format=format, **INLINE)
+    assert (list(result), len(result), result[-1]) == (ROWS, 2, ROWS[-1])
+    assert repr(result).splitlines()[1:] == list(map(repr, ROWS))
+    pandas.testing.assert_frame_equal(result.to_pandas(), pandas.DataFrame(ROWS))
+    assert Dataset.read(result).collect(**INLINE) == ROWS
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+@pytest.mark.parametrize("format", [None, "csv", "pickle"])
+def test_the_job_of_a_pipeline_without_an_output_has_the_items(runner, format):
+    items = [("a", 1), "text", {"n": 1}, (1, 2, 3), None]
+    job = Dataset.from_items(items, per_task=5).to_job(format=format)
+    assert list(job.run(runner=runner, processes=1)) == items
+
+
+def test_partition_folders_of_csv_need_no_header_option(tmp_path):
+    Dataset.from_items(ROWS).write(tmp_path / "out", format="csv:header=count", partition_by="word")
+    assert Dataset.read(tmp_path / "out", format="csv:hive=yes").collect(**INLINE) == ROWS
+
+
+def test_persist_does_not_show_in_samples():
+    half = Dataset.range(400, per_task=400).sample(0.5)
+    quarter = half.sample(0.5).collect(**INLINE)
+    assert 70 < len(quarter) < 130
+    assert half.persist(**INLINE).sample(0.5).collect() == quarter
+
+
+@pytest.mark.parametrize("action", [Dataset.collect, Dataset.count, Dataset.persist, "take"])
+def test_skipped_records_are_reported(action, capsys):
+    act = (lambda numbers, **how: numbers.take(5, **how)) if action == "take" else action
+    act(Dataset.from_items(["1", "x"], per_task=2).map(int), skip_bad_records=1, processes=1)
+    assert "warning: skipped records: 1; the first error: ValueError" in capsys.readouterr().err
+
+
+def test_a_profile_is_shown_and_else_nothing(capsys):
+    def slow(number):
+        time.sleep(0.1)
+
+    Dataset.range(1).map(slow).collect(processes=1)
+    assert capsys.readouterr().err == ""
+    Dataset.range(1).map(slow).collect(processes=1, profile=True)
+    assert "in slow" in capsys.readouterr().err
+
+
+def test_opening_a_side_file_by_its_name_says_how_to_find_it(tmp_path):
+    (tmp_path / "rate.txt").write_text("30")
+    with pytest.raises(FileNotFoundError) as failure:
+        Dataset.from_items(["rate.txt"]).map(open).collect(files=[tmp_path / "rate.txt"], **INLINE)
+    assert "'rate.txt' is a side file" in failure.value.__notes__[-1]
+
+
+def test_the_advice_for_keys_without_an_order_is_one_that_a_dataset_can_follow():
+    def counted(kind):
+        return Dataset.from_items(list("aba"), per_task=3).count_by(kind).collect(**INLINE)
+
+    with pytest.raises(JobError, match=r"have no order: .*order=True"):
+        counted(Route)
+    assert counted(OrderedRoute) == [(OrderedRoute("a"), 2), (OrderedRoute("b"), 1)]
+
+
+@attrs.frozen
+class Route:
+    start: str
+
+
+@attrs.frozen(order=True)
+class OrderedRoute:
+    start: str
+
+
+PROGRAM = """
+import dataclasses
+from mapreduce import Dataset
+
+@dataclasses.dataclass
+class Point:
+    x: int
+
+points = Dataset.range(1).map(Point)
+assert points.persist(processes=1).collect() == [Point(0)]
+points.write("points", format="pickle", runner="inline")
+assert Dataset.read("points", format="pickle").collect(processes=1) == [Point(0)]
+"""
+
+
+def test_stored_objects_of_a_script_are_read_again(tmp_path):
+    (tmp_path / "program.py").write_text(PROGRAM)
+    done = subprocess.run(
+        [sys.executable, "program.py"], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr

@@ -1,0 +1,47 @@
+"""A pipeline's items may be objects of a package that the workers of a real cluster lack."""
+
+import subprocess
+import sys
+
+import pytest
+
+from dynamo import config
+from mapreduce.cluster.launch.ports import free_ports
+from tests.mapreduce.runners.cluster.test_cluster import INI
+from tests.running import running
+
+pytestmark = pytest.mark.slow
+
+ORDERS = """
+import dataclasses
+
+@dataclasses.dataclass(frozen=True)
+class Order:
+    number: int
+"""
+PROGRAM = """
+from mapreduce import Cluster, Dataset
+from shop.sales.orders import Order
+
+there = {"cluster": "../cluster.ini", "max_attempts": 1}
+orders = Dataset.range(2, per_task=2).map(Order)
+assert orders.count_by().collect(**there) == [(Order(0), 1), (Order(1), 1)]
+assert orders.persist(**there).persist().collect() == [Order(0), Order(1)]
+assert Dataset.from_items([Order(7)]).persist(**there).collect() == [Order(7)]
+with Cluster("../cluster.ini") as cluster:
+    assert list(cluster.submit(orders.to_job()).results()) == [Order(0), Order(1)]
+"""
+
+
+def test_as_items_as_keys_and_after_persist(tmp_path):
+    work, ini = tmp_path / "work", tmp_path / "cluster.ini"
+    (work / "shop/sales").mkdir(parents=True)
+    (work / "shop/__init__.py").touch()
+    (work / "shop/sales/orders.py").write_text(ORDERS)
+    (work / "program.py").write_text(PROGRAM)
+    ini.write_text(INI.format(*free_ports(2)))
+    with running(config.load(ini)):
+        done = subprocess.run(
+            [sys.executable, "program.py"], cwd=work, capture_output=True, text=True, check=False
+        )
+    assert done.returncode == 0, done.stderr
