@@ -280,6 +280,10 @@ def order(key: Any) -> Order:
     return _order_of_object(key)
 
 
+class NoOrder(TypeError):
+    """A class of the user has no order. The message has a remedy for jobs and datasets alike."""
+
+
 def _order_of_object(key: Any) -> Order:
     """Objects are sorted by class name, and within a class by its own order."""
     rounded = key.rounded if isinstance(key, ExactTime) else key
@@ -295,7 +299,9 @@ def _order_of_object(key: Any) -> Order:
         return 6, name, order(key.value)
     if compares_fields(kind):
         return 6, name, tuple(map(order, compared_fields(key).values()))
-    raise TypeError(
+    if kind.__module__ == "builtins":
+        raise TypeError(f"objects of the class {name}, such as {shown(key)}, have no order")
+    raise NoOrder(
         f"objects of the class {name}, such as {shown(key)}, have no order: "
         "give the class __lt__ (order=True in attrs and msgspec), or make it a frozen dataclass"
     )

@@ -171,7 +171,7 @@ def test_objects_are_ordered_by_their_fields_or_a_sort_key(tmp_path: Path) -> No
 
 
 def test_what_has_no_order_is_named_with_the_remedy() -> None:
-    with pytest.raises(BadPair, match=r"Incomparable\(2\).*sort_key"):
+    with pytest.raises(BadPair, match=r"Incomparable\(2\).*__lt__"):
         Ordering().sorted([Incomparable(2), Incomparable(1)])
     with pytest.raises(BadPair, match=r"the keys 1 and 'a' can't be compared: .*sort_key"):
         Ordering(sort_key=lambda key: key).sorted([1, "a"])

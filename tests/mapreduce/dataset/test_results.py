@@ -72,8 +72,9 @@ def test_the_advice_for_keys_without_an_order_is_one_that_a_dataset_can_follow()
     def counted(kind):
         return Dataset.from_items(list("aba"), per_task=3).count_by(kind).collect(**INLINE)
 
-    with pytest.raises(JobError, match=r"have no order: .*order=True"):
+    with pytest.raises(JobError, match=r"have no order: .*order=True") as failure:
         counted(Route)
+    assert "sort_key" not in str(failure.value)
     assert counted(OrderedRoute) == [(OrderedRoute("a"), 2), (OrderedRoute("b"), 1)]
 
 
