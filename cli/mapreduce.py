@@ -68,7 +68,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
     nodes, description = config.node_addresses.values(), describe(config)
-    with Client(nodes, timeout_s=config.timeout_s, cluster=config.name) as store:
+    with Client(nodes, silence_s=config.timeout_s, cluster=config.name) as store:
         master.serve(
             me,
             config.masters,

@@ -117,7 +117,7 @@ def open_store(config: ClusterConfig, *, may_be_down: bool = False) -> Iterator[
     from dynamo.net.client import Client  # slow to import: not before it is needed
 
     client = Client(
-        config.node_addresses.values(), timeout_s=config.timeout_s, cluster=config.required_name
+        config.node_addresses.values(), silence_s=config.timeout_s, cluster=config.required_name
     )
     try:
         yield client

@@ -130,7 +130,7 @@ def _serve(
         Client,
         list(config.node_addresses.values()),
         prefer=me.node if joined_from is None else None,
-        timeout_s=config.timeout_s,
+        silence_s=config.timeout_s,
         cluster=config.name,
     )
     become_server(config)

@@ -144,7 +144,7 @@ class Questions:
         self.config = config
         self._master = open_master(config) if config.masters else None
         self.store = Client(
-            config.node_addresses.values(), timeout_s=config.timeout_s, cluster=config.required_name
+            config.node_addresses.values(), silence_s=config.timeout_s, cluster=config.required_name
         )
         self._nodes_every_s = max(EVERY_S, len(config.nodes) / NODES_PER_S)
         self._nodes_seldom_s = max(SELDOM_S, 4 * self._nodes_every_s)

@@ -51,7 +51,7 @@ def client_of_nodes(
     """The client of this process for a cluster. A forked child makes its own."""
     cluster = (os.getpid(), addresses, key, os.environ.get(keyfiles.ENVIRONMENT), timeout_s, name)
     if cluster not in _clients:
-        client = Client(addresses, key=key, timeout_s=timeout_s, cluster=name)
+        client = Client(addresses, key=key, silence_s=timeout_s, cluster=name)
         if _clients.setdefault(cluster, client) is not client:  # another thread was faster
             client.close()
     return _clients[cluster]

@@ -44,3 +44,7 @@ class Requester:
     def on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         """Handle the loss of one of its requests: no reply will come."""
         return []
+
+    def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        """One of its requests is on a slow link: to give it up or repeat it would not help."""
+        return []

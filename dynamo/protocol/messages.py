@@ -5,7 +5,7 @@ request. Nodes answer every request; if a node or the network fails, the request
 passes instead.
 
 The reply to a request NAME is NAMEReply, with these exceptions. Any request may also be answered
-by an `ErrorReply`.
+by an `ErrorReply`, and get any number of `Progress` before its reply.
 
     GetCluster, StageChange, ClearPlan, CommitPlan   ClusterReply
     Ping                                             Pong
@@ -183,6 +183,8 @@ class GetRingReply(Reply, frozen=True):
     w: int
     timeout_s: float
     lists: Lists = ()
+    node: str = ""
+    """The node that answers. A client may know it by another address, that of a tunnel."""
 
     @property
     def ring(self) -> Ring:
@@ -399,6 +401,11 @@ class RequestLost(Reply, frozen=True):
     """True if the peer does not respond; False if it has restarted and lost the request."""
 
 
+class Progress(Reply, frozen=True):
+    """The request `id` is not answered yet because a link is slow, and bytes are moving on that.
+    From the requester's own driver, or from a coordinator that waits for such a link."""
+
+
 class ListCopies(Request, frozen=True):
     """List the receiver's copies: at most `limit` keys, in order."""
 
@@ -478,6 +485,8 @@ class ListSegmentsReply(Reply, frozen=True):
     segments: tuple[tuple[int, dict[str, bytes]], ...]
     """The first of the requested segments: at least one, and as many as fit a message."""
     completeness: Completeness
+    fetches_slowly: bool = False
+    """The node's own exchanges fill a slow link, so it wants no copies pushed to it."""
 
 
 KeyRequest = Put | Get

@@ -28,6 +28,7 @@ from dynamo.protocol.messages import (
     FetchCopies,
     Gossip,
     Handlers,
+    Progress,
     Reply,
     Request,
     RequestLost,
@@ -229,6 +230,7 @@ class Node:
             StoreCopies: self._on_store,
             **dict.fromkeys(Reply.__subclasses__(), self._on_reply),
             RequestLost: self._on_lost,
+            Progress: self._on_progress,
         }
 
     def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> Step:
@@ -347,6 +349,10 @@ class Node:
         if lost.silent:
             self.members.mark_down(envelope.sender, now)
         return self._requester_of(lost.id).on_lost(envelope, now)
+
+    def _on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        requester = self._requester_of(envelope.message.id)
+        return requester.on_progress(envelope, now) if isinstance(requester, Requester) else []
 
     def _requester_of(self, id: int) -> FailureDetector | Requester:
         return self._requesters[id % _REQUESTERS % len(self._requesters)]  # any id may arrive

@@ -2,6 +2,9 @@
 
 from dataclasses import dataclass
 
+LONGEST_REQUEST_S = 900.0
+"""Progress prolongs no request beyond this, which is far less than the default `reap_after_s`."""
+
 
 @dataclass(frozen=True)
 class Settings:
@@ -15,7 +18,7 @@ class Settings:
     w: int = 2
     """Copies on disk before a put is acknowledged; 0 for a majority of the replicas."""
     timeout_s: float = 10.0
-    """Deadline of a request."""
+    """How long a request may be without an answer or `Progress`."""
     resend_s: float = 0.5
     """How long to wait for a replica's reply before the request is sent again."""
     suspect_s: float = 1.0
@@ -60,6 +63,11 @@ class Settings:
     reserved_keys: frozenset[str] = frozenset()
     """Small keys that operators need in order to help a full cluster. A full disk stores their
     values in its reserve."""
+
+    @property
+    def silence_s(self) -> float:
+        """How long a transfer between members waits for a reply or `Progress`."""
+        return 5 * self.suspect_s
 
     def read_quorum(self, n: int) -> int:
         """R for a key with `n` replicas."""

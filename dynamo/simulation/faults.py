@@ -7,6 +7,7 @@ from random import Random
 from dynamo.disk.contract import COPIES, HINTS, MemoryDisk, key_of_copy, owner_and_key_of_hint
 from dynamo.simulation.network import Way, both_ways
 from dynamo.simulation.plan import stream
+from dynamo.simulation.slow_links import SlowLink
 from dynamo.simulation.world import Machine, World, siblings_in
 from dynamo.values.versions import Siblings, reconcile
 
@@ -37,6 +38,7 @@ class Faults:
             "splits": self._split,
             "one_way_cuts": self._one_way_cut,
             "broken_links": self._break_link,
+            "slow_links": self._slow_link,
             "slowdowns": self._slow_down,
             "loads": self._load,
             "pauses": self._pause,
@@ -132,6 +134,18 @@ class Faults:
         self._lasts(random.uniform(0.2, 2.0), unblock)
 
     # Slow machines and wrong clocks ---------------------------------------------------------------
+
+    def _slow_link(self, random: Random) -> None:
+        machine, links = self._any_machine(random), self._world.network.slow_links
+        bytes_per_s, delay_s = random.choice((5_000, 50_000)), random.choice((0.0, 0.15))
+        links[machine.name] = SlowLink(machine.name, bytes_per_s, delay_s)
+        machine.note(f"has a link of {bytes_per_s:,} bytes a second, with a delay of {delay_s} s")
+
+        def mend() -> None:
+            links.pop(machine.name, None)
+            machine.note("has a fast link again")
+
+        self._lasts(random.uniform(0.5, 3.0), mend)
 
     def _slow_down(self, random: Random) -> None:
         machine = self._any_machine(random)

@@ -12,8 +12,9 @@ from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
-from dynamo.protocol.messages import Envelope, Put, Request, RequestLost
+from dynamo.protocol.messages import Envelope, Progress, Put, Request, RequestLost
 from dynamo.simulation.plan import Plan
+from dynamo.simulation.slow_links import Call, SlowLink, call_of
 
 EVENT_LIMIT = 500_000
 """Far more than a run needs. Beyond it the world probably never comes to rest, which is a bug."""
@@ -105,6 +106,10 @@ class Network:
         self.machines: dict[str, Process] = {}
         self._unchecked: dict[Way, dict[int, Envelope]] = {}
         """Requests between machines since the last check whether the receiver answers, by id."""
+        self.slow_links: dict[str, SlowLink] = {}
+        """By machine. Clients are near every machine."""
+        self._on_slow_links: Counter[Call] = Counter()
+        """Number of envelopes under way, of each request and its reply."""
         self.calm = False
         """True when faults have ended."""
         self._blocked: Counter[Way] = Counter()
@@ -127,6 +132,8 @@ class Network:
         if isinstance(envelope.message, Request) and envelope.sender in self.machines:
             if self.machines[envelope.receiver].works_on(envelope):
                 return  # a link does not repeat a request while the receiver works on it
+            if self._on_slow_links and call_of(envelope) in self._on_slow_links:
+                return  # nor while it is on its way
             self._watch(envelope)
         if self._blocked and (envelope.sender, envelope.receiver) in self._blocked:
             self._end(self._clock.now, envelope, "cut off")
@@ -142,7 +149,35 @@ class Network:
         delay_s = 0.0005 + 0.004 * chance()
         if not self.calm and chance() < self._plan.slow:
             delay_s += self._plan.slow_s * chance()
+        if link := self.slow_links and self._slow_link_of(envelope):
+            delay_s += link.carry(envelope, self._clock.now)
+            self._on_slow_links[call_of(envelope)] += 1
+            self._move(call_of(envelope), delay_s)
         self._clock.after(delay_s, self._arrive, self._clock.now, envelope)
+
+    def _slow_link_of(self, envelope: Envelope) -> SlowLink | None:
+        if envelope.sender not in self.machines or envelope.receiver not in self.machines:
+            return None
+        return self.slow_links.get(envelope.sender) or self.slow_links.get(envelope.receiver)
+
+    def _move(self, call: Call, left_s: float) -> None:
+        """Report progress to the requester for so long, as its real link would."""
+        interval_s = self._plan.settings.suspect_s / 4
+        if left_s > interval_s:
+            self._clock.after(interval_s, self._report_progress, call, left_s - interval_s)
+        else:
+            self._clock.after(left_s, self._leave_slow_link, call)
+
+    def _leave_slow_link(self, call: Call) -> None:
+        self._on_slow_links[call] -= 1
+        if not self._on_slow_links[call]:
+            del self._on_slow_links[call]
+
+    def _report_progress(self, call: Call, left_s: float) -> None:
+        requester, responder, id = call
+        if self._is_answering((requester, responder)):
+            self.receivers[requester](Envelope(responder, requester, Progress(id)))
+        self._move(call, left_s)
 
     def _arrive(self, sent_at: float, envelope: Envelope) -> None:
         # The trace entry comes first, so that the receiver's reaction follows it.
@@ -169,12 +204,15 @@ class Network:
         self._unchecked[way][request.message.id] = request
 
     def _check(self, way: Way) -> None:
-        sender, receiver = way
         requests = self._unchecked.pop(way)
-        is_cut = self._blocked and (way in self._blocked or (receiver, sender) in self._blocked)
-        if is_cut or not self.machines[receiver].answers():
+        if not self._is_answering(way):
             for request in requests.values():
                 self._lose(request)
+
+    def _is_answering(self, way: Way) -> bool:
+        sender, receiver = way
+        is_cut = self._blocked and (way in self._blocked or (receiver, sender) in self._blocked)
+        return not is_cut and self.machines[receiver].answers()
 
     def _lose(self, request: Envelope) -> None:
         self._unchecked.get((request.sender, request.receiver), {}).pop(request.message.id, None)

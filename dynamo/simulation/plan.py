@@ -10,6 +10,7 @@ FAULTS = {
     "loss": "envelopes never arrive",
     "duplication": "envelopes arrive twice",
     "slow": "envelopes are delayed, so that later ones overtake them",
+    "slow_links": "a machine reaches the others over a link with a low rate and a delay",
     "crashes": "a machine crashes and restarts; half of the time it loses writes without fsync",
     "outages": "a machine is down long enough for the others to notice",
     "blackouts": "all machines crash at the same time",
@@ -39,6 +40,8 @@ DOMAINS_EVERY = 7
 """In one seed of this many the machines share hosts and zones."""
 ABSENT_EVERY = 11
 """In one of this many other seeds disks are absent for a while."""
+SLOW_LINKS_EVERY = 13
+"""In one seed of this many links are slow, unless it reaps tombstones."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -102,6 +105,7 @@ class Plan:
     splits: int = 0
     one_way_cuts: int = 0
     broken_links: int = 0
+    slow_links: int = 0
     slowdowns: int = 0
     loads: int = 0
     pauses: int = 0
@@ -144,6 +148,8 @@ class Plan:
         plan = cls.drawn(seed)
         if seed % REAPING_EVERY == 0:
             return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
+        if seed % SLOW_LINKS_EVERY == SLOW_LINKS_EVERY - 1:
+            plan = replace(plan, slow_links=2)
         if seed % DOMAINS_EVERY == DOMAINS_EVERY - 1:
             return plan.in_domains()
         return plan.with_absent_disks() if seed % ABSENT_EVERY == ABSENT_EVERY - 1 else plan

@@ -16,6 +16,7 @@ from dynamo.protocol.messages import (
     ListKeys,
     ListKeysReply,
     Message,
+    Progress,
     Put,
     PutReply,
     repeated,
@@ -88,6 +89,8 @@ class VirtualClient:
         operation, message = self._operation, envelope.message
         if operation is None or message.id not in self._sent:
             return True  # late, or twice: of no interest any more
+        if isinstance(message, Progress):
+            return True  # its timeout is an explicit one
         if isinstance(message, ListKeysReply):
             self._take_page(operation, message)
         elif isinstance(message, GetReply) and operation.kind == "get":

@@ -12,7 +12,7 @@ from dynamo.disk.contract import MemoryDisk, copy_key
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.protocol.cluster.gossip import load
 from dynamo.protocol.cluster.view import View
-from dynamo.protocol.messages import Envelope, Put, Request
+from dynamo.protocol.messages import Envelope, Progress, Put, Request
 from dynamo.protocol.node import Node, Step
 from dynamo.simulation.history import Clocks, History
 from dynamo.simulation.network import EVENT_LIMIT, Clock, Network, Note, Trace
@@ -279,8 +279,12 @@ class Machine:
     def send(self, envelopes: Iterable[Envelope]) -> None:
         send, unanswered = self._world.network.send, self._unanswered
         for envelope in envelopes:
-            unanswered.pop((envelope.receiver, envelope.message.id), None)
-            send(envelope)
+            request = envelope.receiver, envelope.message.id
+            if type(envelope.message) is not Progress:
+                unanswered.pop(request, None)
+                send(envelope)
+            elif request in unanswered:
+                send(envelope)
 
     def _plan_wake(self) -> None:
         wake_at = self.node.next_wake() if self.node else None

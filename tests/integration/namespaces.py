@@ -11,13 +11,19 @@ must not reach another gets a blackhole route to it, and one that is cut off fro
 
 import contextlib
 import ctypes
+import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from uuid import uuid4
+
+from dynamo.config import ClusterConfig
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
 
 CLONE_NEWNET = 0x40000000
 """A network namespace, for setns(2)."""
@@ -99,6 +105,33 @@ class Network:
         """From now on nothing gets from or to `host`."""
         _ip("-netns", self._switch, "link", "set", f"to-{host}", "down")
 
+    @contextlib.contextmanager
+    def slow(
+        self, host: str, mbit_per_s: float, round_trip_s: float = 0.0, loss: float = 0.0
+    ) -> Iterator[None]:
+        """Meanwhile `host` is behind a line with this rate and this share of lost packets, in each
+        direction."""
+        near, far, outer = (f"{part}-{host}" for part in ("near", "far", "out"))
+        shape = map(str, (mbit_per_s, round_trip_s, loss))
+        line = [sys.executable, str(Path(__file__).with_name("line.py")), near, far, *shape]
+        link = partial(_ip, "-netns", self._switch, "link")
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        with subprocess.Popen(["ip", "netns", "exec", self._switch, *line], **pipes) as process:
+            assert process.stdout.readline(), "the line has not started"
+            link("add", outer, "up", "type", "bridge")
+            for port, bridge in ((near, "bridge"), (far, outer), (f"to-{host}", outer)):
+                link("set", port, "master", bridge, "up")
+            try:
+                yield
+            finally:
+                link("set", f"to-{host}", "master", "bridge")
+                link("delete", outer)
+
+    def sent_to(self, host: str) -> int:
+        """Bytes that have reached `host` so far, with the headers of their packets."""
+        shown = _ip("-netns", self._namespace(host), "-json", "-stats", "link", "show", "eth0")
+        return json.loads(shown)[0]["stats64"]["rx"]["bytes"]
+
     def heal(self) -> None:
         """Everything gets everywhere again."""
         for host in self._hosts:
@@ -132,8 +165,19 @@ class Network:
                 _ip("netns", "delete", namespace)
 
 
-def _ip(*arguments: str) -> None:
-    subprocess.run(["ip", *arguments], check=True, capture_output=True, text=True)
+class ProcessesOnHosts(ClusterProcesses):
+    """Each server runs on the host that its number says."""
+
+    def __init__(self, config: ClusterConfig, network: Network) -> None:
+        super().__init__(config)
+        self._network = network
+
+    def command(self, server: Server) -> list[str]:
+        return self._network.command(f"n{server.name[1:]}", super().command(server))
+
+
+def _ip(*arguments: str) -> str:
+    return subprocess.run(["ip", *arguments], check=True, capture_output=True, text=True).stdout
 
 
 @contextlib.contextmanager

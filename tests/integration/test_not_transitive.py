@@ -13,25 +13,13 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
-from dynamo.config import ClusterConfig, load
+from dynamo.config import load
 from mapreduce.cluster.consensus.election import Election
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
 from tests.integration.job_cluster import HeldJob, JobCluster
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, ProcessesOnHosts, why_not
 from tests.waiting import wait_until
 
 HOSTS = ["n1", "n2", "n3"]
-
-
-class ProcessesOnHosts(ClusterProcesses):
-    """Each server runs on the host that its number says."""
-
-    def __init__(self, config: ClusterConfig, network: Network) -> None:
-        super().__init__(config)
-        self._network = network
-
-    def command(self, server: Server) -> list[str]:
-        return self._network.command(f"n{server.name[1:]}", super().command(server))
 
 
 class ClusterOnHosts(JobCluster):

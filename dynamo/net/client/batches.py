@@ -108,6 +108,11 @@ class CoalescedOperation(Operation):
     def is_large(self) -> bool:
         return len(self.members) >= LARGE_BATCH
 
+    def on_progress(self, now: float) -> None:
+        for member in self.members:
+            member.on_progress(now)
+        self.deadline = max(member.deadline for member in self.members) + LATER_S
+
     def shares(self, outcome: Outcome) -> Iterator[tuple[Operation, Outcome | None]]:
         """Each member with its part of the outcome, or with None if it must be sent again."""
         if isinstance(outcome, GetReply):

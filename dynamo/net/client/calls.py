@@ -24,6 +24,7 @@ from dynamo.protocol.messages import (
     PutReply,
 )
 from dynamo.protocol.overtaken import OvertakenPut
+from dynamo.protocol.settings import LONGEST_REQUEST_S
 
 
 class PartlyWritten(NamedTuple):
@@ -40,7 +41,8 @@ Result = TypeVar("Result")
 
 
 class Operation:
-    """One request in progress. It ends at the latest when the process has run for `timeout_s`."""
+    """One request in progress. It ends at the latest when the process has run for `timeout_s`:
+    since its begin if it `is_strict`, else since its last `Progress`."""
 
     __slots__ = (
         "again_at",
@@ -48,6 +50,8 @@ class Operation:
         "call",
         "deadline",
         "failed",
+        "is_moving",
+        "is_strict",
         "keeps_time",
         "key",
         "name",
@@ -68,11 +72,15 @@ class Operation:
         timeout_s: float,
         began_at: float = 0.0,
         keeps_time: bool = False,
+        is_strict: bool = True,
     ) -> None:
         self.name = name
         self.key = key
         self.request = request
         self.timeout_s = timeout_s
+        self.is_strict = is_strict
+        self.is_moving = False
+        """True once it has been on a slow link."""
         self.deadline = math.inf
         """The time runs from when the router takes it: a pause before that does not count."""
         self.began_at = began_at or time.monotonic()
@@ -105,6 +113,13 @@ class Operation:
         if isinstance(request, Put):
             return len(request.items) > 1
         return isinstance(request, Get) and len(request.keys) > 1
+
+    def on_progress(self, now: float) -> None:
+        """Begin the timeout again, unless a node has found that a quorum is missing."""
+        self.is_moving = True
+        if not self.is_strict and not self.failed:
+            renewed = min(now + self.timeout_s, self.began_at + LONGEST_REQUEST_S)
+            self.deadline = max(self.deadline, renewed)
 
     def next_round(self, reply: PutReply, id: int) -> bool:
         """Take a reply to an overtaken put. True if there is another request, which has `id`."""

@@ -70,6 +70,9 @@ class Client(Store):
     default the one that the environment variable DYNAMO_KEY names; "" for none. With `cluster`,
     nodes refuse the client unless their cluster has this name.
 
+    A request fails after `silence_s` without an answer or progress, so a slow link is only slow.
+    With `timeout_s`, here or in a call, it fails after that time even if it makes progress.
+
         with Client(["127.0.0.1:7401"]) as store:
             store.put("colour", b"green")
     """
@@ -79,13 +82,15 @@ class Client(Store):
         addresses: str | Iterable[str],
         *,
         prefer: str | None = None,
-        timeout_s: float = 10.0,
+        timeout_s: float | None = None,
+        silence_s: float = 10.0,
         relay: str = "",
         key: str | os.PathLike[str] | None = None,
         cluster: str = "",
     ) -> None:
         self._addresses = check_all(addresses)
-        self._timeout_s = timeout_s
+        self._timeout_s = silence_s if timeout_s is None else timeout_s
+        self._is_strict = timeout_s is not None
         self._ids = count(1)
         self._context = SocketContext(keyfiles.chosen(key), Identity(cluster))
         self._hub = HubThread("dynamo-client")
@@ -349,9 +354,9 @@ class Client(Store):
     ) -> "Future[Result]":
         """Pass requests to the hub, which completes the future by its deadline. Puts need
         `began_at` and `keeps_time`: see `Operation`."""
-        limit_s = timeout_s or self._timeout_s
+        limit_s, is_strict = timeout_s or self._timeout_s, bool(timeout_s) or self._is_strict
         operations = [
-            Operation(name, key, request, limit_s, began_at, keeps_time)
+            Operation(name, key, request, limit_s, began_at, keeps_time, is_strict)
             for key, request in requests
         ]
         call = Call(operations, finish)

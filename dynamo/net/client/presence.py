@@ -120,7 +120,7 @@ class Presence:
             while address := self._free_address():
                 self._in_use.add(address)
                 try:
-                    call = self._replace(kept, address)
+                    call = self._replace(kept, address, is_first)
                     if is_first:
                         self._note_first_try(call is not None)
                     with suppress(*_FAILURES):
@@ -139,7 +139,9 @@ class Presence:
         free.sort(key=lambda link: (self._failed_at.get(link.address, 0.0), not link.up))
         return free[0].address if free else ""
 
-    def _replace(self, kept: ExitStack, address: str) -> Callable[[], object] | None:
+    def _replace(
+        self, kept: ExitStack, address: str, is_awaited: bool
+    ) -> Callable[[], object] | None:
         """Replace the connection in `kept` with one that the node at `address` watches. Returns the
         call to repeat on it; None if that has failed."""
         with suppress(*_FAILURES):
@@ -148,6 +150,8 @@ class Presence:
                     forks = _forks.count
                     connection = Connection(address, TIMEOUT_S, self._context, self._relay)
                     new.enter_context(closing(connection))
+                    if is_awaited:
+                        connection.reach(self._ring_refresh.reach_s)
                     call = partial(connection, "witness", self._me, next(self._numbers))
                     call()
                     _forks.close_in_children(connection.fd)

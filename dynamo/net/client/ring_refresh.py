@@ -3,13 +3,18 @@
 Members join and leave while a client runs; in the end none of its first addresses may be left. So
 the client asks a member for the ring every few seconds, and immediately when a link fails, and
 adopts each newer version.
+
+One node is enough: it forwards the requests for those that the client can't reach. The address at
+which it has answered need not be that in the ring, so a tunnel will do.
 """
 
+import time
 from collections.abc import Callable, Iterable, Sequence
 from random import Random
 
 import gevent
 import gevent.event
+from gevent.pool import Group
 
 from dynamo.errors import DynamoError
 from dynamo.net.identity import Incompatible
@@ -17,13 +22,16 @@ from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.link import SILENCE_S, Link, OnLost, OnReplies, Prepare
 from dynamo.net.transport.probe import ask
 from dynamo.net.transport.sockets import SocketContext
-from dynamo.protocol.messages import Envelope, GetRing, GetRingReply
+from dynamo.protocol.messages import Envelope, GetRing, GetRingReply, Message
 from dynamo.values.ring import Ring
 
 REFRESH_S = 3.0
 """Average interval between two requests for the ring."""
 LEAST_S = 0.25
 """Minimum interval."""
+REACH_S = 0.25
+"""A machine that has not reacted after this time is passed over, until it does. A link with a delay
+adds to it."""
 REQUEST_ID = 0
 """The id of these requests; ids of the client's operations begin with 1."""
 _random = Random()
@@ -68,6 +76,10 @@ class RingRefresh:
         over the nodes."""
         self._preference: dict[str, float] = {}
         """Each member's place in that order; it never changes."""
+        self._routes: dict[tuple[str, str], str] = {}
+        """A member and its address in the ring -> the address at which it has answered."""
+        self.reach_s = REACH_S
+        """`REACH_S` with the delay of this client's link."""
         self._retired: list[Link] = []
         """Links to members that have left, until their last reply has arrived."""
         self._is_stale = gevent.event.Event()
@@ -103,17 +115,39 @@ class RingRefresh:
             node = _random.choice(up)
             self.links[node].send([Envelope(self._me, node, GetRing(REQUEST_ID))])
             return
-        refused = None
-        for address in self.addresses:
-            reply = ask(
-                address, GetRing(REQUEST_ID), SILENCE_S, self._context, self._relay, pin=True
-            )
-            if isinstance(reply, GetRingReply):
-                self._update(reply)
-                return
-            if isinstance(reply, KeyRefused | Incompatible):
-                refused = reply
-        self.refused = refused
+        self._ask_addresses()
+
+    def _ask_addresses(self) -> None:
+        """Ask one address after the other, without waiting long for any, until one answers."""
+        outcomes: list[Message | DynamoError] = []
+        asking = Group()
+
+        def has_ring() -> bool:
+            return any(isinstance(outcome, GetRingReply) for outcome in outcomes)
+
+        try:
+            for address in self.addresses:
+                asking.spawn(self._ask_at, address, outcomes.append)
+                gevent.wait(list(asking), REACH_S, count=1)
+                if has_ring():
+                    return
+            while asking and not has_ring():
+                gevent.wait(list(asking), count=1)
+        finally:
+            asking.kill()
+        if not has_ring():
+            refusals = [one for one in outcomes if isinstance(one, KeyRefused | Incompatible)]
+            self.refused = refusals[-1] if refusals else None
+
+    def _ask_at(self, address: str, note: Callable[[Message | DynamoError], None]) -> None:
+        began_at = time.monotonic()
+        reply = ask(address, GetRing(REQUEST_ID), SILENCE_S, self._context, self._relay, pin=True)
+        note(reply)
+        if isinstance(reply, GetRingReply):
+            self.reach_s = REACH_S + (time.monotonic() - began_at) / 4  # about six round trips
+            if not self._relay:  # a relay has sockets for the addresses of the ring
+                self._routes[reply.node, reply.addresses.get(reply.node, "")] = address
+            self._update(reply)
 
     def _on_replies(self, replies: list[Envelope]) -> None:
         for reply in replies:
@@ -136,7 +170,8 @@ class RingRefresh:
         ring = reply.ring
         if self.known and ring.epoch < self.known[0].epoch:
             return
-        changed = self._relink(reply.addresses) or self.known != (ring, reply.n)
+        addresses = {node: self._routes.get((node, at), at) for node, at in reply.addresses.items()}
+        changed = self._relink(addresses) or self.known != (ring, reply.n)
         self.known = ring, reply.n
         if changed:
             self._on_ring_change()
@@ -155,6 +190,7 @@ class RingRefresh:
                 self._context,
                 self._prepare,
                 self._relay,
+                reach_s=self.reach_s,
             )
             self._preference.setdefault(node, _random.random())
         self.favourites = sorted(self.links, key=lambda n: (n != self._prefer, self._preference[n]))

@@ -27,6 +27,7 @@ from dynamo.protocol.messages import (
     GetRing,
     KeyRequest,
     Message,
+    Progress,
     Put,
     PutReply,
     repeated,
@@ -206,6 +207,11 @@ class Router:
         if operation.failed:
             return operation.failed
         what = f"{operation.name} of {operation.key!r}"
+        if operation.is_moving and operation.is_strict:
+            return Unreachable(
+                f"{what} was still on its way after {operation.timeout_s:g} s, because a link is "
+                "slow; without a timeout it goes on for as long as bytes are moving"
+            )
         for link in self._ring_refresh.links.values():
             if link.has_queued(operation.sent_as):
                 return Overloaded(
@@ -273,6 +279,10 @@ class Router:
         for reply in replies:
             message = reply.message
             operation = self._open.get(message.id)
+            if type(message) is Progress:
+                if operation:
+                    operation.on_progress(time.monotonic())
+                continue
             if (
                 operation
                 and isinstance(message, ErrorReply)

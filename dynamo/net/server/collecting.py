@@ -117,7 +117,7 @@ class _Service:
         if self._parts is None or addresses != self._addresses:
             self._disconnect()
             config = self._config
-            client = Client(addresses, timeout_s=config.timeout_s, cluster=config.required_name)
+            client = Client(addresses, silence_s=config.timeout_s, cluster=config.required_name)
             self._addresses = addresses
             self._parts = client, Collector(client, self._lease_s, self._keep_s)
         return self._parts

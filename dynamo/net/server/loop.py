@@ -130,7 +130,7 @@ class NodeLoop:
             self._state_log.heard(address, time.monotonic())
             self._links.heard(address)
         session = self._submit(address, envelopes)
-        ready = session.collect(HOLD_S, connection)
+        ready = session.collect(HOLD_S, connection) + session.take_progress()
         return wire.encode(wire.Frame(self.node.name, session.undelivered, ready + refused))
 
     def ask(

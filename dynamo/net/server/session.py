@@ -9,7 +9,7 @@ from dynamo.net import wire
 from dynamo.net.server.metrics import Begun, Metrics
 from dynamo.net.transport.queue import Budget, EnvelopeQueue
 from dynamo.net.wire import NO_CONNECTION, ConnectionId
-from dynamo.protocol.messages import Envelope, ErrorReason, ErrorReply
+from dynamo.protocol.messages import Envelope, ErrorReason, ErrorReply, Progress
 
 
 class Session:
@@ -28,6 +28,8 @@ class Session:
         self._begun: dict[int, Begun] = {}
         """A client's open requests, by id."""
         self._ready = EnvelopeQueue(budget)
+        self._progress: dict[int, Envelope] = {}
+        """The `Progress` of unanswered requests since the caller's last exchange, by id."""
         self._settled = gevent.event.Event()
         self._connection = NO_CONNECTION
         """The caller's latest connection."""
@@ -65,6 +67,11 @@ class Session:
 
     def answer(self, reply: Envelope) -> None:
         """Store a reply for the caller, or an error reply if there is no room for it."""
+        if type(reply.message) is Progress:
+            if reply.message.id in self._unanswered:
+                self._progress[reply.message.id] = reply
+            return
+        self._progress.pop(reply.message.id, None)
         self._unanswered.pop(reply.message.id, None)
         if not self._ready.put([reply]):
             detail = "too many replies wait to be fetched; request less at a time"
@@ -94,6 +101,10 @@ class Session:
         if connection != self._connection:
             return []
         return self._ready.take(wire.FRAME_LIMIT_BYTES)
+
+    def take_progress(self) -> list[Envelope]:
+        progress, self._progress = self._progress, {}
+        return list(progress.values())
 
     def drop(self) -> None:
         """Drop the waiting replies: the caller is gone."""

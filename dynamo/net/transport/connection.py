@@ -3,16 +3,18 @@
 A zerorpc call to a killed process waits for its full timeout, because ZeroMQ reconnects silently.
 But ZeroMQ reports to a socket monitor. When a process exits, the kernel closes its connections, and
 refuses new ones, within a millisecond. A slow or stopped process keeps its connections; only a
-timeout detects that.
+timeout detects that. The monitor also shows how long the handshake takes, and so the link's delay.
 """
 
 import sys
+import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from itertools import count
 from typing import Any, TypeVar
 
 import gevent
+import gevent.event
 import zerorpc
 from gevent.hub import get_hub
 from zmq.constants import NOBLOCK, PAIR, Event
@@ -21,7 +23,8 @@ from zmq.sugar.socket import Socket
 
 from dynamo.errors import Unreachable
 from dynamo.net.identity import Identity, refusal
-from dynamo.net.transport.rpc import Client, no_socket
+from dynamo.net.transport.parts import Pace
+from dynamo.net.transport.rpc_client import ROUND_TRIPS, Client, no_socket
 from dynamo.net.transport.sockets import SocketContext
 
 GONE = Event.DISCONNECTED | Event.CLOSED
@@ -30,6 +33,7 @@ REFUSED = Event.HANDSHAKE_FAILED_AUTH
 """The server does not accept the key."""
 OTHER_KEY = Event.HANDSHAKE_FAILED_NO_DETAIL | Event.HANDSHAKE_FAILED_PROTOCOL
 """The connection was closed during the handshake: the server has another key, or no key."""
+SET_UP = Event.CONNECTED | Event.HANDSHAKE_SUCCEEDED
 
 _numbers = count()
 
@@ -68,15 +72,25 @@ def on_connection(
 class Connection:
     """A connection to the server at `address` ("host:port"), for any number of greenlets.
 
-    Raises `Unreachable` if this process can have no further socket.
+    `on_progress` is called in the hub whenever a part of a large call or answer has arrived. Raises
+    `Unreachable` if this process can have no further socket.
     """
 
     def __init__(
-        self, address: str, timeout_s: float, context: SocketContext, relay: str = ""
+        self,
+        address: str,
+        timeout_s: float,
+        context: SocketContext,
+        relay: str = "",
+        on_progress: Callable[[], None] | None = None,
     ) -> None:
         self._address = address
         self._context = context
         self._rpc = Client(timeout_s, context)
+        self._rpc.on_progress = on_progress
+        self._began_at = time.monotonic()
+        self._is_reached = gevent.event.Event()
+        """Set when the other machine has accepted or refused the connection."""
         self._callers: set[gevent.Greenlet] = set()
         """The greenlets that wait for an answer."""
         self.lost: tuple[type[ConnectionLost], str] | None = None
@@ -85,7 +99,7 @@ class Connection:
         self._monitored = self._rpc.socket
         monitor = f"inproc://connection-{next(_numbers)}"  # names stay in use for a while
         try:
-            self._monitored.monitor(monitor, GONE | REFUSED | OTHER_KEY)
+            self._monitored.monitor(monitor, GONE | REFUSED | OTHER_KEY | SET_UP)
             self._events = Socket(context, PAIR)
         except ZMQError as error:
             self._monitored.disable_monitor()
@@ -109,11 +123,24 @@ class Connection:
         """The number of its file, once the server has answered."""
         return self._rpc.fd
 
+    @property
+    def pace(self) -> Pace:
+        return self._rpc.pace
+
+    def reach(self, timeout_s: float) -> None:
+        """Raise `Unreachable` unless the other machine reacts in time. That takes one round trip,
+        however busy its server is."""
+        if not self._is_reached.wait(timeout_s) and self.lost is None:
+            self._read_events()  # this process may have been busy
+        if not self._is_reached.is_set():
+            raise Unreachable(f"{self._address} can't be reached from here")
+
     def __call__(self, method: str, *args: object, timeout_s: float | None = None) -> Any:
         """Call a method of the server.
 
         Raises `ConnectionLost` as soon as the connection is closed, `zerorpc.TimeoutExpired` after
-        `timeout_s` (default: that of the connection), `Incompatible`, and `zerorpc.RemoteError`.
+        a silence of `timeout_s` (default: that of the connection), `Incompatible`, and
+        `zerorpc.RemoteError`.
         """
         if self.lost is not None:
             raise _error(self.lost)
@@ -147,12 +174,20 @@ class Connection:
         with suppress(Again):
             while self.lost is None:
                 event, _ = self._events.recv_multipart(NOBLOCK)
-                self.lost = self._reason(Event(int.from_bytes(event[:2], sys.byteorder)))
+                self._on_event(Event(int.from_bytes(event[:2], sys.byteorder)))
         if self.lost is not None:
             self._ready.stop()
             self._monitored.disable_monitor()  # each attempt to connect again would add an event
             for caller in list(self._callers):
                 caller.throw(_error(self.lost))
+
+    def _on_event(self, event: Event) -> None:
+        self._is_reached.set()
+        if event not in SET_UP:
+            self.lost = self._reason(event)
+            return
+        took_s = time.monotonic() - self._began_at
+        self._rpc.allow_delay(ROUND_TRIPS * took_s if event is Event.CONNECTED else took_s)
 
     def _reason(self, event: Event) -> tuple[type[ConnectionLost], str]:
         key = self._context.key

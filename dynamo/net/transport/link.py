@@ -12,8 +12,12 @@ An exchange therefore also shows whether the node is up, however long its reques
 process has exited, the link notices immediately (`dynamo.net.transport.connection`); if it is
 silent, after a timeout that adapts to slow exchanges (`Patience`). The link then accepts no
 requests and probes the node with empty exchanges until it answers.
+
+A slow link is not silent: its exchanges travel in parts (`dynamo.net.transport.parts`). While they
+do, each request that the link holds gets a `Progress` now and then, so that nobody gives it up.
 """
 
+import math
 import secrets
 import time
 from collections.abc import Callable, Mapping
@@ -28,10 +32,16 @@ from dynamo.net.identity import Incompatible
 from dynamo.net.transport.connection import Connection, ConnectionLost
 from dynamo.net.transport.queue import EnvelopeQueue
 from dynamo.net.transport.sockets import SocketContext
-from dynamo.protocol.messages import Envelope, Pong
+from dynamo.protocol.messages import Envelope, Pong, Progress
 
 HOLD_S = 0.05
 """How long a node holds an exchange open for replies that are not ready."""
+FRAME_S = 1.0
+"""The requests of one exchange should take at most this long: all others wait meanwhile."""
+SMALLEST_FRAME_BYTES = 1 << 20
+"""A slow link may still send so much at once."""
+PROGRESS_S = 0.25
+"""Interval between two reports of progress. Shorter exchanges have none."""
 IN_FLIGHT_LIMIT_BYTES = 128 << 20
 """Size of the unanswered requests above which no more are sent."""
 SILENCE_S = 2.0
@@ -57,7 +67,7 @@ class PeerStopped(Unreachable):
 
 
 class Patience:
-    """Estimates how long an exchange may take, as TCP's retransmission timer does (RFC 6298).
+    """Estimates how long a node may be silent, as TCP's retransmission timer does (RFC 6298).
 
     `expected_s` is the smoothed mean of past durations plus four times their mean deviation, at
     most `LONGEST_S`.
@@ -74,7 +84,7 @@ class Patience:
         self._deviation_s = 0.0
 
     def took(self, for_s: float) -> None:
-        """Record the duration of an exchange; if it timed out, the timeout."""
+        """Record the longest silence of an exchange; if it timed out, the timeout."""
         error_s = for_s - self._mean_s
         self._mean_s += error_s / 8
         self._deviation_s += (abs(error_s) - self._deviation_s) / 4
@@ -91,7 +101,8 @@ class Link:
     and the reason; the node may have carried them out. `prepare` is called immediately before a
     request is sent, which may be long after `send`: it returns the request to send, or None if its
     caller no longer waits. All three run in the hub and must not block. With `relay` the link uses
-    a socket in that folder (`dynamo.net.server.proxy`). `silence_s` replaces `SILENCE_S`.
+    a socket in that folder (`dynamo.net.server.proxy`). `silence_s` replaces `SILENCE_S`. With
+    `reach_s` the node counts as down if its machine takes longer to accept the first connection.
     """
 
     def __init__(
@@ -104,19 +115,23 @@ class Link:
         prepare: Prepare | None = None,
         relay: str = "",
         silence_s: float | None = None,
+        reach_s: float = 0.0,
     ) -> None:
         self.address = address
         self._relay = relay
         self._silence_s = silence_s
+        self._reach_s = reach_s
         self._patience = Patience()
+        self._heard_at = self._reported_at = self._longest_silence_s = 0.0
+        """Of the current exchange."""
         self._me = me
         self._on_replies = on_replies
         self._on_lost = on_lost
         self._context = context
         self._prepare = prepare
         self._queue = EnvelopeQueue()
-        self._waiting: set[int] = set()
-        """Ids of the requests in the queue."""
+        self._waiting: dict[int, Envelope] = {}
+        """The requests in the queue, by id."""
         self._open: dict[int, Envelope] = {}
         """Unanswered requests, by id."""
         self._open_bytes = 0
@@ -162,7 +177,7 @@ class Link:
             detail = f"the queue to {self.address} is full; use fewer callers or smaller batches"
             self._on_lost(requests, Overloaded(detail))
         else:
-            self._waiting.update(request.message.id for request in requests)
+            self._waiting.update([(request.message.id, request) for request in requests])
 
     def heard(self) -> None:
         """The node has called this process, so it is up."""
@@ -184,11 +199,15 @@ class Link:
             if not self._open:
                 self._queue.wait()
             full = self._open_bytes >= IN_FLIGHT_LIMIT_BYTES
-            batch = [] if full else self._take(wire.FRAME_LIMIT_BYTES)
+            batch = [] if full else self._take(self._frame_bytes())
             if not batch and not self._open:
                 continue  # the callers of all queued requests have stopped waiting
             if answer := self._try(batch):
                 self._receive(answer)
+
+    def _frame_bytes(self) -> int:
+        carried = self._connection.pace.bytes_in(FRAME_S) if self._connection else math.inf
+        return int(min(max(carried, SMALLEST_FRAME_BYTES), wire.FRAME_LIMIT_BYTES))
 
     def _await_return(self) -> None:
         """Probe the node with empty exchanges until it answers or calls this process."""
@@ -219,7 +238,8 @@ class Link:
     def _take(self, limit_bytes: int) -> list[Envelope]:
         """Move requests from the queue to the unanswered ones, and return them."""
         batch = self._queue.take(limit_bytes)
-        self._waiting.difference_update([request.message.id for request in batch])
+        for request in batch:
+            self._waiting.pop(request.message.id, None)
         if self._prepare is not None:
             batch = [request for request in map(self._prepare, batch) if request is not None]
         for request in batch:
@@ -227,29 +247,50 @@ class Link:
             self._open_bytes += wire.estimated_bytes(request)
         return batch
 
-    def _exchange(self, batch: list[Envelope]) -> wire.Frame:
+    def _connected(self) -> Connection:
         if self._connection is not None and self._connection.lost:
             self._disconnect()  # closed since the last exchange; the node may have restarted
         if self._connection is None:
             self._connection = Connection(
-                self.address, HOLD_S + SILENCE_S, self._context, self._relay
+                self.address, HOLD_S + SILENCE_S, self._context, self._relay, self._on_progress
             )
             incarnation, number = self._connection_id
             self._connection_id = wire.ConnectionId(incarnation, number + 1)
+            if self._reach_s and number == 0:
+                self._connection.reach(self._reach_s)
+        return self._connection
+
+    def _exchange(self, batch: list[Envelope]) -> wire.Frame:
+        connection = self._connected()
         frame = wire.Frame(self._me, len(self._open), batch, self._connection_id)
         encoded = wire.encode(frame)
         least_s = SILENCE_S if self._silence_s is None else self._silence_s
         timeout_s = HOLD_S + max(least_s, self._patience.expected_s)
-        began = time.monotonic()
+        self._heard_at = self._reported_at = time.monotonic()
+        self._longest_silence_s = 0.0
         try:
-            answer = self._connection("exchange", encoded, timeout_s=timeout_s)
-        finally:  # count timeouts too: those exchanges would have taken even longer
-            self._patience.took(time.monotonic() - began)
+            answer = connection("exchange", encoded, timeout_s=timeout_s)
+        finally:  # count timeouts too: those silences would have lasted even longer
+            self._end_silence()
+            self._patience.took(self._longest_silence_s)
         self.refusal = ""
         return wire.decode(answer)
 
+    def _end_silence(self) -> None:
+        before, self._heard_at = self._heard_at, time.monotonic()
+        self._longest_silence_s = max(self._longest_silence_s, self._heard_at - before)
+
+    def _on_progress(self) -> None:
+        self._end_silence()
+        if self._heard_at >= self._reported_at + PROGRESS_S:
+            self._reported_at = self._heard_at
+            held = self._open | self._waiting
+            self._on_replies([request.reply(Progress(id)) for id, request in held.items()])
+
     def _receive(self, answer: wire.Frame) -> None:
         for reply in answer.envelopes:
+            if type(reply.message) is Progress:
+                continue
             if request := self._open.pop(reply.message.id, None):
                 self._open_bytes -= wire.estimated_bytes(request)
         self._on_replies(answer.envelopes)

@@ -14,7 +14,7 @@ from dynamo.net import wire
 from dynamo.net.identity import Incompatible, other_version
 from dynamo.net.transport.connection import Connection, ConnectionLost, on_connection
 from dynamo.net.transport.sockets import SocketContext
-from dynamo.protocol.messages import Envelope, Message, Request
+from dynamo.protocol.messages import Envelope, Message, Progress, Request
 
 StatusByAddress = dict[str, dict[str, Any] | str]
 LoadByAddress = dict[str, list[list[float]] | str]
@@ -32,8 +32,9 @@ def ask(
     """The reply of the node at `address` ("host:port"), or an error.
 
     With `relay` it uses a socket in that folder (`dynamo.net.server.proxy`). Blocks its greenlet
-    for at most about `timeout_s`; returns immediately if nothing listens at the address. With
-    `pin`, all later calls of `context` are meant for the cluster of this node only.
+    for at most about `timeout_s`, on a slow link for longer; returns immediately if nothing listens
+    at the address. With `pin`, all later calls of `context` are meant for the cluster of this node
+    only.
     """
     deadline = time.monotonic() + timeout_s
 
@@ -70,7 +71,8 @@ def _reply_of(
         frame = wire.Frame(sender, 1 - len(sent), sent)
         answer = wire.decode(connection("exchange", wire.encode(frame)))
         for envelope in answer.envelopes:
-            return envelope.message
+            if not isinstance(envelope.message, Progress):
+                return envelope.message
         if not answer.unanswered:  # the node has restarted and does not know the request
             return None
         sent = []

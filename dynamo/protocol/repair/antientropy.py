@@ -24,6 +24,8 @@ from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.replica.trees import Trees
 
+INTERRUPTED = "its exchange was interrupted, because other members were due"
+
 
 class AntiEntropy(Requester):
     """The exchanges that one node starts, and its answers to those of others."""
@@ -61,8 +63,8 @@ class AntiEntropy(Requester):
         """Peer -> why the last exchange with it failed; "" if it succeeded."""
         self.repaired = 0
         """Number of copies repaired by exchanges of this node, on both sides."""
-        responder = ExchangeResponder(trees, bootstrap)
-        self.handlers = {**responder.handlers, GiveUpPartitions: self._on_give_up}
+        self._responder = ExchangeResponder(trees, bootstrap)
+        self.handlers = {**self._responder.handlers, GiveUpPartitions: self._on_give_up}
 
     def start_bootstrap(self, partitions: Iterable[int], *, is_lost: bool = False) -> None:
         """Copy these partitions from their other owners: see `Bootstrap.start`."""
@@ -104,6 +106,12 @@ class AntiEntropy(Requester):
             return []
         self._exchange.fail(f"{envelope.sender} is down")
         return self._advance(now)
+
+    def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        if self._exchange is not None:
+            self._exchange.on_progress(envelope.message.id, now)
+            self._responder.fetches_slowly_until = now + self._settings.silence_s
+        return []
 
     @property
     def idle_until(self) -> float:
@@ -207,6 +215,8 @@ class AntiEntropy(Requester):
         exchange = self._exchange
         if exchange is None:
             return []
+        if self._must_yield(exchange, now):
+            exchange.interrupt(INTERRUPTED)
         sent = exchange.advance(now)
         compared, exchange.compared = exchange.compared, []
         for done in compared:
@@ -214,8 +224,7 @@ class AntiEntropy(Requester):
                 self._bootstrap.synced(done.partition, exchange.peer, done.of_peer)
         if compared and self._bootstrap.pending:
             self._finish_bootstraps()
-        if not exchange.ended and self._must_yield(exchange, now):
-            exchange.fail("its exchange was interrupted, because other members were due")
+        if exchange.failed == INTERRUPTED:
             self._unfinished[exchange.peer] = exchange.remaining
         if exchange.ended:
             self._end(exchange, now)

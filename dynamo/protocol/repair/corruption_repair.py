@@ -108,6 +108,11 @@ class CorruptionRepair(Requester):
             self._put_off(repair, now)
         return []
 
+    def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        if repair := self._in_progress.get(envelope.message.id):
+            repair.moved_at = now
+        return []
+
     def next_wake(self) -> float:
         if self._next and len(self._in_progress) < CONCURRENT:
             return -math.inf
@@ -176,7 +181,7 @@ class CorruptionRepair(Requester):
         return self._ask(repair, now)
 
     def _ask(self, repair: "_Repair", now: float) -> Iterable[Envelope]:
-        overdue = now - repair.began_at >= self._settings.timeout_s
+        overdue = now - repair.moved_at >= self._settings.timeout_s
         if overdue or not repair.can_succeed(self._members.up):
             self._put_off(repair, now)
             return []
@@ -217,7 +222,7 @@ class _Repair(ReplicaReads):
         super().__init__(me, id, [key], others, needed)
         self.id = id
         self.key = key
-        self.began_at = self.wake_at = now
+        self.moved_at = self.wake_at = now
 
     @property
     def awaited(self) -> list[str]:

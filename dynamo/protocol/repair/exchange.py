@@ -14,6 +14,8 @@ Under load two trees always differ a little, because they are not hashed at the 
 the segments that differ then turn out to have equal digests. The requester pauses after each list
 without a difference.
 
+Over a slow link each node fetches, and none pushes: several would send it the same copies at once.
+
 Sources: the Dynamo paper, section 4.7; Riak's `riak_kv_exchange_fsm`.
 """
 
@@ -57,6 +59,7 @@ class ExchangeResponder:
     def __init__(self, trees: Trees, bootstrap: Bootstrap) -> None:
         self._trees = trees
         self._bootstrap = bootstrap
+        self.fetches_slowly_until = -math.inf
         self.handlers: Handlers = {
             GetTreeRoots: self._on_roots,
             GetTreeNodes: self._on_nodes,
@@ -91,7 +94,8 @@ class ExchangeResponder:
             if entries >= ENTRIES_LIMIT:
                 break
         completeness = self._bootstrap.completeness(request.partition)
-        return [envelope.reply(ListSegmentsReply(request.id, tuple(listed), completeness))]
+        is_slow = now < self.fetches_slowly_until
+        return [envelope.reply(ListSegmentsReply(request.id, tuple(listed), completeness, is_slow))]
 
 
 class Compared(NamedTuple):
@@ -158,6 +162,7 @@ class Exchange:
         self._roots_at = now
         """When to request roots next: the nodes may have to hash their trees first."""
         self._push_only = push_only
+        self._interruption = ""
 
     @property
     def repaired(self) -> int:
@@ -193,6 +198,19 @@ class Exchange:
         except ValueError as error:
             self.fail(str(error))
 
+    def on_progress(self, id: int, now: float) -> None:
+        if self.expects(id):
+            self._heard_at = now
+            self._spare_slow_link()
+
+    def _spare_slow_link(self) -> None:
+        if not self._push_only:
+            self._repairs.stop_pushing()
+
+    def interrupt(self, reason: str) -> None:
+        """End the exchange early, when the copies in flight have arrived."""
+        self._interruption = reason
+
     def fail(self, reason: str) -> None:
         """End the exchange early."""
         self.ended, self.failed = True, reason
@@ -201,9 +219,11 @@ class Exchange:
         """The requests to send now. Ends the exchange if it is finished or the peer is silent."""
         if now >= self._deadline:
             self.fail(f"{self.peer} has not answered for {now - self._heard_at:.1f} s")
-        sent: list[Envelope] = []
-        if not self.ended:
-            sent += self._resend(now) + self._repairs.send()
+        elif self._interruption and not (self.ended or self._repairs.unanswered):
+            self.fail(self._interruption)
+        sent = [] if self.ended else self._resend(now)
+        if not self.ended and not self._interruption:
+            sent += self._repairs.send()
             if self._request is None and now >= self._pause_until:
                 sent += self._next_request(now)
         if sent:
@@ -215,7 +235,7 @@ class Exchange:
     def _deadline(self) -> float:
         """When the exchange fails unless the peer replies; infinite if no request is unanswered."""
         waits = self._request is not None or self._repairs.unanswered
-        return self._heard_at + 5 * self._local.settings.suspect_s if waits else math.inf
+        return self._heard_at + self._local.settings.silence_s if waits else math.inf
 
     @property
     def _resend_at(self) -> float:
@@ -310,6 +330,8 @@ class Exchange:
         if walk is None or not reply.segments:
             raise ValueError("a list without segments, or one that was not requested")
         walk.of_peer = min(walk.of_peer, reply.completeness)
+        if reply.fetches_slowly:
+            self._spare_slow_link()
         listed = [segment for segment, _ in reply.segments]
         if listed != list(islice(walk.segments, len(listed))):
             raise ValueError(f"segments {listed[:8]} are not the next ones that were requested")

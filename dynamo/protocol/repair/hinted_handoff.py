@@ -104,6 +104,11 @@ class HintedHandoff(Requester):
             self._retry_at[delivery[0]] = now + self._settings.hint_retry_s
         return []
 
+    def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        if delivery := self._sent.get(envelope.message.id):
+            self._retry_at[delivery[0]] = now + self._settings.silence_s
+        return []
+
     def _on_delivered(self, owner: str, disk_key: bytes, sent: bytes) -> None:
         """Delete the hint, unless it has changed since it was sent."""
         self.delivered[owner] += 1

@@ -111,6 +111,13 @@ class OwnershipHandoff(Requester):
             return self._advance(self._exchange, now)
         return []
 
+    def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        if self._exchange is not None:
+            self._exchange.on_progress(envelope.message.id, now)
+        if envelope.message.id in self._sent:
+            self._work_at = now + self._settings.silence_s
+        return []
+
     @property
     def idle_until(self) -> float:
         table = self._view.table

@@ -87,6 +87,10 @@ class Repairs:
         for start in range(0, len(keys), BATCH_KEYS):
             self._waiting.append(_Batch(tuple(keys[start : start + BATCH_KEYS]), fetch))
 
+    def stop_pushing(self) -> None:
+        """Leave it to the peer to fetch what it lacks."""
+        self._may_push = False
+
     @property
     def is_done(self) -> bool:
         """True if no batch is waiting or in flight."""

@@ -205,9 +205,8 @@ class Coordinator(Requester):
     def _on_ring(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         ring, settings = self._view.ring, self._settings
         numbers = (ring.n, ring.quorum(settings.r), ring.quorum(settings.w), settings.timeout_s)
-        done = GetRingReply(
-            envelope.message.id, ring.owners, ring.epoch, self._view.addresses, *numbers, ring.lists
-        )
+        id, addresses, me = envelope.message.id, self._view.addresses, self._view.me
+        done = GetRingReply(id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me)
         return [envelope.reply(done)]
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -216,6 +215,9 @@ class Coordinator(Requester):
     def on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         lost = envelope.sender
         return self._dispatch(envelope.message.id, lambda pending: pending.on_lost(lost, now))
+
+    def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        return self._dispatch(envelope.message.id, lambda pending: pending.on_progress(now))
 
     def _dispatch(
         self, id: int, handle: Callable[[PendingRequest], Iterable[Envelope]]

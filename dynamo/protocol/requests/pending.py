@@ -11,10 +11,12 @@ from dynamo.protocol.messages import (
     ErrorReason,
     ErrorReply,
     Message,
+    Progress,
     Put,
     Reply,
 )
 from dynamo.protocol.replica.replica import Replica
+from dynamo.protocol.settings import LONGEST_REQUEST_S
 from dynamo.values.wording import listed
 
 
@@ -45,7 +47,14 @@ class RequestContext:
         self.replica = replica
         self.may_outlive_reply = may_outlive_reply
         self.began_at = now
+        self._timeout_s = timeout_s
         self.deadline = now + timeout_s
+
+    def prolong(self, now: float) -> Envelope:
+        """A slow link is making progress: begin the timeout again, and tell the client."""
+        renewed = min(now + self._timeout_s, self.began_at + LONGEST_REQUEST_S)
+        self.deadline = max(self.deadline, renewed)
+        return self.answer(Progress(0))
 
     def ask(self, node: str, message: Message) -> Envelope:
         return Envelope(self.me, node, message)
@@ -131,6 +140,10 @@ class PendingRequest:
         """`member` will not answer the last request; it is marked as down. By default `on_wake`
         repeats the request."""
         return []
+
+    def on_progress(self, now: float) -> Iterable[Envelope]:
+        """A request to another node is on a slow link."""
+        return [self._ctx.prolong(now)]
 
     def on_ring_change(self, now: float) -> Iterable[Envelope]:
         """The ring state has changed: the key may have other owners now."""

@@ -38,7 +38,7 @@ class Connections:
         self.master = Connection(self.config.master_addresses.values(), key=key, cluster=name)
         addresses = list(self.config.node_addresses.values())
         self.store: Client = _SelfClosingClient(
-            addresses, timeout_s=self.config.timeout_s, key=key, cluster=name
+            addresses, silence_s=self.config.timeout_s, key=key, cluster=name
         )
         self._close = weakref.finalize(self, in_a_thread, self.master.close)
 

@@ -9,15 +9,14 @@ from pathlib import Path
 import gevent
 import gevent.event
 import pytest
-import zerorpc
 from zmq.constants import PAIR
 
 from dynamo.errors import DynamoError, Overloaded, Unreachable
 from dynamo.net import wire
-from dynamo.net.transport import link, queue
+from dynamo.net.transport import link, queue, rpc
 from dynamo.net.transport.link import Link, PeerStopped, Prepare
 from dynamo.net.transport.sockets import SocketContext
-from dynamo.protocol.messages import Envelope, StoreCopiesReply
+from dynamo.protocol.messages import Envelope, Progress, StoreCopiesReply
 from dynamo.values import versions
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.protocol.records import store_copies
@@ -37,7 +36,7 @@ class Server:
         self.open()
 
     def open(self) -> None:
-        self._rpc = zerorpc.Server({"exchange": self.exchange}, heartbeat=None)
+        self._rpc = rpc.Server({"exchange": self.exchange}, wire.REFUSED_BYTES)
         self._rpc.bind(f"tcp://{self.address}")
         self._running = gevent.spawn(self._rpc.run)
 
@@ -76,7 +75,7 @@ class Caller:
         self._context.term()
 
     def on_replies(self, replies: list[Envelope]) -> None:
-        self.replies += [reply.message.id for reply in replies]
+        self.replies += [one.message.id for one in replies if type(one.message) is not Progress]
 
     def on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
         self.lost += [(request.message.id, error) for request in requests]

@@ -16,6 +16,7 @@ from zmq.sugar.frame import Frame
 
 from dynamo.net.transport import rpc
 from dynamo.net.transport.rpc import Server
+from dynamo.net.transport.rpc_client import Client
 from mapreduce.cluster.launch.ports import free_ports
 from tests.waiting import DEADLINE_S, yield_until
 
@@ -68,14 +69,14 @@ def address(service: Service) -> Iterator[str]:
     server.close()
 
 
-def connect(address: str, timeout_s: float = DEADLINE_S) -> rpc.Client:
-    client = rpc.Client(timeout_s)
+def connect(address: str, timeout_s: float = DEADLINE_S) -> Client:
+    client = Client(timeout_s)
     client.connect(address)
     return client
 
 
 @pytest.fixture
-def client(address: str) -> Iterator[rpc.Client]:
+def client(address: str) -> Iterator[Client]:
     client = connect(address)
     yield client
     client.close()
@@ -89,7 +90,7 @@ def greenlets() -> int:
     return sum(each.parent is gevent.get_hub() and not each.dead for each in found)
 
 
-def test_a_call_leaves_no_greenlet_however_it_ends(client: rpc.Client, service: Service) -> None:
+def test_a_call_leaves_no_greenlet_however_it_ends(client: Client, service: Service) -> None:
     client("echo", 1)
     before = greenlets()
     for _ in range(2 * rpc.SPARE):
@@ -106,7 +107,7 @@ def test_a_call_leaves_no_greenlet_however_it_ends(client: rpc.Client, service: 
     yield_until(lambda: greenlets() <= before + rpc.SPARE, "the end of the greenlets")
 
 
-def test_an_error_with_any_text_reaches_the_caller(client: rpc.Client) -> None:
+def test_an_error_with_any_text_reaches_the_caller(client: Client) -> None:
     with pytest.raises(zerorpc.RemoteError, match=r"no file \\udcff"):
         client("fail")
 
@@ -198,14 +199,14 @@ def test_the_heartbeats_of_a_plain_client_are_answered_during_its_call(
         plain.close()
 
 
-def test_a_call_over_the_limit_is_refused_with_the_reason(client: rpc.Client) -> None:
+def test_a_call_over_the_limit_is_refused_with_the_reason(client: Client) -> None:
     with pytest.raises(zerorpc.RemoteError, match="over the limit of 100,000") as refused:
         client("echo", bytes(LIMIT_BYTES + 1))
     assert refused.value.name == "TooLarge"
 
 
 def test_what_is_no_call_is_ignored_and_makes_no_server_deaf(
-    client: rpc.Client, service: Service, capfd: pytest.CaptureFixture[str]
+    client: Client, service: Service, capfd: pytest.CaptureFixture[str]
 ) -> None:
     header = {"message_id": b"1", "v": 3}
     events: list[object] = [
@@ -268,7 +269,7 @@ def connections(port: int) -> int:
     return sum([ours.endswith(f":{port:04X}") and state == "01" for ours, _, state in ends])
 
 
-def test_no_message_is_kept_until_the_next_one_comes(client: rpc.Client) -> None:
+def test_no_message_is_kept_until_the_next_one_comes(client: Client) -> None:
     def messages() -> int:
         gc.collect()
         return sum([isinstance(each, Frame) for each in gc.get_objects()])

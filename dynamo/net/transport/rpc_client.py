@@ -1,0 +1,151 @@
+"""A zerorpc client whose timeouts measure silence.
+
+It replaces zerorpc's own, which starts two greenlets for each call. They leak when the call ends by
+anything but its own timeout.
+"""
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+import gevent
+import msgspec
+import zerorpc
+from gevent.event import AsyncResult
+from zmq.constants import DEALER, LINGER, SRCFD
+from zmq.error import ZMQError
+
+from dynamo.errors import UNDECODABLE, Unreachable
+from dynamo.net.identity import ANY_CLUSTER
+from dynamo.net.transport import events, parts
+from dynamo.net.transport.events import Event
+from dynamo.net.transport.sockets import SocketContext, shared
+
+ROUND_TRIPS = 5
+"""A handshake takes about so many. A call gets this time in addition to its timeout: TCP needs it
+for lost packets."""
+LONGEST_DELAY_S = 5.0
+"""The limit of that addition."""
+
+
+def no_socket(error: ZMQError) -> Unreachable:
+    """The error for a process that has no socket left."""
+    return Unreachable(f"this process can open no further connection: {error}")
+
+
+class Client:
+    """Calls a server, from any greenlet of one hub.
+
+    A call raises `zerorpc.TimeoutExpired` when nothing of it has moved for `timeout_s`, or for its
+    own `timeout`, and `zerorpc.RemoteError` for an error of the server. Replace a client after a
+    timeout: it may hang. `close` drops unsent messages.
+    """
+
+    def __init__(self, timeout_s: float, context: SocketContext | None = None) -> None:
+        self._timeout_s = timeout_s
+        self._context = context or shared()
+        try:
+            self.socket = self._context.socket(DEALER)
+        except ZMQError as error:
+            raise no_socket(error) from error
+        self.socket.setsockopt(LINGER, 0)
+        self._answers: dict[bytes, AsyncResult] = {}
+        """The results that greenlets wait for, by call id."""
+        self._has_answered = False
+        self.cluster = ANY_CLUSTER
+        """The server's cluster, as in its last answer."""
+        self.fd = -1
+        """The file of the connection on which the first answer came."""
+        self.pace = parts.Pace()
+        self.on_progress: Callable[[], None] | None = None
+        """Called in the hub whenever a part has arrived, here or at the server."""
+        self._assembly = parts.Assembly()
+        self._moved_at = 0.0
+        self._delay_s = 0.0
+        self._reader = gevent.spawn(self._read)
+
+    def connect(self, address: str, relay: str = "") -> None:
+        self._context.connect(self.socket, address, relay)
+
+    def allow_delay(self, delay_s: float) -> None:
+        """`ROUND_TRIPS` on this connection take about so long."""
+        self._delay_s = min(max(self._delay_s, delay_s), LONGEST_DELAY_S)
+
+    def __call__(self, method: str, *args: object, timeout: float | None = None) -> Any:
+        id = msgspec.Raw(msgspec.msgpack.encode(self._context.new_msgid()))
+        # The server assembles one message at a time for each connection.
+        part_bytes = 0 if self._answers else self.pace.part_bytes
+        header = {
+            "message_id": id,
+            "v": 3,
+            "cluster": self._context.cluster,
+            "part_bytes": part_bytes,
+        }
+        message = events.encode(header, method, args)
+        limit_s, began_at = timeout or self._timeout_s, time.monotonic()
+        answer = self._answers[bytes(id)] = AsyncResult()
+        try:
+            # The error is no local variable: its traceback would refer to it, a reference cycle.
+            with gevent.Timeout(limit_s, zerorpc.TimeoutExpired(limit_s, f"calling {method}")):
+                self._send(id, message, part_bytes)
+            while not answer.ready():
+                left_s = max(began_at, self._moved_at) + limit_s + self._delay_s - time.monotonic()
+                if left_s <= 0:
+                    raise zerorpc.TimeoutExpired(limit_s, f"calling {method}")
+                answer.wait(left_s)
+        finally:
+            del self._answers[bytes(id)]
+        event: Event = answer.get()
+        self._learn(time.monotonic() - began_at, len(message) + len(event.args))
+        self.cluster = event.header.cluster
+        if event.name == "ERR":
+            raise zerorpc.RemoteError(*events.unpacked("", event.args))
+        return events.unpacked(method, event.args)[0]
+
+    def close(self) -> None:
+        """Close the connection; never blocks."""
+        self.on_progress = None
+        self._reader.kill(block=False)
+        self.socket.close()
+
+    def _learn(self, took_s: float, size_bytes: int) -> None:
+        self.pace.took(took_s, size_bytes)
+        self._delay_s = min(self._delay_s, ROUND_TRIPS * took_s)  # this process may have been busy
+
+    def _send(self, id: msgspec.Raw, message: bytes, part_bytes: int) -> None:
+        if not parts.needs_parts(message, part_bytes):
+            self.socket.send_multipart([b"", message], copy=False)
+            return
+        for part in parts.cut(message, part_bytes):
+            encoded = events.encode({"message_id": id, "v": 3}, events.PART, part)
+            self.socket.send_multipart([b"", encoded], copy=False)
+
+    def _read(self) -> None:
+        with events.until_closed(self.socket):
+            while True:
+                self._receive(self.socket.recv_multipart(copy=False))
+
+    def _receive(self, frames: list[Any]) -> None:
+        if not self._has_answered:
+            self._has_answered = True
+            self._context.learn_servers(frames[0])
+            with suppress(ZMQError):  # some systems tell none for a Unix socket
+                self.fd = frames[0].get(SRCFD)
+        event = events.decode(frames[-1].buffer)
+        if event and event.name in (events.PART, events.PART_ARRIVED):
+            event = self._on_part(event)
+        if event and event.name in ("OK", "ERR"):
+            answer = self._answers.get(bytes(event.header.response_to))
+            if answer is not None:  # else the call has timed out
+                answer.set(event)
+
+    def _on_part(self, event: Event) -> Event | None:
+        """The answer, if this was its last part."""
+        self._moved_at = time.monotonic()
+        if self.on_progress is not None:
+            self.on_progress()
+        with suppress(ValueError, *UNDECODABLE):  # the call times out
+            if event.name == events.PART and (whole := self._assembly.add(*events.part_in(event))):
+                return events.decode(whole)
+        return None
