@@ -24,6 +24,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, suppress
+from functools import partial
 from typing import Any, BinaryIO
 from uuid import uuid4
 
@@ -53,6 +54,9 @@ EXTENT_BYTES = 16 << 20
 
 Progress = Callable[[int], None]
 """Called with the bytes just moved, for progress bars."""
+Resume = Callable[[Callable[[], int]], int]
+"""Called when chunks could not be stored, with a function that tries again. Returns its result
+when it has succeeded, or raises."""
 
 
 class Writer(AbstractContextManager["Writer"]):
@@ -81,6 +85,7 @@ class Writer(AbstractContextManager["Writer"]):
         progress: Progress | None = None,
         owner: str = "",
         keep_small: bool = False,
+        resume: Resume | None = None,
     ) -> None:
         """`chunks_of(store, owner)` finds the chunks of all files that are written for `owner`,
         the run of a job. They need no lease: they stay while it runs. With `keep_small`, a file of
@@ -90,13 +95,14 @@ class Writer(AbstractContextManager["Writer"]):
         self._durable = durable
         self._progress = progress
         self._keep_small = keep_small
+        self._resume = resume
         self._kept = b""
         self._lease = "" if owner else keys.new_lease()
         self._upload = f"{owner}/{uuid4().hex}" if owner else keys.upload_name(self._lease)
         self._when_dropped = weakref.finalize(self, leases.abandon, [self._lease])
         self._buffer = bytearray()
         self._window: dict[str, bytes] = {}
-        self._under_way: deque[Future[int]] = deque()
+        self._under_way: deque[tuple[Future[int], dict[str, bytes]]] = deque()
         self._threads = ThreadPoolExecutor(WINDOWS, thread_name_prefix="upload")
         self._extents: list[Extent] = []
         self._digests = bytearray()
@@ -175,7 +181,7 @@ class Writer(AbstractContextManager["Writer"]):
     def abort(self) -> None:
         """Delete what has been uploaded so far; nothing can be written after it."""
         self._window.clear()
-        wait(self._under_way)  # what is deleted must not be written afterwards
+        wait([stored for stored, _ in self._under_way])  # nothing may be written after its delete
         self._under_way.clear()
         self._threads.shutdown()
         extents = [*self._extents, self._open]
@@ -211,7 +217,7 @@ class Writer(AbstractContextManager["Writer"]):
             if len(self._under_way) == WINDOWS:
                 self._await_oldest()
             try:
-                self._under_way.append(self._threads.submit(self._store_window, window))
+                self._under_way.append((self._threads.submit(self._store_window, window), window))
             except RuntimeError:  # thread pools take no work once the main thread has ended
                 self._note(self._store_window(window))
 
@@ -222,7 +228,11 @@ class Writer(AbstractContextManager["Writer"]):
 
     @OneLineInterrupt()
     def _await_oldest(self) -> None:
-        self._note(self._under_way.popleft().result())
+        stored, window = self._under_way.popleft()
+        if self._resume and isinstance(stored.exception(), DynamoError):
+            self._note(self._resume(partial(self._store_window, window)))
+        else:
+            self._note(stored.result())
 
     def _note(self, stored_bytes: int) -> None:
         if self._progress:
@@ -252,7 +262,12 @@ def as_bytes(buffer: Any) -> bytes:
 
 
 def write(
-    store: Store, path: str, source: BinaryIO, *, progress: Progress | None = None
+    store: Store,
+    path: str,
+    source: BinaryIO,
+    *,
+    progress: Progress | None = None,
+    resume: Resume | None = None,
 ) -> Manifest:
     """Store all that `source` gives under `path`, in constant memory; replaces an older file.
 
@@ -262,19 +277,20 @@ def write(
     check_path(path)
     can_seek = isinstance(source, io.IOBase) and source.seekable()
     start = source.tell() if can_seek else 0
+    writer = partial(Writer, store, progress=progress, keep_small=True, resume=resume)
     try:
-        return _write_once(store, path, source, progress)
+        return _write_once(writer(), path, source)
     except naming.LeaseEnded:
         if not can_seek:
             raise
         if progress:
             progress(start - source.tell())
         source.seek(start)
-        return _write_once(store, path, source, progress)
+        return _write_once(writer(), path, source)
 
 
-def _write_once(store: Store, path: str, source: BinaryIO, progress: Progress | None) -> Manifest:
-    with Writer(store, progress=progress, keep_small=True) as writer:
+def _write_once(writer: Writer, path: str, source: BinaryIO) -> Manifest:
+    with writer:
         while block := source.read(CHUNK_BYTES):
             writer.write(block)
     writer.publish(path)

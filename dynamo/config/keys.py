@@ -230,7 +230,12 @@ CLUSTER_KEYS = (
     Key("read_quorum", count, None, "replicas a get waits for (R); default over half of N"),
     Key("write_quorum", count, None, "replicas a put waits for (W); default over half of N"),
     Key("partitions", power_of_two, "64", "equal ranges of the hash space, a power of two"),
-    Key("timeout_s", seconds, "10", "seconds after which a request fails"),
+    Key(
+        "timeout_s",
+        seconds,
+        "10",
+        "seconds of silence after which a request fails",
+    ),
     Key("fsync", yes_or_no, "yes", "yes: a put is on the disk before it is acknowledged"),
     Key("reserve_mb", count, "64", "MiB kept free on a node's disk; with less it adds no data"),
     Key("engine", ENGINE, None, "leveldb or rocksdb; default: LevelDB if it is installed"),

@@ -10,28 +10,24 @@ dynamo.errors.Unreachable: no master answers at 127.0.0.1:1 (start it with `mapr
 import contextlib
 import math
 import os
-import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 import zerorpc
-from gevent import socket
 
 import dynamo.errors as store_errors
 import mapreduce.errors as job_errors
 from dynamo import keyfiles
-from dynamo.addresses import check_all, split
+from dynamo.addresses import check_all
 from dynamo.errors import DynamoError, NotPermitted, Unreachable
 from dynamo.interrupts import OneLineInterrupt
-from dynamo.keyfiles import KeyFile
 from dynamo.net.identity import Identity, Incompatible
 from dynamo.net.transport import connection as rpc
-from dynamo.net.transport.hub import HubThread
-from dynamo.net.transport.sockets import SocketContext
 from dynamo.store import check_value
+from mapreduce.cluster.master_sockets import MasterSockets, NotListening, SocketThread
 
 if TYPE_CHECKING:  # slow to import, for commands that only ask
     from mapreduce.jobs.specs import JobSpec
@@ -72,8 +68,8 @@ class Unanswered(Unreachable):
 
 class Connection:
     """The masters at `addresses` ("host:port", one or several), for any number of threads. Each
-    call goes to the current leader. `key` and `cluster` are as for `dynamo.net.client.Client`.
-    Raises `RequestError` for an invalid address.
+    call goes to the current leader, through a standby if the leader can't be reached. `key` and
+    `cluster` are as for `dynamo.net.client.Client`. Raises `RequestError` for an invalid address.
 
     The calls are those of `mapreduce.cluster.master.client_service.ClientService`; plain dicts have
     the fields of its results. They raise `Unreachable` if no leader answers within `timeout_s`.
@@ -90,9 +86,9 @@ class Connection:
     ) -> None:
         self.addresses = check_all(addresses)
         self._timeout_s = timeout_s
-        self._leader = self.addresses[0]
-        """The address of the last known leader."""
-        self._hub = _Hub(keyfiles.chosen(key), Identity(cluster))
+        self._route: _Route | None = None
+        """The way of the last call that had an answer."""
+        self._hub = SocketThread(self.addresses, keyfiles.chosen(key), Identity(cluster))
         weakref.finalize(self, self._hub.close)
 
     def close(self) -> None:
@@ -178,18 +174,14 @@ class Connection:
     def leader_infos(self) -> dict[str, dict[str, Any]]:
         """The answers of all reachable masters to the call `leader`, by address: "master" is its
         name, "leads" whether it leads itself, "term", and "leader" the name of the leading one."""
-        infos = {}
-        for address in self.addresses:
-            with contextlib.suppress(DynamoError):
-                infos[address] = self._call_one(address, "leader", (), LEADER_TIMEOUT_S)
-        return infos
+        return self._hub.call(lambda sockets: sockets.ask_all("leader", LEADER_TIMEOUT_S))
 
     def describe(self) -> tuple[str, Record]:
         """The address of the first master that answers, leading or not, and its description of the
         cluster (`mapreduce.cluster.description`)."""
         for address in self.addresses:
-            with contextlib.suppress(_NotListening, _TimedOut, _Disconnected):
-                return address, self._call_one(address, "describe", (), self._timeout_s)
+            with contextlib.suppress(NotListening, _TimedOut, _Disconnected):
+                return address, self._call_one(_Route(address), "describe", (), self._timeout_s)
         raise Unreachable(
             f"no master answers at {', '.join(self.addresses)}; `mapreduce status` shows their "
             "addresses"
@@ -202,10 +194,11 @@ class Connection:
         deadline, failure = time.monotonic() + self._timeout_s, Unreachable
         while True:
             any_listens, refusal = False, ""
-            for address in sorted(self.addresses, key=lambda one: one != self._leader):
+            standbys: set[str] = set()
+            for route in self._routes(standbys):
                 try:
-                    answer = self._call_leader(address, method, args)
-                except _NotListening:
+                    answer = self._call_leader(route, method, args)
+                except NotListening:
                     continue
                 except Incompatible as error:
                     refusal = str(error)
@@ -214,10 +207,12 @@ class Connection:
                     any_listens = True
                     failure = Unreachable if method in READ_ONLY_CALLS else Unanswered
                     continue
-                except (_NotLeading, _TimedOut, _Disconnected):
+                except (_NotLeading, _TimedOut, _Disconnected) as error:
                     any_listens = True
+                    if isinstance(error, _NotLeading):
+                        standbys.add(route.address)
                     continue
-                self._leader = address
+                self._route = route
                 return answer
             if not any_listens:
                 raise failure(
@@ -233,17 +228,26 @@ class Connection:
                 )
             time.sleep(RETRY_S)
 
-    def _call_leader(self, address: str, method: str, args: tuple[object, ...]) -> Any:
+    def _routes(self, standbys: set[str]) -> Iterator["_Route"]:
+        """The ways to try in one round. The caller adds to `standbys` as they say what they are."""
+        if last := self._route:
+            yield last
+        reachable = self._hub.call(MasterSockets.reachable)
+        yield from (route for route in map(_Route, reachable) if route != last)
+        if standbys and standbys.issuperset(reachable):
+            yield _Route(min(standbys), is_forwarded=True)
+
+    def _call_leader(self, route: "_Route", method: str, args: tuple[object, ...]) -> Any:
         """Call a master if it leads. A call that changes something is sent only once, so with
         several masters this first checks that the master is up and leads."""
-        if len(self.addresses) > 1:
+        if len(self.addresses) > 1 or route.is_forwarded:
             if method in READ_ONLY_CALLS:
-                return self._call_one(address, method, args, READ_TIMEOUT_S)
-            if not self._call_one(address, "leader", (), LEADER_TIMEOUT_S)["leads"]:
-                raise _NotLeading(address)
+                return self._call_one(route, method, args, READ_TIMEOUT_S)
+            if not self._call_one(route, "leader", (), LEADER_TIMEOUT_S)["leads"]:
+                raise _NotLeading(route.address)
         timeout_s = PLANNING_TIMEOUT_S if method in SLOW_CALLS else self._timeout_s
         try:
-            return self._call_one(address, method, args, timeout_s)
+            return self._call_one(route, method, args, timeout_s)
         except _TimedOut:
             problem = f"did not answer {method} in {timeout_s:g} s"
         except _Disconnected:
@@ -251,15 +255,17 @@ class Connection:
                 raise
             problem = f"ended before it answered {method}"
         raise Unanswered(
-            f"the master at {address} {problem}; "
+            f"the master at {route.address} {problem}; "
             "it may still have carried it out: see `mapreduce jobs`"
         )
 
     def _call_one(
-        self, address: str, method: str, args: tuple[object, ...], timeout_s: float
+        self, route: "_Route", method: str, args: tuple[object, ...], timeout_s: float
     ) -> Any:
+        address = route.address
+        call = MasterSockets.forward if route.is_forwarded else MasterSockets.call
         try:
-            return self._hub.call(lambda sockets: sockets.call(address, timeout_s, method, args))
+            return self._hub.call(lambda sockets: call(sockets, address, timeout_s, method, args))
         except zerorpc.RemoteError as error:
             raise _translated(error) from None
         except rpc.KeyRefused as error:
@@ -270,82 +276,11 @@ class Connection:
             raise _TimedOut(address) from None
 
 
-class _Sockets:
-    """The sockets of a connection. Used in its hub.
+class _Route(NamedTuple):
+    """A way to the leader: it is the master at `address`, or that one forwards the calls."""
 
-    Each call has a zerorpc client of its own, because a client stays blocked after a timeout. For
-    each master, one that is idle is kept for the next call.
-    """
-
-    def __init__(self, key: KeyFile | None, cluster: Identity) -> None:
-        self._context = SocketContext(key, cluster)
-        self._idle: dict[str, rpc.Connection] = {}
-
-    def call(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
-        """Call a method of a master; returns or raises what it does."""
-        while True:
-            client = self._client(address, timeout_s)
-            try:
-                answer = client(method, *args, timeout_s=timeout_s)
-            except rpc.HandshakeFailed:  # the master may have another key, which the next one tries
-                client.close()
-            except BaseException:
-                client.close()
-                raise
-            else:
-                self._keep(address, client)
-                return answer
-
-    def close(self, reason: str = "") -> None:
-        """Close the idle clients, as the hub ends."""
-        while self._idle:
-            self._idle.popitem()[1].close()
-
-    def destroy(self) -> None:
-        """Free the sockets, once the hub has ended."""
-        self._context.destroy(linger=0)
-
-    def _client(self, address: str, timeout_s: float) -> rpc.Connection:
-        if client := self._idle.pop(address, None):
-            if client.lost is None:
-                return client
-            client.close()  # the master was restarted
-        _check_port(address, timeout_s)
-        return rpc.Connection(address, timeout_s, self._context)
-
-    def _keep(self, address: str, client: rpc.Connection) -> None:
-        if self._idle.setdefault(address, client) is not client:
-            client.close()
-
-
-class _Hub:
-    """The thread that uses the sockets of a connection. It starts with the first call, and again in
-    a forked child and after it was closed."""
-
-    def __init__(self, key: KeyFile | None, cluster: Identity) -> None:
-        self._key = key
-        self._cluster = cluster
-        self._starting = threading.Lock()
-        self._thread: HubThread | None = None
-
-    def call(self, function: Callable[[_Sockets], Any]) -> Any:
-        """Run `function` in a greenlet of the thread; returns or raises what it does."""
-        with self._starting:
-            if self._thread is None or not self._thread.is_usable:
-                thread = HubThread("master-client")  # first, as Ctrl-C may interrupt its start
-                self._sockets = _Sockets(self._key, self._cluster)
-                thread.at_end = self._sockets.close
-                self._thread = thread
-            thread, sockets = self._thread, self._sockets
-        return thread.call(lambda: function(sockets))
-
-    def close(self) -> None:
-        if self._thread is not None and self._thread.close():
-            self._sockets.destroy()
-
-
-class _NotListening(DynamoError):
-    """No process listens at an address."""
+    address: str
+    is_forwarded: bool = False
 
 
 class _NotLeading(DynamoError):
@@ -372,14 +307,6 @@ def _small(code: bytes) -> bytes:
     except store_errors.RequestError as error:
         raise job_errors.JobError(str(error)) from None
     return code
-
-
-def _check_port(address: str, timeout_s: float) -> None:
-    """Raise if no process listens at a port: zerorpc would wait for its whole timeout."""
-    try:
-        socket.create_connection(split(address), timeout=timeout_s).close()
-    except OSError:
-        raise _NotListening(address) from None
 
 
 def _translated(error: zerorpc.RemoteError) -> DynamoError:

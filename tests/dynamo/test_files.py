@@ -324,6 +324,27 @@ class DeadStore(FailingStore):
         raise Unreachable("still no node answered")
 
 
+@pytest.mark.parametrize("failing_call", range(3))
+def test_an_upload_that_resumes_sends_only_what_has_failed(
+    store: MemoryStore, failing_call: int
+) -> None:
+    data, moved, windows = lines(10 * CHUNK_BYTES), [], []
+    multi_put = store.multi_put
+
+    def fail_once(items, **options):
+        if any(key.startswith("file:") for key in items):
+            windows.append(list(items))
+            if len(windows) == failing_call + 1:
+                raise Unreachable("the link is down")
+        return multi_put(items, **options)
+
+    store.multi_put = fail_once
+    files.write(store, PATH, io.BytesIO(data), progress=moved.append, resume=lambda again: again())
+    assert contents(store) == data
+    assert sum(moved) == len(data)
+    assert len(windows) == 4
+
+
 def test_the_error_that_is_shown_is_the_first(store: MemoryStore) -> None:
     with pytest.raises(Unreachable, match=r"^no node answered"):
         stored(DeadStore(1), TEXT)

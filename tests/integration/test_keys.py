@@ -1,6 +1,7 @@
 """A whole cluster with keys: who gets in, and what each may do there."""
 
 import contextlib
+import io
 import os
 import socket
 from collections.abc import Iterator
@@ -92,6 +93,36 @@ def ann(cluster: Keyed) -> str:
 
 
 # What each role may do ---------------------------------------------------------------------------
+
+
+def test_a_standby_forwards_calls_with_the_name_and_the_role_of_their_caller(
+    cluster: Keyed, ann: str
+) -> None:
+    reader = cluster.add("guest", Role.READER)
+    with contextlib.closing(Connection(cluster.masters, key=ann)) as masters:
+        masters.jobs()
+        standby = next(at for at, said in masters.leader_infos().items() if not said["leads"])
+    with cluster.client(ann) as store:
+        files.write(store, "/forwarded.txt", io.BytesIO(b"line\n"))
+    spec = job_spec("forwarded", ("/forwarded.txt",), output="/forwarded", reducers=0)
+    with contextlib.closing(Connection(standby, key=ann)) as master:
+        assert master.new_job(spec, JOB)["owner"] == "ann"
+    with contextlib.closing(Connection(standby, key=reader)) as master:
+        assert master.job_status("forwarded")["owner"] == "ann"
+        with pytest.raises(DynamoError, match=r"guest \(reader\) may not call remove_job"):
+            master.remove_job("forwarded")
+    for call, refusal in (
+        (("call_for", "ann", "admin", "remove_job", ["forwarded", False]), "may not call call_for"),
+        (("forward", "call_for", ["ann", "admin", "jobs", []], 9.0), "no call that a master"),
+    ):
+        with SocketContext(keyfiles.read(reader)) as context:
+            try:
+                said = on_connection(standby, DEADLINE_S, context, lambda on, c=call: on(*c))
+            except zerorpc.RemoteError as error:
+                said = error.msg
+        assert refusal in str(said)
+    with contextlib.closing(Connection(standby, key=ann)) as master:
+        master.remove_job("forwarded")
 
 
 def test_a_reader_has_no_connection_watched(cluster: Keyed) -> None:

@@ -23,14 +23,14 @@ from dynamo.errors import NodeFailed, RequestError
 from dynamo.keyfiles import Role
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter
-from dynamo.net.transport.access import access_control, caller
+from dynamo.net.transport.access import Caller, access_control, caller
 from dynamo.net.transport.rpc import Server, allow_connections
 from dynamo.net.transport.sockets import shared
 from dynamo.store import Store
 from mapreduce.cluster import messages
 from mapreduce.cluster.description import Description
+from mapreduce.cluster.master import call_forwarder, plain_spec
 from mapreduce.cluster.master import metrics as master_metrics
-from mapreduce.cluster.master import plain_spec
 from mapreduce.cluster.master.client_service import ClientService
 from mapreduce.cluster.master.departures import Departures
 from mapreduce.cluster.master.leadership import Leadership
@@ -57,6 +57,7 @@ CALLS_OF_USERS = {
     Role.ADMIN: "drain_worker",
 }
 """The methods of `ClientService` that are served, by the role that they need."""
+FORWARDED = frozenset(["leader", *" ".join(CALLS_OF_USERS.values()).split()])
 
 
 def _call(role: Role) -> Callable[[Call], Call]:
@@ -87,7 +88,7 @@ def _call(role: Role) -> Callable[[Call], Call]:
 class MasterService:
     """The master's calls. zerorpc publishes every public attribute of this object.
 
-    All except `report` and `relay` are plain calls for any zerorpc client in any language. Those of
+    All except those for servers are plain calls for any zerorpc client in any language. Those of
     users are answered by the `ClientService` of the current term; the dicts that they return have
     the fields of its results. A call that fails returns an error with the reason, and has changed
     nothing.
@@ -128,6 +129,30 @@ class MasterService:
             "election": self._leadership.election_address,
             "unheard": self._leadership.unheard,
         }
+
+    @_call(Role.READER)
+    def forward(self, method: str, args: list[Any], timeout_s: float) -> dict[str, Any]:
+        """For clients that can't reach the leading master: a standby makes their call there. See
+        `call_forwarder.forward` for the result."""
+        try:
+            _ = self._leadership.term
+        except NotLeader as error:
+            if not error.address:
+                raise
+            return call_forwarder.forward(error.address, caller.get(), method, args, timeout_s)
+        return {"result": self._forwarded(method)(*args)}
+
+    @_call(Role.SERVER)
+    def call_for(self, name: str, role: str, method: str, args: list[Any]) -> Any:
+        """For standbys: a call of the person `name`, whose key the standby has checked."""
+        caller.set(Caller(name, Role(role)))
+        return self._forwarded(method)(*args)
+
+    def _forwarded(self, method: str) -> Call:
+        if method not in FORWARDED:
+            raise RequestError(f"{method!r} is no call that a master forwards")
+        call: Call = getattr(self, method)
+        return call
 
     @_call(Role.SERVER)
     def describe(self) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
 from threading import Event
 from typing import BinaryIO, TypeVar
@@ -17,7 +18,7 @@ from dynamo.smallfiles import in_batches, write_many
 from dynamo.store import Store
 from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.runners.bars import copy_bar
-from mapreduce.runners.cluster import excerpts
+from mapreduce.runners.cluster import excerpts, outages
 
 AT_ONCE = 32
 """Default parallelism of `for_each`, for actions that mostly wait for round trips."""
@@ -131,6 +132,16 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
         raise BatchFailed("put", dict.fromkeys(done), failed, "files")
 
 
+def resume_upload(store_chunks: Callable[[], int], report: Progress = lambda moved: None) -> int:
+    """A `files.Resume` that outlasts an outage. `report` may raise, to end the wait."""
+
+    def again() -> int:
+        report(0)
+        return store_chunks()
+
+    return outages.outlasted(again, "the upload will go on where it was")
+
+
 def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
     """Returns the stored paths; raises `BatchFailed` with those that failed."""
     if len(batch) > 1:
@@ -140,7 +151,13 @@ def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[
     (one,) = batch
     with one.open() as source:
         try:
-            files.write(store, one.path, source, progress=report)
+            files.write(
+                store,
+                one.path,
+                source,
+                progress=report,
+                resume=partial(resume_upload, report=report),
+            )
         except DynamoError as error:
             raise BatchFailed("put", {}, {one.path: error}, "files") from error
     return [one.path]

@@ -1,12 +1,18 @@
 """A client that reaches one node only, through a slow tunnel."""
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from dynamo import files
 from dynamo.errors import Unreachable
 from dynamo.net.client import Client, ring_refresh
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.runners.cluster import outages, transfers
 from tests.dynamo.net.tunnel import Tunnel
+from tests.running import running
+from tests.waiting import wait_until
 
 VALUE = os.urandom(1 << 20)
 BYTES_PER_S = len(VALUE) / 2.5
@@ -40,3 +46,26 @@ def test_an_address_that_is_silent_does_not_hold_up_the_next(cluster, tunnel, mo
     tunnel.is_open.clear()
     with Client([tunnel.address, cluster.nodes[1].address]) as store:
         assert not store.get("absent").values
+
+
+@pytest.mark.slow
+def test_an_upload_outlasts_an_outage(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(outages, "BRIEF_S", 0.0)
+    source = tmp_path / "large"
+    source.write_bytes(os.urandom(12 << 20))
+    config = write_config(tmp_path, nodes=1, masters=0, workers=0)
+    with (
+        running(config),
+        Tunnel(config.nodes[0].address, 4e6) as tunnel,
+        Client(tunnel.address, silence_s=3.0) as store,
+        ThreadPoolExecutor(1) as thread,
+    ):
+        upload = transfers.Upload(source, "/large", source.stat().st_size)
+        uploading = thread.submit(transfers.upload, store, [upload], shown=False)
+        wait_until(lambda: tunnel.carried_bytes > 1 << 20, "the first chunk")
+        tunnel.is_open.clear()
+        wait_until(lambda: "go on where it was" in capsys.readouterr().err, "the message")
+        tunnel.bytes_per_s = 1e9
+        tunnel.is_open.set()
+        uploading.result()
+        assert b"".join(files.read(store, "/large")) == source.read_bytes()

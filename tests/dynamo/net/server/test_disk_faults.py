@@ -3,7 +3,6 @@
 import os
 import resource
 import shutil
-from pathlib import Path
 
 import pytest
 
@@ -135,7 +134,6 @@ def test_too_many_open_files_are_no_corruption(configure):
         store.put("key", LARGE)
         pid = status(store)["process"]["pid"]
         limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
-        used = {int(path.name) for path in Path(f"/proc/{pid}/fd").iterdir()}
 
         def get_without_files():
             try:
@@ -143,7 +141,7 @@ def test_too_many_open_files_are_no_corruption(configure):
             except DynamoError as error:
                 return error
 
-        resource.prlimit(pid, resource.RLIMIT_NOFILE, (min(set(range(999)) - used), limits[1]))
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))  # the standard streams
         wait_until(lambda: "open files" in str(get_without_files()), "an error with the cause")
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
         assert store.get("key").value == LARGE

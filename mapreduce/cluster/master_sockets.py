@@ -1,0 +1,182 @@
+"""The sockets of a client of the masters (`mapreduce.cluster.connection`), and their thread."""
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+from typing import Any, TypeVar
+
+import gevent
+import zerorpc
+from gevent import socket
+from gevent.pool import Group
+
+from dynamo.addresses import split
+from dynamo.errors import DynamoError
+from dynamo.keyfiles import KeyFile
+from dynamo.net.identity import Identity
+from dynamo.net.transport import connection as rpc
+from dynamo.net.transport.hub import HubThread
+from dynamo.net.transport.sockets import SocketContext
+
+CONNECT_S = 3.0
+"""How long a master's machine may take to accept a connection, and the master to greet."""
+LAGGING_S = 0.25
+"""How long the others are awaited after one master has greeted, besides the delay of the link."""
+HANDSHAKE_ROUND_TRIPS = 3
+"""From a greeting to the first answer."""
+FORWARDING_S = 1.0
+"""What a standby gets for a forwarded call, besides the leader's time."""
+
+Result = TypeVar("Result")
+
+
+class NotListening(DynamoError):
+    """No process listens at an address."""
+
+
+class MasterSockets:
+    """The sockets of a connection. Used in its hub.
+
+    Each call has a zerorpc client of its own, because a client stays blocked after a timeout. For
+    each master, one that is idle is kept for the next call.
+    """
+
+    def __init__(self, addresses: Sequence[str], key: KeyFile | None, cluster: Identity) -> None:
+        self._addresses = addresses
+        self._context = SocketContext(key, cluster)
+        self._idle: dict[str, rpc.Connection] = {}
+        self._greeting_s: dict[str, float] = {}
+        """By address. Unlike the time to connect, it shows the delay behind a tunnel."""
+
+    def reachable(self) -> list[str]:
+        """The addresses at which something listens. Once a master has greeted, the others get only
+        a moment, so a firewall costs little time."""
+        if len(self._addresses) == 1:
+            return list(self._addresses)
+        listening: set[str] = set()
+        probes = Group()
+        began_at = time.monotonic()
+        try:
+            begun = [probes.spawn(self._probe, one, listening) for one in self._addresses]
+            with gevent.iwait(begun) as ended:
+                if any(probe.value for probe in ended):
+                    probes.join(LAGGING_S + time.monotonic() - began_at)
+        finally:
+            probes.kill()
+        return [address for address in self._addresses if address in listening]
+
+    def _probe(self, address: str, listening: set[str]) -> bool:
+        """True if a master greets, which ZeroMQ does at once, even if the process is busy."""
+        began_at = time.monotonic()
+        with suppress(OSError), closing(socket.create_connection(split(address), CONNECT_S)) as tcp:
+            listening.add(address)
+            if tcp.recv(1):
+                took_s = time.monotonic() - began_at
+                self._greeting_s[address] = min(took_s, self._greeting_s.get(address, took_s))
+                return True
+            listening.remove(address)  # a tunnel that leads nowhere
+        return False
+
+    def ask_all(self, method: str, timeout_s: float) -> dict[str, Any]:
+        """The answers of those masters that give one, by address. All are asked at once."""
+        answers = {}
+
+        def ask(address: str) -> None:
+            with suppress(DynamoError, zerorpc.RemoteError, zerorpc.TimeoutExpired):
+                with gevent.Timeout(timeout_s, False):
+                    if address not in self._greeting_s:
+                        self._probe(address, set())
+                if address in self._greeting_s:
+                    answers[address] = self.call(address, timeout_s, method, ())
+
+        asking = Group()
+        try:
+            asking.map(ask, self._addresses)
+        finally:
+            asking.kill()
+        return {address: answers[address] for address in self._addresses if address in answers}
+
+    def forward(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
+        """As `call`, for the leader to which the standby at `address` forwards the call."""
+        forwarded = method, args, float(timeout_s)
+        match self.call(address, timeout_s + FORWARDING_S, "forward", forwarded):
+            case {"result": result}:
+                return result
+            case {"error": [name, text]}:
+                raise zerorpc.RemoteError(name, text, "")
+            case {"unanswered": "timeout"}:
+                raise zerorpc.TimeoutExpired(timeout_s)
+        raise rpc.ConnectionLost(f"the master at {address} has lost the leader")
+
+    def call(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
+        """Call a method of a master; returns or raises what it does."""
+        timeout_s += HANDSHAKE_ROUND_TRIPS * self._greeting_s.get(address, 0.0)
+        while True:
+            client = self._client(address, timeout_s)
+            try:
+                answer = client(method, *args, timeout_s=timeout_s)
+            except rpc.HandshakeFailed:  # the master may have another key, which the next one tries
+                client.close()
+            except BaseException:
+                client.close()
+                raise
+            else:
+                self._keep(address, client)
+                return answer
+
+    def close(self, reason: str = "") -> None:
+        """Close the idle clients, as the hub ends."""
+        while self._idle:
+            self._idle.popitem()[1].close()
+
+    def destroy(self) -> None:
+        """Free the sockets, once the hub has ended."""
+        self._context.destroy(linger=0)
+
+    def _client(self, address: str, timeout_s: float) -> rpc.Connection:
+        if client := self._idle.pop(address, None):
+            if client.lost is None:
+                return client
+            client.close()  # the master was restarted
+        _check_port(address, timeout_s)
+        return rpc.Connection(address, timeout_s, self._context)
+
+    def _keep(self, address: str, client: rpc.Connection) -> None:
+        if self._idle.setdefault(address, client) is not client:
+            client.close()
+
+
+class SocketThread:
+    """The thread that uses the sockets of a connection. It starts with the first call, and again in
+    a forked child and after it was closed."""
+
+    def __init__(self, addresses: Sequence[str], key: KeyFile | None, cluster: Identity) -> None:
+        self._addresses = addresses
+        self._key = key
+        self._cluster = cluster
+        self._starting = threading.Lock()
+        self._thread: HubThread | None = None
+
+    def call(self, function: Callable[[MasterSockets], Result]) -> Result:
+        """Run `function` in a greenlet of the thread; returns or raises what it does."""
+        with self._starting:
+            if self._thread is None or not self._thread.is_usable:
+                thread = HubThread("master-client")  # first, as Ctrl-C may interrupt its start
+                self._sockets = MasterSockets(self._addresses, self._key, self._cluster)
+                thread.at_end = self._sockets.close
+                self._thread = thread
+            thread, sockets = self._thread, self._sockets
+        return thread.call(lambda: function(sockets))
+
+    def close(self) -> None:
+        if self._thread is not None and self._thread.close():
+            self._sockets.destroy()
+
+
+def _check_port(address: str, timeout_s: float) -> None:
+    """Raise if no process listens at a port: zerorpc would wait for its whole timeout."""
+    try:
+        socket.create_connection(split(address), timeout=timeout_s).close()
+    except OSError:
+        raise NotListening(address) from None

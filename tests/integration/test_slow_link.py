@@ -1,0 +1,45 @@
+"""The README's commands from a laptop that reaches one host, over a bad link."""
+
+import os
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from tests.integration.namespaces import Network, why_not
+from tests.integration.test_not_transitive import HOSTS, ClusterOnHosts
+
+pytestmark = pytest.mark.systems
+
+
+def test_a_job_at_5_mbit_with_300_ms_and_losses_through_a_standby(tmp_path):
+    if reason := why_not():
+        pytest.skip(reason)
+    words = [os.urandom(12).hex() for _ in range(2000)] * 20
+    (tmp_path / "book.txt").write_text("".join(f"{word}\n" for word in words))
+
+    def mapreduce(*arguments):
+        command = network.command("laptop", [str(Path(sys.executable).with_name("mapreduce"))])
+        done = subprocess.run(
+            [*command, *arguments], cwd=tmp_path, capture_output=True, text=True, check=False
+        )
+        return done.returncode, done.stdout + done.stderr
+
+    with (
+        Network([*HOSTS, "clients", "laptop"]) as network,
+        network.entered("clients"),
+        ClusterOnHosts(tmp_path, network, masters=3) as cluster,
+        network.slow("laptop", mbit_per_s=5, round_trip_s=0.3, loss=0.01),
+    ):
+        _, *closed = sorted(HOSTS, key=lambda host: host[1:] == cluster.leader[1:])
+        for host in closed:
+            network.drop(host, "laptop")
+        (tmp_path / "wc.py").write_text(mapreduce("examples", "wordcount")[1])
+        code, said = mapreduce("submit", "wc.py", "book.txt", "-o", "/out/book", "--fetch", "book/")
+        assert code == 0, said
+    lines = [
+        line for part in tmp_path.glob("book/part-*") for line in part.read_text().splitlines()
+    ]
+    assert {word: int(count) for word, count in map(str.split, lines)} == Counter(words)
