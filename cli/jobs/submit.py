@@ -350,8 +350,11 @@ def _fetch(config: ClusterConfig, master: Connection, name: str, target: Path) -
         file_transfer.download(store, downloads)
         names = [download.target.relative_to(new) for download in downloads]
         with ending.held_back():
-            FolderOutput(target).retract()
+            local = FolderOutput(target)
+            local.mark()
+            local.remove_files()
             for file in sorted(names, key=lambda file: file == Path(SUCCESS)):
                 (target / file).parent.mkdir(parents=True, exist_ok=True)
                 (new / file).replace(target / file)
+            local.unmark()
     click.echo(f"downloaded {show.number_of(len(downloads), 'file')} into {target}", err=True)

@@ -17,6 +17,8 @@ from dynamo.files import Manifest, Progress
 from dynamo.paths import check_downloadable
 from dynamo.smallfiles import in_batches, read_many
 from dynamo.store import Store
+from mapreduce.data.inputs import publishing
+from mapreduce.data.locations import PUBLISHING
 from mapreduce.runners.cluster.transfers import Upload, transfer
 
 
@@ -87,15 +89,26 @@ def _check(uploads: Sequence[Upload]) -> None:
 
 def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
     """All files in `folder`, each with its local path below `target`."""
-    paths = files.paths_under(store, folder)
+    paths = _published_paths(store, folder)
     if not paths:
         raise FileMissing(folder)
     check_downloadable(paths)
     base = folder.rstrip("/")
+    manifests = files.stat_many(store, paths)
+    if paths != [base]:
+        publishing.check_unchanged(folder, paths, lambda: _published_paths(store, folder))
     return [
         Download(path, manifest, target / (path[len(base) + 1 :] or Path(path).name))
-        for path, manifest in files.stat_many(store, paths).items()
+        for path, manifest in manifests.items()
     ]
+
+
+def _published_paths(store: Store, folder: str) -> list[str]:
+    """The paths in `folder`. Raises `JobError` if a job is publishing its output there."""
+    paths, base = files.paths_under(store, folder), folder.rstrip("/")
+    publishing.check_listing(base, [path[len(base) + 1 :] for path in paths])
+    publishing.check_above(base, lambda path: bool(store.get(path).values))
+    return [path for path in paths if path == base or Path(path).name != PUBLISHING]
 
 
 def download(store: Store, downloads: Sequence[Download]) -> None:

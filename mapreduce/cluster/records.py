@@ -18,7 +18,8 @@ from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.store import Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.data import inputs, outputs
-from mapreduce.data.locations import KEYS, RUNS
+from mapreduce.data.inputs.publishing import check_listing
+from mapreduce.data.locations import KEYS, PUBLISHING, RUNS
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import checks, store_keys
@@ -460,11 +461,12 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
 def describe_output(store: Store, path: str) -> dict[str, object]:
     """The files of a job's output and their sizes."""
     sizes = outputs.open_output("store", path, store).files()
+    check_listing(path, sizes)
     return {
         "path": path,
         "files": [
             {"path": f"{path}/{name}", "size_bytes": size_bytes}
             for name, size_bytes in sizes.items()
-            if name != inputs.SUCCESS
+            if name not in (inputs.SUCCESS, PUBLISHING)
         ],
     }

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_unless_hidden, select
+from mapreduce.data.inputs.publishing import check_above, check_folder
 from mapreduce.errors import JobError
 
 _Parts = tuple[str, ...]
@@ -21,11 +22,12 @@ def files_below(given: str, root: Path, pattern: str) -> list[Path]:
     """The files below `root` that match `pattern`, sorted; for "" all that are not hidden.
 
     `given` is the input, for errors. Raises `InputMissing` if there are none, and `JobError` for a
-    folder or a link that can't be read.
+    folder or a link that can't be read, or a folder that is being published.
     """
     parts = tuple((pattern or "**").split("/"))
     if parts[-1] == "**":
         parts += ("*",)
+    check_above(os.path.realpath(root), os.path.exists)
     # The second walk finds only hidden files, which the error of `select` mentions.
     names = _walk(root, parts, fits_unless_hidden) or _walk(root, parts, fnmatchcase)
     return [root / name for name in select(given, names, pattern)]
@@ -47,6 +49,7 @@ def _walk(root: Path, pattern: _Parts, fits: Fits) -> list[str]:
         if (visit := (os.path.realpath(folder), parts)) in seen:
             continue
         seen.add(visit)
+        check_folder(str(folder), os.path.exists)
         first, rest = parts[0], parts[1:]
         if first == "**":
             waiting.appendleft((prefix, rest))  # it also matches no folder

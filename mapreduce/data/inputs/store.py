@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+import mapreduce.data.inputs.publishing as publishing
 import mapreduce.data.inputs.uploads as uploads
 from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
@@ -38,6 +39,7 @@ class StoreSource:
         manifests = {name: files.manifests_in(name, reading)[0] for name, reading in exact.items()}
         if names:
             manifests |= files.stat_many(self._store, names)
+            publishing.check_unchanged(path, names, lambda: _found(self._store, path)[2])
         return (self._input_file(one[len(folder) + 1 :], one, manifests[one]) for one in manifests)
 
     def prepare(self, slices: Sequence[Slice]) -> None:
@@ -146,5 +148,7 @@ def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str]]
     names = [name.removeprefix(folder + "/") for name in names]
     if exact and not names:
         return folder, exact, []
+    publishing.check_listing(folder, names, pattern)
+    publishing.check_above(folder, exists)
     remedy = "`dynamo ls /` lists the files in the store"
     return folder, exact, [f"{folder}/{name}" for name in select(path, names, pattern, remedy)]

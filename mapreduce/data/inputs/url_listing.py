@@ -9,6 +9,7 @@ from urllib.parse import unquote
 from mapreduce.data import remote
 from mapreduce.data.inputs.local_walk import files_below
 from mapreduce.data.inputs.naming import may_name, select, split_glob
+from mapreduce.data.inputs.publishing import check_above, check_listing, check_unchanged
 from mapreduce.data.locations import links
 from mapreduce.data.remote import FileSystem
 from mapreduce.errors import InputMissing, JobError
@@ -20,6 +21,17 @@ Infos = dict[str, tuple[str, dict[str, Any]]]
 def files_at(fs: FileSystem, inside: str, url: str) -> Infos:
     """The files that the input `url` names. `inside` is its path in `fs`; for local files it may
     also be percent-encoded, as in any URL."""
+
+    def list_again() -> Infos:
+        fs.invalidate_cache()
+        return _decoded_infos(fs, inside, url)
+
+    infos = _decoded_infos(fs, inside, url)
+    check_unchanged(url, infos, list_again)
+    return infos
+
+
+def _decoded_infos(fs: FileSystem, inside: str, url: str) -> Infos:
     try:
         return _infos(fs, inside, url)
     except (FileNotFoundError, InputMissing):
@@ -51,6 +63,8 @@ def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
     }
     if is_http:  # skip links that sort the listing
         by_name = {name: file for name, file in by_name.items() if "/?" not in f"/{name}"}
+    check_listing(folder.rstrip("/"), by_name, pattern)
+    check_above(folder.rstrip("/"), fs.exists)
     names = select(url, by_name, unquote(pattern) if is_http else pattern)
     return {name: _with_size(fs, *by_name[name]) for name in names}
 

@@ -6,6 +6,9 @@ as complete. `discard` deletes a part that is not needed.
 
 `replace` commits to a folder that has an older output. That one is deleted only after the new
 `_SUCCESS` is written.
+
+Before the first visible change the folder gets the mark `_PUBLISHING`, and readers refuse it while
+it has no `_SUCCESS`. The mark stays until the commit is complete, or `retract` or `recover` is.
 """
 
 import contextlib
@@ -87,6 +90,7 @@ class Output(ABC):
         if found is not None and found.get("job") != summary.get("job"):
             raise OutputExists(str(self))
         if not self.is_replaced_by(run):
+            self.mark()
             self.back_up(run)
         self.commit(parts, {**summary, "run": run}, merged)
         with contextlib.suppress(DynamoError, OSError):  # `recover` tries it again
@@ -102,7 +106,16 @@ class Output(ABC):
         `late` is as in `retract`."""
         if not self.exists(SUCCESS):
             self.restore_backup(run, late)
+        self.unmark()
         self.drop_backup(run)
+
+    @abstractmethod
+    def mark(self) -> None:
+        """Tell readers that the files are about to change."""
+
+    @abstractmethod
+    def unmark(self) -> None:
+        """Delete the mark, if there is one."""
 
     @abstractmethod
     def back_up(self, run: str) -> None:

@@ -6,6 +6,7 @@
     errors-2-m-00003.jsonl  the same in the job's second step
     merged.csv              replaces all parts of the main output: their concatenation
     _SUCCESS                the summary as JSON; it marks the output as complete
+    _PUBLISHING             empty; it exists while a commit changes the folder
 
 Names end with the extension of the format.
 """
@@ -99,8 +100,13 @@ def named_output_of(name: str) -> str:
     return match[1] if match else ""
 
 
+def is_part(name: str) -> bool:
+    """True for the files that contain the main output or a named one."""
+    return holds_output(name) or bool(named_output_of(name))
+
+
 def made_by_commit(names: Iterable[str]) -> list[str]:
     """The files that a commit creates; others in the folder are not ours. The first is `_SUCCESS`,
     which marks the output as complete."""
-    ours = (one for one in names if one == SUCCESS or holds_output(one) or named_output_of(one))
+    ours = (one for one in names if one == SUCCESS or is_part(one))
     return sorted(ours, key=lambda name: name != SUCCESS)

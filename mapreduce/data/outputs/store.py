@@ -11,7 +11,7 @@ from dynamo import files, paths
 from dynamo.errors import UNDECODABLE, DynamoError, NotAFolder
 from dynamo.files import Manifest
 from dynamo.store import Store
-from mapreduce.data.locations import SUCCESS
+from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.parts import Part, is_main, made_by_commit
 from mapreduce.data.outputs.store_backup import StoreBackup
@@ -63,8 +63,17 @@ class StoreOutput(Output):
             self._path(name): msgspec.structs.replace(manifest, modified_at=success.modified_at)
             for name, manifest in manifests.items()
         }
+        self.mark()
         files.publish_new(self._store, visible)
         files.publish_new(self._store, {self._path(SUCCESS): success})
+        self.unmark()
+
+    def mark(self) -> None:
+        files.publish_new(self._store, {self._path(PUBLISHING): files.of_small_file(b"")})
+
+    def unmark(self) -> None:
+        """Without a context, so that the mark of a former leader loses if it arrives later."""
+        self._store.delete(self._path(PUBLISHING))
 
     def _success(self, summary: Mapping[str, Any]) -> Manifest:
         """The manifest of `_SUCCESS`: that of an earlier try of this commit, or a new one."""
@@ -81,6 +90,7 @@ class StoreOutput(Output):
         for name in made_by_commit(self.names()):
             self.remove(name)
         self._store.multi_delete(map(self._path, late))
+        self.unmark()
 
     def recover(self, run: str, late: Iterable[str] = ()) -> None:
         self._backup(run).renew_success()

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, BinaryIO
 
-from mapreduce.data.locations import SUCCESS, TEMPORARY
+from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.parts import Part, is_main, made_by_commit
 from mapreduce.errors import JobError, OutputExists
@@ -77,10 +77,12 @@ class TreeOutput(Output):
             if self._content(SUCCESS) != success:
                 raise OutputExists(str(self))  # since this job began, another one has ended there
             if self._is_published(parts):
+                self.unmark()
                 self.abandon()
                 return  # a failure of the repetition must not hide a complete output
         to_merge = [part for part in parts if merged and is_main(part.name)]
         to_move = [part for part in parts if not (merged and is_main(part.name))]
+        self.mark()
         try:
             with ThreadPoolExecutor(MOVES_AT_ONCE, thread_name_prefix="commit") as threads:
                 list(threads.map(self._publish, to_move))
@@ -90,7 +92,16 @@ class TreeOutput(Output):
         except BaseException:
             self._roll_back(to_move, merged)
             raise
+        self.unmark()
         self.abandon()
+
+    def mark(self) -> None:
+        self.check_leader()
+        self.create(PUBLISHING).close()
+
+    def unmark(self) -> None:
+        self.check_leader()
+        self.remove(PUBLISHING)
 
     def back_up(self, run: str) -> None:
         backup = _backup(run)
@@ -111,7 +122,7 @@ class TreeOutput(Output):
             return
         with self.locked():
             if self.exists(f"{backup}/{_COMPLETE}"):
-                self.retract()
+                self.remove_files()
                 self.remove(f"{backup}/{_COMPLETE}")
             for name in reversed(made_by_commit(json.loads(self._content(f"{backup}/{_NAMES}")))):
                 if self.exists(f"{backup}/{name}"):
@@ -119,6 +130,11 @@ class TreeOutput(Output):
                     self.move(f"{backup}/{name}", name)
 
     def retract(self, late: Iterable[str] = ()) -> None:
+        self.remove_files()
+        self.unmark()
+
+    def remove_files(self) -> None:
+        """Delete the files that a commit creates, `_SUCCESS` first. The mark stays."""
         for name in made_by_commit(self.names()):
             self.check_leader()
             self.remove(name)

@@ -15,6 +15,7 @@ import fsspec
 from dynamo import files
 from dynamo.errors import QuorumFailed
 from dynamo.store import MemoryStore, Written
+from mapreduce.data.locations import PUBLISHING
 from mapreduce.data.outputs import Output, open_output
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.store import StoreOutput
@@ -67,6 +68,7 @@ class StorePlace:
         return {
             path.removeprefix("/out/"): b"".join(files.read(self.store, path))
             for path in files.paths_under(self.store, "/out")
+            if path != f"/out/{PUBLISHING}"
         }
 
     def held(self) -> int:
@@ -133,7 +135,7 @@ class TreePlace:
         return {
             name: self.fs.cat_file(f"{self.root}/{name}")
             for name in self._files()
-            if "/" not in name
+            if "/" not in name and name != PUBLISHING
         }
 
     def held(self) -> int:

@@ -76,7 +76,8 @@ def test_a_commit_that_fails_at_any_step_can_be_repeated(
         try:
             place.output.commit(parts, {"records": 2}, merged)
         except FAILURES:
-            assert "_SUCCESS" not in place.visible()
+            if "_SUCCESS" in place.visible():  # only the mark could not be deleted
+                assert without_success(place.visible()) == EXPECTED[merged]
             if not isinstance(place, StorePlace):
                 assert full is False or place.visible() == {}
             place.healed()

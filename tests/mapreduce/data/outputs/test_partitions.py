@@ -148,4 +148,4 @@ def test_a_failed_commit_shows_no_folder(tmp_path: Path) -> None:
     output.discard(lost)
     with pytest.raises(JobError, match="is gone"):
         output.commit([kept, lost], {})
-    assert [path.name for path in tmp_path.iterdir()] == ["_temporary"]
+    assert {path.name for path in tmp_path.iterdir()} == {"_temporary", "_PUBLISHING"}

@@ -1,0 +1,126 @@
+"""A reader gets a whole output or an error, wherever the commit stands."""
+
+import io
+from itertools import count
+
+import pytest
+
+from dynamo import files
+from dynamo.cli.store.file_transfer import plan_downloads
+from dynamo.errors import FileMissing
+from dynamo.store import MemoryStore
+from mapreduce.cluster.records import describe_output
+from mapreduce.data import inputs
+from mapreduce.data.inputs import InputSpec, local_files, url_listing
+from mapreduce.errors import InputMissing, JobError
+from tests.mapreduce.data.outputs.places import QUICK_KINDS, StorePlace, place_of
+from tests.mapreduce.data.outputs.test_replace import SUMMARY, is_cut, written
+
+OLD = {"part-00000": b"old\n", "part-00001": b"old\n", "part-00002": b"old\n"}
+NEW = {"part-00000": b"newer\n", "part-00001": b"newer\n"}
+REFUSAL = "a job is publishing its output in"
+
+
+def sizes(place, below=""):
+    """The sizes of the files that a job would read."""
+    if isinstance(place, StorePlace):
+        kind, path, store = "store", "/out", place.store
+    else:
+        kind, path, store = "local", place.path, MemoryStore()
+    path = path.removesuffix("out") + (below or "out")
+    splits = inputs.plan(kind, [InputSpec(path)], store, split_bytes=None)
+    return [one.stop for split in splits for one in split.slices]
+
+
+def whole_or_refused(read):
+    try:
+        return read()
+    except (InputMissing, FileMissing):
+        return []
+    except JobError as error:
+        return "refused" if REFUSAL in str(error) else error
+
+
+@pytest.mark.parametrize("is_replacing", [False, True])
+@pytest.mark.parametrize("kind", QUICK_KINDS)
+def test_a_commit_that_dies_at_any_write_shows_no_half(kind, is_replacing, tmp_path):
+    place, before, refusals = place_of(kind, tmp_path), [4, 4, 4] if is_replacing else [], 0
+    for number in count():
+        if is_replacing:
+            place.output.commit(written(place, OLD), SUMMARY)
+        call = ("replace", "run") if is_replacing else ("commit",)
+        was_cut = is_cut(place, number, True, *call, written(place, NEW), SUMMARY)
+        seen = whole_or_refused(lambda: sizes(place))
+        assert seen in (before, [6, 6], "refused")
+        refusals += seen == "refused"
+        if is_replacing:
+            for cut in count():
+                was_recovery_cut = is_cut(place, cut, True, "recover", "run")
+                assert whole_or_refused(lambda: sizes(place)) in (before, [6, 6], "refused")
+                if not was_recovery_cut:
+                    break
+            assert sizes(place) in (before, [6, 6])
+        place.output.retract()
+        place.output.abandon()
+        assert whole_or_refused(lambda: sizes(place)) == []
+        if not was_cut:
+            break
+    assert refusals >= 2
+
+
+@pytest.fixture(params=QUICK_KINDS)
+def half(request, tmp_path):
+    """An output with a partition folder and a part, the mark, and no `_SUCCESS`."""
+    place = place_of(request.param, tmp_path)
+    place.output.commit(written(place, {"y=1/part-00000": b"a\n", "part-00000": b"b\n"}), SUMMARY)
+    place.output.mark()
+    assert sizes(place) == [2, 2]  # the mark means nothing beside `_SUCCESS`
+    place.output.remove("_SUCCESS")
+    return place
+
+
+@pytest.mark.parametrize("path", ["out", "out/part-*", "*/part-*", "**", "out/y=1", "out/y=1/*"])
+def test_every_way_into_the_folder_is_refused(half, path):
+    with pytest.raises(JobError, match=f"{REFUSAL} '.*/out'.* delete '.*/out/_PUBLISHING'"):
+        sizes(half, path)
+
+
+def test_a_single_file_can_be_read_and_all_once_the_mark_is_deleted(half):
+    assert sizes(half, "out/part-00000") == [2]
+    with pytest.raises(InputMissing):
+        sizes(half, "*")  # it reaches no file of the output
+    half.output.remove("_PUBLISHING")
+    assert sizes(half) == [2, 2]
+
+
+@pytest.mark.parametrize("half", ["store"], indirect=True)
+def test_downloads_and_the_list_of_a_job_s_output_are_refused(half, tmp_path):
+    for folder in "/out", "/", "/out/y=1":
+        with pytest.raises(JobError, match=REFUSAL):
+            plan_downloads(half.store, folder, tmp_path)
+    with pytest.raises(JobError, match=REFUSAL):
+        describe_output(half.store, "/out")
+    files.write(half.store, "/out/_SUCCESS", io.BytesIO())
+    paths = [one.path for one in plan_downloads(half.store, "/out", tmp_path)]
+    assert paths == ["/out/_SUCCESS", "/out/part-00000", "/out/y=1/part-00000"]
+
+
+@pytest.mark.parametrize("kind", ["store", "folder", "memory"])
+def test_a_whole_exchange_just_after_the_listing_is_noticed(kind, tmp_path, monkeypatch):
+    place = place_of(kind, tmp_path)
+    place.output.commit(written(place, NEW), SUMMARY)
+    parts = written(place, OLD)
+    owner, name = {
+        "store": (files, "stat_many"),
+        "folder": (local_files, "_input_file"),
+        "memory": (url_listing, "check_unchanged"),
+    }[kind]
+
+    def after_exchange(*arguments):
+        monkeypatch.undo()
+        place.output.replace("run", parts, SUMMARY)
+        return getattr(owner, name)(*arguments)
+
+    monkeypatch.setattr(owner, name, after_exchange)
+    with pytest.raises(JobError, match="changed while they were listed"):
+        sizes(place)
