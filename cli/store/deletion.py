@@ -122,6 +122,7 @@ def undelete(
         plan = _restoration(store, found, path, version, replace)
         restored = [record.path for _, record in plan.restored]
         paths.check_writable(store, restored)
+        replaced = list(dict(calls.read_all(store, restored))) if replace else []
         _remove_outputs(store, plan.removed)
         with counting("restored") as counter:
             counter.set_size(len(restored))
@@ -134,6 +135,7 @@ def undelete(
         show.answer(as_json, {"restored": restored, **answer}, ())
     click.echo(counter, err=True)
     for names, unit, note in (
+        (replaced, "file", "replaced {} of the present state; `undelete --replace` brings it back"),
         (removed, "file", "deleted {} of another run from the output; `undelete` can restore them"),
         (plan.left, "path", "left {} with a newer file or output; --replace restores those too"),
         (plan.earlier, "file", "left {} of other states of the folder; --list shows them"),

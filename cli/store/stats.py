@@ -79,6 +79,8 @@ def _status_view(value: Mapping[str, Any], config: ClusterConfig) -> Iterator[st
     yield from node_view.detail_lines(node_view.answered(value["nodes"]))
     if value["tolerance"]:
         condition = "when all nodes are up, " if node_view.silent(value["nodes"]) else ""
+        if node_view.unknown_partitions(node_view.answered(value["nodes"])):
+            condition = "when no partition is unknown, "
         yield condition + value["tolerance"]
     if key := value["connected_as"]:
         yield f"connected as {key['name']} ({key['role']}), with {key['key_file']}"

@@ -237,7 +237,9 @@ def state_text(record: Record) -> str:
     taken = seconds(record)
     if taken is None:
         return state
-    return f"{state} {'in' if ended(record) else 'for'} {show.duration(taken)}"
+    text = f"{state} {'in' if ended(record) else 'for'} {show.duration(taken)}"
+    reason = "" if ended(record) else record.get("commit_waits_for")
+    return f"{text}; it waits for {safe_name(reason)}" if reason else text
 
 
 def verify_text(stage: Record) -> str:

@@ -167,5 +167,5 @@ def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:
     if info["leads"]:
         return ("master", name, address, "up", f"leader, term {info['term']}")
     leader, trouble = info["leader"], info.get("trouble")
-    details = f"standby{f' of {leader}' if leader else ''}{f'; {trouble}' if trouble else ''}"
-    return ("master", name, address, "up", details)
+    role = "elected" if leader == name else f"standby of {leader}" if leader else "standby"
+    return ("master", name, address, "up", f"{role}; {trouble}" if trouble else role)

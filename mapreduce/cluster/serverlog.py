@@ -136,11 +136,20 @@ def name(id: AttemptId | TaskId) -> str:
     return str(id) if step == "1" else f"{step}/{id}"
 
 
-def error_summary(error: str) -> str:
-    """A traceback in one line: its last line, and the place in the user's code after it.
+def in_one_line(error: str) -> str:
+    return "; ".join(error.strip().replace(":\n", ": ").splitlines())
 
+
+def error_summary(error: str) -> str:
+    """A traceback in one line: its last line, and the place in the user's code after it. The
+    error of a commit begins with its cause, so all its lines are kept.
+
+    >>> error_summary("the output could not be committed: no space\\nremove it")
+    'the output could not be committed: no space; remove it'
     >>> error_summary("Traceback ...\\nValueError: too large\\nin MyMapper.map (wc.py, line 3)")
     'ValueError: too large, in MyMapper.map (wc.py, line 3)'
     """
     lines = error.strip().splitlines() or [""]
+    if "could not be committed" in lines[0]:
+        return in_one_line(error)
     return ", ".join(lines[-2:]) if lines[-1].startswith("in ") else lines[-1]

@@ -75,6 +75,7 @@ def publish(store: Store, run: Run, request: Publish) -> None:
         provenance.save_digests(store, prefix, subjob.digests)
     folder = outputs.open_output(run.files, run.folder(subjob.step), store, run.id)
     folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
+    folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
     if is_last and run.replaces_output:
         folder.replace(run.id, request.parts, request.summary, request.merged)
     else:

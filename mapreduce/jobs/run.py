@@ -95,6 +95,8 @@ class Run:
         """The parts of the job's output, from the moment at which they are being published."""
         self.written_keys = 0, 0
         """See `JobStatus.written_keys`. The thread that commits sets it."""
+        self.commit_waits_for = ""
+        """See `Output.on_wait`. The same thread sets it."""
         self.verified_bytes = 0, 0
         """See `JobStatus.verified_bytes`. The threads that read the cache set it."""
         self.keep_parts = False

@@ -299,5 +299,6 @@ class Subjob:
 
 def _seconds(status: JobStatus) -> float:
     """From the start of a subjob to the end of its last task."""
+    assert status.started_at is not None
     ends = (stage.ended_at or status.started_at for stage in (status.map, status.reduce))
     return max(ends) - status.started_at

@@ -129,7 +129,8 @@ class SchedulerTables(StatusViews):
     def _open(self, stage: Stage) -> None:
         """Queue all tasks of `stage` that still have to run."""
         if stage.started_at is None:
-            stage.started_at = self._now
+            # After a takeover a stage may be complete before it is opened.
+            stage.started_at = self._now if stage.ended_at is None else stage.ended_at
         for task in stage.tasks:
             if not task.winner and not task.running and task.id.index not in stage.backing_off:
                 self._queue(stage, task)

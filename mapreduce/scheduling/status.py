@@ -54,7 +54,8 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True):
     committing: bool
     map: StageStatus
     reduce: StageStatus
-    started_at: float
+    started_at: float | None
+    """None for a job that has never run."""
     ended_at: float | None
     step: int = 1
     """The current step, from 1 to `steps`; `map` and `reduce` are its stages."""

@@ -61,6 +61,8 @@ class Leadership:
         self._term: Term | None = None
         self._failing_since = 0.0
         """Since when it can't begin its term because the store does not answer; 0.0 if it can."""
+        self._start_trouble = ""
+        """Why it can't begin the term for which it is elected."""
         self._changed = Event()
         self._wake = gevent.get_hub().loop.async_()
         self._election: Election | None = None
@@ -114,7 +116,11 @@ class Leadership:
     @property
     def trouble(self) -> str:
         """Why this master can't lead or vote; "" if it can."""
-        return self._election.trouble if self._election else ""
+        return (self._election.trouble if self._election else "") or self._start_trouble
+
+    @property
+    def can_vote(self) -> bool:
+        return not (self._election and self._election.trouble)
 
     @property
     def unheard(self) -> list[str] | None:
@@ -135,6 +141,7 @@ class Leadership:
             if term and not self._term:
                 self._begin(election, term)
             else:
+                self._start_trouble = ""
                 self._changed.wait()
 
     def _begin(self, election: Election, term: int) -> None:
@@ -150,7 +157,8 @@ class Leadership:
         try:
             dispatcher.start()
         except DynamoError as error:
-            self._log(f"can't start as leader of term {term}: {error}")
+            self._start_trouble = f"can't start as leader of term {term}: {error}"
+            self._log(self._start_trouble)
             dispatcher.stop()
             self._failing_since = self._failing_since or time.monotonic()
             if time.monotonic() - self._failing_since > RESIGN_S:

@@ -45,7 +45,12 @@ def refreshed(
     sums: Callable[[Run], dict[str, Any]] = summed,
 ) -> JobRecord:
     """`record` with the present progress of its run, and its running `tasks`."""
-    record = msgspec.structs.replace(record, **sums(run), verified_bytes=run.verified_bytes)
+    record = msgspec.structs.replace(
+        record,
+        **sums(run),
+        verified_bytes=run.verified_bytes,
+        commit_waits_for=run.commit_waits_for,
+    )
     status = run.status()
     if status is None:
         return record

@@ -9,7 +9,7 @@ import gevent
 from dynamo.store import Store
 from mapreduce.cluster import serverlog
 from mapreduce.cluster.master.threads import Threads
-from mapreduce.cluster.serverlog import ServerLog, error_summary, name, step_of
+from mapreduce.cluster.serverlog import ServerLog, error_summary, in_one_line, name, step_of
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.scheduler import Scheduler
@@ -98,7 +98,7 @@ def _line(message: events.Event | events.Action, term: int) -> tuple[str, str] |
         case events.AttemptReturned(attempt=attempt, worker=worker):
             return attempt.task.job, f"{worker} returned {name(attempt)}"
         case events.CommitFailed(job=job, error=error):
-            return job, f"commit failed: {error_summary(error)}"
+            return job, f"commit failed: {in_one_line(error)}"
         case events.RunAttempt(attempt=attempt, worker=worker, locality=locality, backup=backup):
             how = f"({locality.value}){', as a backup' if backup else ''}"
             return attempt.task.job, f"assigned {name(attempt)} to {worker} {how}"

@@ -16,7 +16,7 @@ EMPTY = Scoreboard(0, 0.0, [], [])
 
 
 def figures(name: str, leadership: Leadership) -> Figures:
-    election = {"name": name, "trouble": leadership.trouble}
+    election = {"name": name, "can_vote": leadership.can_vote}
     try:
         dispatcher = leadership.term.dispatcher
     except NotLeader:
@@ -59,7 +59,7 @@ METRICS = (
         "gauge",
         "mapreduce_master_can_vote",
         "0 if this master can neither lead nor vote, for example because its disk is full.",
-        lambda f: not f["trouble"],
+        lambda f: f["can_vote"],
     ),
     Metric(
         "gauge",

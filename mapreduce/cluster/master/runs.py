@@ -138,11 +138,14 @@ def retract(store: Store, run: Run, reason: str) -> None:
     try:
         outputs.open_output("store", run.spec.output, store).retract(_published_names(run))
     except (DynamoError, OSError) as error:
+        folder = run.spec.output
+        how = "" if is_url(folder) else f" with `dynamo delete -r {folder}`"
         raise JobFailed(
             run.spec.name,
             "could not be committed",
-            f"{reason}\nand a part of its output is visible and could not be removed: {error}\n"
-            f"remove it with `dynamo delete -r {run.spec.output}`",
+            f"{reason}\nand a part of its output may be visible and could not be removed: {error}\n"
+            f"if {folder} has files, remove it{how}; then `mapreduce run_job {run.spec.name}` "
+            "runs the job again",
         ) from error
 
 

@@ -41,10 +41,20 @@ class FolderOutput(TreeOutput):
         lock = os.open(self._folder, os.O_RDONLY)
         try:
             with contextlib.suppress(OSError):  # a file system without locks
-                fcntl.flock(lock, fcntl.LOCK_EX)
+                self._take(lock)
             yield
         finally:
             os.close(lock)
+
+    def _take(self, lock: int) -> None:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            self.on_wait(f"the lock of {self}: continue or end the process that commits there")
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            finally:
+                self.on_wait("")
 
     def create(self, name: str) -> BinaryIO:
         path = self._folder / name

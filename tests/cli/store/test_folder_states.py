@@ -31,7 +31,8 @@ def test_a_deleted_output_is_that_of_one_run(dynamo, store, runs, version):
 
 def test_replace_exchanges_whole_outputs(dynamo, store, runs):
     for expected in runs * 2:
-        done(dynamo("undelete", "/out", "--replace"))
+        said = done(dynamo("undelete", "/out", "--replace")).stderr
+        assert "replaced 3 files of the present state" in said
         assert contents(store) == expected
 
 

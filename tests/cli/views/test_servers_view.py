@@ -10,6 +10,7 @@ from dynamo.cli.views.servers_view import master_row
     [
         ({"leads": True, "term": 3, "leader": "m1", "trouble": ""}, "leader, term 3"),
         ({"leads": False, "term": 0, "leader": "m2", "trouble": ""}, "standby of m2"),
+        ({"leads": False, "term": 0, "leader": "m1", "trouble": "can't"}, "elected; can't"),
         ({"leads": False, "term": 0, "leader": ""}, "standby"),  # of an earlier release
         (
             {"leads": False, "term": 0, "leader": "m2", "trouble": "has lost its log"},

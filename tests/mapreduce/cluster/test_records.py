@@ -11,6 +11,7 @@ from dynamo.errors import DynamoError, QuorumFailed
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
 from mapreduce.cluster.master import runs
+from mapreduce.cluster.serverlog import error_summary
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobFailed, TermOver
 from mapreduce.jobs import effects, store_keys
@@ -67,8 +68,9 @@ def test_what_a_failed_commit_could_not_take_back_keeps_its_chunks(monkeypatch):
 
     store, run, result = failed_commit(monkeypatch)
     monkeypatch.setattr(StoreOutput, "remove", stuck)
-    with pytest.raises(JobFailed, match="dynamo delete -r /out/wc"):
-        runs.retract(store, run, "no quorum")
+    with pytest.raises(JobFailed, match=r"(?s)may be visible.*dynamo delete -r /out/wc") as failed:
+        runs.retract(store, run, "the cause")
+    assert "the cause; and a part" in error_summary(str(failed.value))
     run.keep_parts = True  # as a lifecycle does after this error
     effects.delete(store, run, [(ATTEMPT, result)])
     assert b"".join(files.read(store, "/out/wc/part-00000")) == b"be\t2\n"

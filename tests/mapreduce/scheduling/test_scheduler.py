@@ -461,6 +461,13 @@ class TestAnotherLeader:
         event = msgspec.structs.replace(started(), done=finished, resumed=True)
         assert s.handle(event, 0.0) == [CommitJob("job")]
 
+    def test_a_stage_that_was_complete_before_the_takeover_takes_no_time(self):
+        s = with_workers()
+        finished = (AttemptWon(map_attempt(0), "w9", Locality.NODE, "m0"),)
+        s.handle(msgspec.structs.replace(started(1, 1), done=finished, resumed=True), 0.0)
+        s.handle(Tick(), 60.0)
+        assert s.status("job").map.seconds == 0.0
+
     def test_nothing_is_given_out_until_workers_had_time_to_tell_what_they_run(self):
         s = self.taken_over()
         assert s.handle(Tick(), 1.9) == []

@@ -101,6 +101,7 @@ def test_a_damaged_only_replica_on_a_mount_point_is_unknown_until_given_up(volum
     with client(config) as store:
         with pytest.raises(DynamoError, match="is unknown"):
             store.get("key")
+        assert "when no partition is unknown, " in call(config, "status").stdout
         told = call(config, "give-up", "--partitions")
         failed(told, 1, "--yes")
         assert "100%" in told.stdout

@@ -7,23 +7,27 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import gevent
+import msgspec
 import pytest
 
 from dynamo import files
+from dynamo.cli.views.job_view import state_text
 from dynamo.config import MasterConfig
-from dynamo.errors import QuorumFailed
+from dynamo.errors import DynamoError, QuorumFailed
 from dynamo.net.transport.access import connection
 from dynamo.store import MemoryStore
 from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.leadership import Leadership, Term
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.messages import Report, ReportReply
+from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.data.outputs.url import UrlOutput
 from mapreduce.errors import JobError
 from mapreduce.jobs.progress import AttemptProgress
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.processes.executor import Outcome
+from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.scheduling.events import AttemptId, FailureCounted, JobState, TaskId, Tick
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, yield_until
@@ -244,3 +248,45 @@ def test_terms_that_end_and_tries_to_begin_one_leave_no_threads(store, tmp_path,
     yield_until(lambda: len(tries) > 40, "more of them")
     leadership.stop()
     assert tries[-1] < tries[0] + 20
+
+
+def test_a_master_that_cannot_begin_its_term_says_why_until_it_can(store, tmp_path, monkeypatch):
+    def list_nothing(prefix, *_):
+        raise DynamoError("partition 0 is unknown")
+
+    monkeypatch.setattr(store, "_list", list_nothing)
+    leadership = Leadership("m1", [MasterConfig("m1", "127.0.0.1:1", "", tmp_path)], store)
+    leadership.start()
+    try:
+        yield_until(lambda: leadership.trouble, "its trouble")
+        assert leadership.trouble == "can't start as leader of term 1: partition 0 is unknown"
+        assert leadership.can_vote
+        monkeypatch.undo()
+        yield_until(lambda: leadership.leader_info.term and not leadership.trouble, "its term")
+    finally:
+        leadership.stop()
+
+
+def test_a_job_that_has_never_run_has_a_status(term):
+    master = SimpleNamespace(
+        job_status=lambda name: msgspec.to_builtins(term.requests.record(name))
+    )
+    status = JobHandle(SPEC.name, SimpleNamespace(master=master, store=None)).status()
+    assert (status.state, status.started_at, status.ended_at) == (JobState.NEW, None, None)
+
+
+def test_the_status_says_that_a_commit_waits_for_the_lock_of_its_folder(term, tmp_path):
+    def text():
+        return state_text(msgspec.to_builtins(term.requests.job_status("locked")))
+
+    folder = FolderOutput(tmp_path / "out")
+    term.requests.new_job(job_spec("locked", reducers=0, output=f"file://{folder}"), SOURCE)
+    report(term, 1)
+    term.requests.run_job("locked")
+    [running] = term.dispatcher.scheduler.running(term.dispatcher.tracker.runs()[0].last.name)
+    result = TaskResult(parts=(folder.write("part-00000", "a", [(b"be\n", 1)]),))
+    with folder.locked():
+        gevent.spawn(report, term, 2, Outcome(attempt=running.attempt, result=result))
+        yield_until(lambda: f"it waits for the lock of {folder}" in text(), "the reason")
+    yield_until(lambda: text().startswith("succeeded"), "the commit")
+    assert term.requests.record("locked").commit_waits_for == ""
