@@ -35,6 +35,17 @@ BUSY_S = 30.0
 COLLECTED_S = (leases.PATIENCE + 12) * LEASE_S
 
 
+class Unmarked(StoreOutput):
+    """An output without `_PUBLISHING`, which has no chunks and so means nothing to the collector.
+    Its writes would only change the runs of all seeds."""
+
+    def mark(self):
+        pass
+
+    def unmark(self):
+        pass
+
+
 class Run:
     def __init__(self, seed, collector_type=Collector, on_nodes=False):
         self.random = random = Random(seed)
@@ -247,7 +258,7 @@ class Run:
 
     def _run_job(self, run):
         store, parts = self.store, []
-        output = StoreOutput(store, "/out", run)
+        output = Unmarked(store, "/out", run)
 
         def record(state):
             value = json.dumps({"run": run, "state": state}).encode()
