@@ -43,7 +43,7 @@ def load_config(ctx: click.Context, path: str, *, needs_file: bool = False) -> C
 
 def use_key(ctx: click.Context, config: ClusterConfig) -> None:
     """Choose the key of a command's clients: the one that DYNAMO_KEY names, or the servers'."""
-    keyfiles.use(keyfiles.of_cluster(config.keys))
+    keyfiles.use(config.client_key)
     ctx.call_on_close(lambda: keyfiles.use(None))
 
 

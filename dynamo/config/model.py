@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from dynamo import addresses
+from dynamo import addresses, keyfiles
 from dynamo.errors import ConfigError
 
 CACHE_MB = 10240
@@ -168,6 +168,14 @@ class ClusterConfig:
                 return host
         names = ", ".join(host.name for host in self.hosts)
         raise ConfigError(f"{self.path}: no server is on a host {name!r}; they are on {names}")
+
+    @property
+    def client_key(self) -> str:
+        """The key file for clients; "" for none. A file without `keys` may be a colleague's list of
+        addresses, so DYNAMO_KEY counts, unless the nodes run from this very file."""
+        if self.keys is None and any(node.data.exists() for node in self.nodes):
+            return ""
+        return keyfiles.of_cluster(self.keys)
 
     @property
     def required_name(self) -> str:

@@ -42,7 +42,7 @@ def client_of_config(path: Path, key: LocalPath | None) -> Client:
 
 def key_for(path: Path, key: LocalPath | None) -> LocalPath:
     """The key file for the cluster of the configuration file `path`, unless `key` names one."""
-    return keyfiles.of_cluster(_cluster(path, key).keys) if key is None else key
+    return _cluster(path, key).client_key if key is None else key
 
 
 def client_of_nodes(

@@ -32,7 +32,7 @@ class Connections:
         self.config = load_for_client(path, key)
         if not self.config.masters:
             raise ConfigError(f"{self.config.path}: no [master NAME], and so no jobs; add one")
-        key = keyfiles.of_cluster(self.config.keys) if key is None else key
+        key = self.config.client_key if key is None else key
         self.person = keyfiles.person(key)
         name = self.config.required_name
         self.master = Connection(self.config.master_addresses.values(), key=key, cluster=name)

@@ -232,7 +232,7 @@ def test_the_key_variable_counts_beside_a_cluster_ini_without_keys(
 
 
 @pytest.mark.slow
-def test_a_cluster_without_keys_starts_beside_the_key_variable_and_names_it_later(
+def test_a_cluster_without_keys_on_this_machine_ignores_the_key_variable(
     elsewhere: ClusterConfig,
 ) -> None:
     add(elsewhere, "jon")
@@ -240,6 +240,9 @@ def test_a_cluster_without_keys_starts_beside_the_key_variable_and_names_it_late
     ini = write_config(Path("open").absolute(), nodes=1, workers=1).path
     try:
         done(mapreduce("up", "--config", str(ini), key="jon.key"))
-        failed(mapreduce("jobs", "--config", str(ini), key="jon.key"), 2, "unset DYNAMO_KEY")
+        done(mapreduce("jobs", "--config", str(ini), key="jon.key"))
+        Path("far").mkdir()
+        copy = shutil.copy(ini, "far")
+        failed(mapreduce("jobs", "--config", copy, key="jon.key"), 2, "unset DYNAMO_KEY")
     finally:
         done(mapreduce("down", "--config", str(ini), key="jon.key"))
