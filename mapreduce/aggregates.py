@@ -16,7 +16,7 @@ from fractions import Fraction
 from typing import Any
 
 from mapreduce.canonical import NULL, ORDERED, canonical, comparable
-from mapreduce.partials import Partial, exact_sums
+from mapreduce.partials import Partial, PartialTotal, exact_sums
 
 PLAIN_NUMBERS = frozenset([bool, int, float])
 """For these types `add` is the operator +."""
@@ -96,6 +96,31 @@ def _mixed_total(values: Iterable[Any], start: int | None) -> Any:
     if not has_values:
         return None
     return exact + rest if type(exact) is int else add(exact, rest)
+
+
+def partial_total(values: Iterable[Any]) -> PartialTotal:
+    """What stands for these values, or partial totals, in `exact_total`."""
+    floats, others = [], None
+    for value in values:
+        for term in value.terms if type(value) is PartialTotal else (_summand(value),):
+            if type(term) is float and math.isfinite(term):
+                floats.append(term)
+            else:
+                others = add(others, term)
+    sums = exact_sums(floats) or (0.0,) if floats else ()
+    return PartialTotal(sums if others is None else (*sums, others))
+
+
+def exact_total(values: Iterable[Any]) -> Any:
+    """The sum, whatever the order of the values: floats are added as by `math.fsum`.
+
+    >>> exact_total([1e100, 0.5, None, partial_total([-1e100, 2])]), exact_total([])
+    (2.5, None)
+    """
+    terms = partial_total(values).terms
+    floats = [term for term in terms if type(term) is float]
+    rest = next((term for term in terms if type(term) is not float), None)
+    return add(math.fsum(floats), rest) if floats else rest
 
 
 # Means -------------------------------------------------------------------------------------------

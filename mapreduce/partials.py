@@ -7,7 +7,7 @@ among the values, so it does not matter which values were folded, or how often.
 import math
 from collections.abc import Iterable
 from decimal import Decimal
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 
 class Partial(NamedTuple):
@@ -15,6 +15,12 @@ class Partial(NamedTuple):
 
     size: int
     sums: tuple[float | Decimal, ...] = ()
+
+
+class PartialTotal(NamedTuple):
+    """Stands for values whose exact sum is that of `terms`."""
+
+    terms: tuple[Any, ...]
 
 
 def exact_sums(numbers: Iterable[float]) -> tuple[float, ...]:

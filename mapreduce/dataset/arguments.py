@@ -1,5 +1,9 @@
 """Checks of the arguments of `Dataset`'s methods. Each raises `JobError`."""
 
+import itertools
+import math
+from collections.abc import Sequence
+from numbers import Real
 from typing import Any
 
 from mapreduce.errors import JobError
@@ -33,3 +37,24 @@ def check_count(name: str, value: Any, least: int) -> None:
 def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
     if value not in choices:
         raise JobError(f"{name} must be one of {', '.join(choices)}, not {value!r}")
+
+
+def check_shard(shard: Any) -> None:
+    match shard:
+        case (int(rank), int(count)) if 0 <= rank < count:
+            return
+    raise JobError(f"shard must be (rank, count), with a rank from 0 to count - 1, not {shard!r}")
+
+
+def bounds_of(fractions: Sequence[float]) -> tuple[float, ...]:
+    """Where the parts of a split begin and end.
+
+    >>> bounds_of([0.75, 0.25])
+    (0.0, 0.75, 1.0)
+    """
+    are_shares = isinstance(fractions, Sequence) and all(
+        isinstance(one, Real) and one >= 0 for one in fractions
+    )
+    if not are_shares or not math.isclose(sum(fractions), 1):
+        raise JobError(f"split takes fractions that add up to 1, as [0.9, 0.1], not {fractions!r}")
+    return (0.0, *itertools.accumulate(map(float, fractions[:-1])), 1.0)

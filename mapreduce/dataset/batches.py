@@ -9,6 +9,7 @@ from mapreduce.api import Context
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.shuffle import Results
+from mapreduce.dataset.batch_formats import CONVERSIONS
 from mapreduce.dataset.operations import Call, Items, Operation, fail, watched
 
 
@@ -102,12 +103,13 @@ class FromFile(Operation):
 @dataclass(frozen=True)
 class MapTables(Call):
     size: int
+    batch_format: str = "arrow"
     may_grow = True
     method = "map_batches"
 
     @property
     def may_change(self) -> bool:
-        return False  # nothing can change a table
+        return False  # a table can't be changed, and the other formats are copies
 
     def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
         after = KnownTypes()
@@ -119,11 +121,12 @@ class MapTables(Call):
         return map(noted, self.apply(items, context)), after
 
     def apply(self, items: Items, context: Context) -> Items:
+        convert = CONVERSIONS[self.batch_format]
         for table in items:
             for start in range(0, table.num_rows, self.size):
                 batch = table.slice(start, self.size)
                 try:
-                    result = _tables().as_table(self.function(batch))
+                    result = _tables().as_table(self.function(convert(batch)))
                 except Exception as error:
                     first = next(_tables().rows_of(batch.slice(0, 1)))
                     fail(
@@ -135,6 +138,11 @@ class MapTables(Call):
 class ToRows(Operation):
     def apply(self, items: Items, context: Context) -> Items:
         return itertools.chain.from_iterable(map(_tables().rows_of, items))
+
+
+class Schemas(Operation):
+    def apply(self, items: Items, context: Context) -> Items:
+        return (table.schema for table in items)
 
 
 class TablesToParquet(Operation):

@@ -13,34 +13,39 @@ from collections.abc import (
     Iterator,
     Sequence,
 )
-from typing import Any, Generic, Literal, NoReturn, TypeVar, get_args, overload
+from typing import Any, Literal, TypeVar, get_args, overload
 
-from dynamo.store import Store
 from mapreduce.api import JOB_INPUTS, Items, Result
 from mapreduce.data import formats
-from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.dataset import (
     actions,
+    aggregation,
+    batch_formats,
     batches,
+    chance,
     frames,
     groups,
+    joins,
     operations,
-    sizes,
     sources,
-    taking,
 )
-from mapreduce.dataset.arguments import check_choice, check_count, check_reducers, checked_needs
+from mapreduce.dataset.arguments import (
+    bounds_of,
+    check_choice,
+    check_count,
+    check_reducers,
+    checked_needs,
+)
 from mapreduce.dataset.awaited import Awaited
-from mapreduce.dataset.joins import How
+from mapreduce.dataset.computable import Computable, On, T_co
+from mapreduce.dataset.fields import function_of
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, Union
 from mapreduce.dataset.operations import Call, ExpectPairs, Operation, label_of
 from mapreduce.errors import JobError
-from mapreduce.job import Job, Runner
+from mapreduce.job import Runner
 from mapreduce.jobs.options import CONCURRENCY, check_range
-from mapreduce.runners.result import RunResult, import_pandas, report
 from mapreduce.usercode.awaiting import is_async
 
-T_co = TypeVar("T_co", covariant=True)
 K = TypeVar("K")
 U = TypeVar("U")
 V = TypeVar("V")
@@ -49,7 +54,7 @@ Many = Iterable[U] | AsyncIterable[U] | Awaitable[Iterable[U]]
 Reducers = int | Literal["auto"]
 
 
-class Dataset(Generic[T_co]):
+class Dataset(Computable[T_co]):
     """Items that a job will compute. Operations return a new dataset and compute nothing; each
     action runs one job.
 
@@ -59,15 +64,10 @@ class Dataset(Generic[T_co]):
 
     `needs` of an operation are `cpus`, `memory` and `gpus` for each of its tasks, as for `Step`.
     Its function may be `async def`; each task then runs up to `concurrency` calls at a time.
+    A `key` is a function of an item, or the name of a field.
     `options` of an action are the parameters of `Job` and `Job.run`. The default `runner` is
     "local", or the one that has persisted an input. Bad arguments raise `JobError`.
     """
-
-    def __init__(self, node: Node) -> None:
-        """Use `read`, `from_items`, `from_pandas` or `range` to make a dataset."""
-        if not isinstance(node, Node):
-            raise JobError("make a dataset with Dataset.read(path) or Dataset.from_items(items)")
-        self._node = node
 
     # Sources -------------------------------------------------------------------------------------
 
@@ -153,7 +153,7 @@ class Dataset(Generic[T_co]):
         function: Callable[[Any], Any],
         *,
         size: int = ...,
-        format: Literal["arrow"],
+        format: batch_formats.TableFormat,
         **needs: Any,
     ) -> Dataset[dict[str, Any]]: ...
 
@@ -165,14 +165,14 @@ class Dataset(Generic[T_co]):
         format: str = "list",
         **needs: Any,
     ) -> Dataset[Any]:
-        """All that `function` returns for batches of at most `size` items. A batch is a list, or
-        with the format "arrow" a `pyarrow.Table`; of a returned table the rows are the items."""
+        """All that `function` returns for batches of at most `size` items. By its `format` a
+        batch is a list, a `pyarrow.Table`, a DataFrame of pandas, or a dict of arrays of numpy. Of
+        a returned table the rows are the items."""
         check_count("size", size, 1)
-        check_choice("format", format, ("list", "arrow"))
+        batch_formats.check("map_batches", format)
         if format == "list":
             return self._call(batches.MapLists, function, needs, size)
-        check_pyarrow('map_batches(format="arrow")')
-        on_tables = batches.MapTables(function, size)
+        on_tables = batches.MapTables(function, size, format)
         return self._apply(batches.ToTables(size), on_tables, batches.ToRows(), needs=needs)
 
     def sample(self, fraction: float, *, seed: int = 0) -> Dataset[T_co]:
@@ -180,17 +180,43 @@ class Dataset(Generic[T_co]):
         check_range("fraction", fraction, 0, 1)
         return self._apply(operations.Sample(fraction, seed, self._node.depth))
 
+    def split(self, fractions: Sequence[float], *, seed: int = 0) -> list[Dataset[T_co]]:
+        """Random parts with about these shares. Each item is in one, together with equal items."""
+        bounds, depth = bounds_of(fractions), self._node.depth
+        return [self._apply(chance.Part(bounds, at, seed, depth)) for at, _ in enumerate(fractions)]
+
     def union(self, *others: Dataset[U]) -> Dataset[T_co | U]:
         """The items of this dataset, then those of the others."""
         return Dataset(Union((self._node, *map(_node_of, others))))
 
     # Across items --------------------------------------------------------------------------------
 
+    def aggregate(
+        self,
+        key: On[T_co] | Sequence[str],
+        /,
+        *,
+        reducers: Reducers = "auto",
+        **results: aggregation.Wanted,
+    ) -> Dataset[dict[str, Any]]:
+        """A row for each value of `key`, which may also be several fields, or None for one group.
+        Each result is a field or function with "count", "sum", "mean", "min" or "max", or such a
+        name alone for the items: `aggregate("user", orders="count", total=("price", "sum"))`."""
+        return self._shuffle(*aggregation.operations_for(key, results), reducers=reducers)
+
+    @overload
     def group_by(
-        self, key: Callable[[T_co], K], *, reducers: Reducers = "auto"
-    ) -> Dataset[tuple[K, list[T_co]]]:
+        self, key: Callable[[T_co], K], *, reducers: Reducers = ...
+    ) -> Dataset[tuple[K, list[T_co]]]: ...
+
+    @overload
+    def group_by(
+        self, key: str, *, reducers: Reducers = ...
+    ) -> Dataset[tuple[Any, list[T_co]]]: ...
+
+    def group_by(self, key: Any, *, reducers: Reducers = "auto") -> Dataset[Any]:
         """Each result of `key` with the list of its items."""
-        before = operations.KeyBy("group_by", key)
+        before = operations.KeyBy("group_by", function_of(key))
         return self._shuffle(before, groups.Aggregate("list", list), reducers=reducers)
 
     def group_by_key(
@@ -204,14 +230,15 @@ class Dataset(Generic[T_co]):
         self: Dataset[tuple[K, V]],
         function: Callable[[K, Iterator[V]], Iterable[U]],
         *,
-        sort: bool | Callable[[V], Any] = False,
+        sort: bool | str | Callable[[V], Any] = False,
         reducers: Reducers = "auto",
     ) -> Dataset[U]:
         """All that `function` returns or yields for each key and an iterator over its values, which
-        need not fit into memory. `sort` orders them: by themselves, or by a function."""
+        need not fit into memory. `sort` orders them: by themselves, a field or a function."""
         after = groups.MapGroups(function)
         before = ExpectPairs("map_groups()")
-        return self._shuffle(before, after, sort_values=sort, reducers=reducers)
+        order = sort if isinstance(sort, bool) else function_of(sort)
+        return self._shuffle(before, after, sort_values=order, reducers=reducers)
 
     @overload
     def reduce_by_key(
@@ -250,38 +277,54 @@ class Dataset(Generic[T_co]):
         self, key: Callable[[T_co], K], *, reducers: Reducers = ...
     ) -> Dataset[tuple[K, int]]: ...
 
+    @overload
+    def count_by(self, key: str, *, reducers: Reducers = ...) -> Dataset[tuple[Any, int]]: ...
+
     def count_by(self, key: Any = None, *, reducers: Reducers = "auto") -> Dataset[Any]:
         """Each result of `key`, or each item, with the number of times that it occurs."""
-        before, after = operations.CountBy("count_by", key), groups.Aggregate("sum", sum)
+        before, after = (
+            operations.CountBy("count_by", function_of(key)),
+            groups.Aggregate("sum", sum),
+        )
         return self._shuffle(before, after, combiner=operator.add, reducers=reducers)
 
-    def distinct(
-        self, key: Callable[[T_co], Any] | None = None, *, reducers: Reducers = "auto"
-    ) -> Dataset[T_co]:
+    def distinct(self, key: On[T_co] = None, *, reducers: Reducers = "auto") -> Dataset[T_co]:
         """The first of equal items, or of those with equal results of `key`."""
         if key is None:
             ones = operations.CountBy("distinct", None)
             return self._shuffle(ones, groups.Keys(), combiner=operator.add, reducers=reducers)
-        before, after = operations.KeyBy("distinct", key), groups.FirstValues()
+        before, after = operations.KeyBy("distinct", function_of(key)), groups.FirstValues()
         return self._shuffle(before, after, combiner=groups.KeepFirst, reducers=reducers)
 
     def sort(
         self,
-        key: Callable[[T_co], Any] | None = None,
+        key: On[T_co] = None,
         *,
         reverse: bool = False,
         reducers: Reducers = "auto",
     ) -> Dataset[T_co]:
         """The items in order, as from `sorted`."""
-        before, after = operations.KeyBy("sort", key), groups.AllValues()
+        before, after = operations.KeyBy("sort", function_of(key)), groups.AllValues()
         return self._shuffle(before, after, total_order=True, descending=reverse, reducers=reducers)
 
-    def top(self, count: int, key: Callable[[T_co], Any] | None = None) -> Dataset[T_co]:
+    def shuffle(self, seed: int = 0, *, reducers: Reducers = "auto") -> Dataset[T_co]:
+        """The items in a random order."""
+        before, after = chance.RandomKeys(seed, self._node.depth), groups.AllValues()
+        return self._shuffle(before, after, total_order=True, reducers=reducers)
+
+    def top(self, count: int, key: On[T_co] = None) -> Dataset[T_co]:
         """The `count` largest items, the largest first."""
         check_count("count", count, 0)
-        top = operations.Top(count, key)
-        candidates = self._apply(top)._shuffle(operations.OneKey(), groups.AllValues(), reducers=1)
-        return candidates._apply(top)
+        return self._in_each_task_and_then_in_one(operations.Top(count, function_of(key)))
+
+    def limit(self, count: int) -> Dataset[T_co]:
+        """The first `count` items. Unlike for `take`, each task computes so many."""
+        check_count("count", count, 0)
+        return self._in_each_task_and_then_in_one(operations.First(count))
+
+    def _in_each_task_and_then_in_one(self, choose: Operation) -> Dataset[T_co]:
+        chosen = self._apply(choose)._shuffle(operations.OneKey(), groups.AllValues(), reducers=1)
+        return chosen._apply(choose)
 
     @overload
     def join(
@@ -312,27 +355,57 @@ class Dataset(Generic[T_co]):
         reducers: Reducers = ...,
     ) -> Dataset[tuple[K, tuple[V | None, W | None]]]: ...
 
+    @overload
+    def join(
+        self: Dataset[tuple[K, V]],
+        other: Dataset[tuple[K, W]],
+        how: Literal["right"],
+        *,
+        reducers: Reducers = ...,
+    ) -> Dataset[tuple[K, tuple[V | None, W]]]: ...
+
+    @overload
+    def join(
+        self: Dataset[tuple[K, V]],
+        other: Dataset[tuple[K, W]],
+        how: Literal["semi", "anti"],
+        *,
+        broadcast: bool | None = ...,
+        reducers: Reducers = ...,
+    ) -> Dataset[tuple[K, V]]: ...
+
     def join(
         self,
         other: Dataset[Any],
-        how: How = "inner",
+        how: joins.How | joins.Derived = "inner",
         *,
         broadcast: bool | None = None,
         reducers: Reducers = "auto",
     ) -> Dataset[Any]:
         """(key, (value, other value)) for all pairs of the two datasets with equal keys. "left"
-        also keeps this one's pairs without a match, and "outer" those of both, with None.
+        also keeps this one's pairs without a match, "right" the other's, and "outer" those of both,
+        with None. "semi" gives this one's pairs that have a match, and "anti" those that don't.
 
         `broadcast` says whether `other` is sent to every task instead of shuffling both. By default
         that is done with a side that is small by the sizes of its sources.
         """
         check_reducers(reducers)
-        check_choice("how", how, get_args(How))
-        if broadcast and how == "outer":
+        check_choice("how", how, (*get_args(joins.How), *get_args(joins.Derived)))
+        if broadcast and how in ("outer", "right"):
             raise JobError(
-                "an outer join can't broadcast: no single task knows which keys have no match"
+                f"the join {how!r} can't broadcast: no single task knows which keys have no match"
             )
-        return Dataset(Join((self._node, _node_of(other)), how, broadcast, {"reducers": reducers}))
+        mine, theirs, options = self._node, _node_of(other), {"reducers": reducers}
+        match how:
+            case "right":
+                swapped = Join((theirs, mine), "left", broadcast, options)
+                return Dataset(Apply((swapped,), (joins.Swap(),)))
+            case "semi" | "anti":
+                keys = other._apply(joins.MarkKeys()).reduce_by_key("max", reducers=reducers)
+                marked = Join((mine, keys._node), "left", broadcast, options)
+                return Dataset(Apply((marked,), (joins.WithMatch(how == "semi"),)))
+            case _:
+                return Dataset(Join((mine, theirs), how, broadcast, options))
 
     def _call(
         self, kind: type[Call], function: Any, needs: dict[str, Any], *size: int
@@ -351,91 +424,10 @@ class Dataset(Generic[T_co]):
         check_reducers(options["reducers"])
         return Dataset(Shuffle((self._node,), before, after, options))
 
-    # Actions -------------------------------------------------------------------------------------
-
-    def collect(self, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
-        """All items."""
-        result: Any = actions.run(self._node, {"runner": runner, **options})
-        report(result)
-        return list(result)
-
-    def take(self, count: int, *, runner: Runner | None = None, **options: Any) -> list[T_co]:
-        """The first `count` items of `collect`. Of an input that no shuffle needs, only the
-        beginning is read, and uploaded to a cluster."""
-        check_count("count", count, 0)
-        return taking.taken(self._node, count, {"runner": runner, **options})
-
-    def count(self, *, runner: Runner | None = None, **options: Any) -> int:
-        """The number of items."""
-        match self._node:
-            case Source(origins=[RunResult() as persisted], runs_with=how) if how:
-                return len(persisted)
-        counts: Dataset[int] = self._apply(operations.CountItems())
-        return sum(counts.collect(runner=runner, **options))
-
-    def to_pandas(
-        self, columns: Iterable[str] | None = None, *, runner: Runner | None = None, **options: Any
-    ) -> Any:
-        """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
-        those of dicts."""
-        import_pandas()
-        return frames.frame_of(self.collect(runner=runner, **options), columns)
-
-    def write(
-        self,
-        output: str | os.PathLike[str],
-        *,
-        format: str | None = None,
-        partition_by: str | Iterable[str] = (),
-        runner: Runner | None = None,
-        **options: Any,
-    ) -> RunResult:
-        """Write the items into the folder `output`, by default in the format that its ending
-        suggests, or as text; or pairs as keys of the store, to "keys:PREFIX". `partition_by` names
-        fields of the rows, for whose values there will be folders such as year=2024."""
-        if partition_by:
-            options["partition_by"] = partition_by
-        return actions.run(self._node, {"runner": runner, **options}, os.fspath(output), format)
-
     def persist(self, *, runner: Runner | None = None, **options: Any) -> Dataset[T_co]:
         """Compute the items now, and return a dataset that reads them. Their temporary files are
         deleted when no dataset needs them any more."""
         return Dataset(actions.persisted(self._node, {"runner": runner, **options}))
-
-    def explain(self, *, runner: Runner | None = None, **options: Any) -> None:
-        """Print the steps that an action would run."""
-        job, _ = actions.prepared(self._node, {"runner": runner, **options}, "", "pickle")
-        print(actions.explained(job))
-
-    def to_job(
-        self,
-        name: str = "pipeline",
-        *,
-        output: str = "",
-        format: str | None = None,
-        small_sides: sizes.SmallSides | None = None,
-        **options: Any,
-    ) -> Job:
-        """The job that `write` would run, for a job file or `Cluster.submit`. It looks at no file,
-        so a side of a join that comes from files is sent to the tasks only with `broadcast`, or
-        with the result of the method `small_sides`."""
-        if small_sides is None:
-            small_sides = sizes.small_sides(self._node, sources.known_bytes)
-        return actions.job_of(self._node, output, format, small_sides, {**options, "name": name})
-
-    def small_sides(
-        self, store: Store | None = None, inputs: Sequence[str] = ()
-    ) -> sizes.SmallSides:
-        """Choose the sides of joins to send to the tasks, by the present sizes of the files. These
-        are local, or with a cluster's `store` where that cluster would find them. `inputs` are
-        those that the job will be run on."""
-        return sizes.by_files(self._node, store, inputs)
-
-    def __iter__(self) -> NoReturn:
-        raise TypeError("a Dataset has no items before a job has run: call collect() or take(n)")
-
-    def __repr__(self) -> str:
-        return f"<Dataset>\n{actions.explained(self.to_job(format='pickle'))}"
 
 
 def _node_of(other: object) -> Node:

@@ -21,16 +21,23 @@ class Draws:
         self._for_copy = random.Random(f"{seed} {split}").random
         self._seen: set[bytes] = set()
 
+    def of_value(self, item: Any) -> float:
+        """The number of all items that are equal to `item`."""
+        return int.from_bytes(self._digest(item)) / (1 << 48)
+
     def of(self, item: Any) -> float:
-        hashed = self._seeded.copy()
-        hashed.update(_text(item).encode(errors="surrogatepass"))
-        digest = hashed.digest()
+        digest = self._digest(item)
         if digest in self._seen:
             return self._for_copy()
         if len(self._seen) == REMEMBERED:
             self._seen.clear()
         self._seen.add(digest)
         return int.from_bytes(digest) / (1 << 48)
+
+    def _digest(self, item: Any) -> bytes:
+        hashed = self._seeded.copy()
+        hashed.update(_text(item).encode(errors="surrogatepass"))
+        return hashed.digest()
 
 
 def _text(value: Any, depth: int = 8) -> str:

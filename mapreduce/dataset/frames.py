@@ -8,6 +8,8 @@ from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.errors import JobError
 from mapreduce.runners.result import data_frame
 
+CELL_CHARACTERS = 60
+
 
 def rows_of(frame: Any) -> list[dict[str, Any]]:
     """The rows of a data frame."""
@@ -24,6 +26,26 @@ def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
         return data_frame([tuple(map(row.get, names)) for row in rows], names)
     names = list(columns)
     return data_frame([_fields(item, names) for item in items], names)
+
+
+def text_of(items: Sequence[Any]) -> str:
+    """The items as a table for people.
+
+    >>> print(text_of([{"id": 7, "name": "ann"}, {"id": 12}]))
+    id  name
+    7   'ann'
+    12  None
+    """
+    rows = list(map(as_row, items))
+    names = list(dict.fromkeys(name for row in rows for name in row))
+    lines = [list(map(str, names)), *([_cell(row.get(name)) for name in names] for row in rows)]
+    widths = [max(map(len, column)) for column in zip(*lines)]
+    return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+
+
+def _cell(value: Any) -> str:
+    text = repr(value) if isinstance(value, str) else " ".join(str(value).split())
+    return text if len(text) <= CELL_CHARACTERS else f"{text[: CELL_CHARACTERS - 3]}..."
 
 
 def _fields(item: Any, names: list[str]) -> Sequence[Any]:

@@ -15,6 +15,8 @@ from mapreduce.dataset.operations import Items, Operation, not_a_pair
 from mapreduce.snapshots import IMMUTABLE, snapshot
 
 How = Literal["inner", "left", "outer"]
+Derived = Literal["right", "semi", "anti"]
+"""Joins that are made of the others."""
 
 BLOCK_VALUES = 1024
 """So many values of each side of a key are in memory at a time."""
@@ -139,3 +141,32 @@ class LookupJoin(Operation):
                         yield key, (other, value) if small_is_left else (value, other)
                 case _:
                     raise not_a_pair("join", item)
+
+
+class Swap(Operation):
+    """Makes a right join of the left join of the other side."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((key, (left, right)) for key, (right, left) in items)
+
+
+class MarkKeys(Operation):
+    """Pairs of each key and True, for `WithMatch`."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            match item:
+                case key, _:
+                    yield key, True
+                case _:
+                    raise not_a_pair("join", item)
+
+
+@dataclass(frozen=True)
+class WithMatch(Operation):
+    """Of a left join with marked keys, the left pairs that have a match, or those that don't."""
+
+    has_match: bool
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((key, value) for key, (value, mark) in items if bool(mark) is self.has_match)

@@ -4,6 +4,7 @@ The loops are written out, with a `try` that costs nothing until it catches: a s
 add a call for each item.
 """
 
+import functools
 import heapq
 import itertools
 from abc import ABC, abstractmethod
@@ -19,6 +20,7 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.dataset.draws import Draws
+from mapreduce.dataset.fields import Field
 from mapreduce.errors import JobError, is_pair, place_of, raised_by
 from mapreduce.usercode.awaiting import is_async
 from mapreduce.usercode.returned import SAFE_TYPES, guarded
@@ -108,7 +110,7 @@ def label_of(method: str, *arguments: object) -> str:
 
 
 def _name(argument: object) -> str:
-    if not callable(argument):
+    if not callable(argument) or isinstance(argument, Field):
         return str(argument)
     function = getattr(argument, "func", argument)  # of a partial
     name: str = getattr(function, "__qualname__", type(function).__name__)
@@ -268,6 +270,35 @@ class Top(Operation):
         ranked = KeyBy("top", self.key).apply(items, context)
         largest = heapq.nlargest(self.count, ranked, key=lambda pair: comparable(pair[0]))
         yield from (item for _, item in largest)
+
+
+@dataclass(frozen=True)
+class First(Operation):
+    count: int
+
+    @property
+    def label(self) -> str:
+        return label_of("limit", self.count)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return itertools.islice(items, self.count)
+
+
+class FoldItems(Call):
+    """One item, folded from all by the user's function of two; none if there is none."""
+
+    method = "reduce"
+    holds = True
+
+    def apply(self, items: Items, context: Context) -> Items:
+        for first in items:
+            yield functools.reduce(functools.partial(self._call, context), items, first)
+
+    def _call(self, context: Context, so_far: Any, item: Any) -> Any:
+        try:
+            return self.function(so_far, item)
+        except Exception as error:
+            fail(self.function, error, item, context)
 
 
 class CountItems(Operation):

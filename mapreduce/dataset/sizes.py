@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from dynamo.store import Store
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
-from mapreduce.dataset.operations import Top
+from mapreduce.dataset.operations import First, Top
 from mapreduce.dataset.sources import ITEM_BYTES, stored_bytes
 
 SMALL_BYTES = 10 << 20
@@ -48,7 +48,7 @@ def _estimate(last: Node, measure: Measure) -> float:
         match node:
             case Source():
                 sizes[node] = measure(node)
-            case Apply(operations=[Top(count=count)]):
+            case Apply(operations=[Top(count=count) | First(count=count)]):
                 sizes[node] = count * ITEM_BYTES
             case Apply(operations=operations) if any(one.may_grow for one in operations):
                 sizes[node] = math.inf

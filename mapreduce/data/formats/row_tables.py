@@ -3,7 +3,7 @@
 
 import contextlib
 import functools
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import pyarrow
@@ -17,6 +17,7 @@ from mapreduce.errors import JobError
 
 _NOT_IN_PYTHON = (pyarrow.ArrowInvalid, OverflowError, ValueError)
 """The errors for times that Python's types can't represent."""
+_LISTS = (pyarrow.ListType, pyarrow.LargeListType, pyarrow.FixedSizeListType)
 
 
 # Rows --------------------------------------------------------------------------------------------
@@ -75,6 +76,42 @@ def _fitting(name: object) -> Iterator[None]:
             f"the values of {name!r} don't fit into one column of a table: {error}; give them one "
             "type, or take the batches as lists"
         ) from None
+
+
+# From tables --------------------------------------------------------------------------------------
+
+
+def arrays_of(table: Any) -> dict[str, Any]:
+    """The columns as arrays of numpy."""
+    return {name: _array(table[name].combine_chunks()) for name in table.column_names}
+
+
+def _array(column: Any) -> Any:
+    """A column as an array that may be changed. Lists of one length become a further dimension."""
+    column = getattr(column, "storage", column)  # of an extension type
+    shape = [len(column)]
+    while type(column.type) in _LISTS and not column.null_count:
+        lengths = column.value_lengths().unique().to_pylist()
+        if len(lengths) != 1:
+            break
+        shape += lengths
+        column = column.flatten()
+    return column.to_numpy(zero_copy_only=False, writable=True).reshape(shape)
+
+
+def cut_anew(tables: Iterable[Any], rows: int) -> Iterator[Any]:
+    """The same rows in tables of `rows` rows; the last may be shorter."""
+    held, count = [], 0
+    for table in tables:
+        held.append(table)
+        count += len(table)
+        if count >= rows:
+            joined = pyarrow.concat_tables(held, promote_options="permissive").combine_chunks()
+            whole, count = count - count % rows, count % rows
+            yield from (joined.slice(start, rows) for start in range(0, whole, rows))
+            held = [joined.slice(whole)]
+    if count:
+        yield pyarrow.concat_tables(held, promote_options="permissive")
 
 
 # To tables ---------------------------------------------------------------------------------------

@@ -159,6 +159,35 @@ def join(draw: random.Random, one: Both, other: Both) -> Both:
     return of_items(left.join(right, how, broadcast=broadcast, reducers=reducers(draw)), rows)
 
 
+def derived_join(draw: random.Random, one: Both, other: Both) -> Both:
+    (left, lefts), (right, rights) = one.keyed(11), other.keyed(draw.randint(5, 30))
+    how: Any = draw.choice(["right", "semi", "anti"])
+    broadcast = draw.choice([None, False, how != "right"])
+    if how == "right":
+        rows = [(k, (v, w)) for k, w in rights for v in grouped(lefts).get(k, [None])]
+    else:
+        rows = [(k, v) for k, v in lefts if (k in dict(rights)) == (how == "semi")]
+    return of_items(left.join(right, how, broadcast=broadcast, reducers=reducers(draw)), rows)
+
+
+def aggregate(draw: random.Random, one: Both, _: Both) -> Both:
+    dataset, pairs = one.keyed(draw.randint(1, 9))
+    folds = {"count": len, "sum": sum, "mean": statistics.fmean, "min": min, "max": max}
+    wanted = {name: ("value", name) for name in folds}
+    groups = grouped(pairs).items()
+    rows = ({"key": key} | {name: of(ns) for name, of in folds.items()} for key, ns in groups)
+    return of_items(dataset.aggregate("key", reducers=reducers(draw), **wanted), rows)
+
+
+def rearrange(draw: random.Random, one: Both, _: Both) -> Both:
+    if one.is_ordered and draw.random() < 0.5:
+        count = draw.randint(0, 30)
+        return Both(one.dataset.limit(count), one.numbers[:count])
+    first, *others = one.dataset.split([0.5, 0.2, 0.3], seed=draw.randrange(9))
+    same_items = draw.choice([first.union(*others), one.dataset.shuffle(reducers=reducers(draw))])
+    return Both(same_items, one.numbers, is_ordered=False)
+
+
 def persist(_: random.Random, one: Both, __: Both) -> Both:
     return one._replace(dataset=one.dataset.persist(runner="inline"))
 
@@ -166,7 +195,7 @@ def persist(_: random.Random, one: Both, __: Both) -> Both:
 Operations = list[Callable[[random.Random, Both, Both], Both]]
 OPERATIONS: Operations = [
     *(item_by_item, item_by_item, union, group, reduce, count_by, distinct, sort),
-    *(join, join, persist),
+    *(join, join, derived_join, aggregate, rearrange, rearrange, persist),
 ]
 
 

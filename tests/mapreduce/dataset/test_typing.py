@@ -37,6 +37,10 @@ assert_type(words.union(Dataset.range(3)), Dataset[str | int])
 assert_type(counts.join(halves), Dataset[tuple[str, tuple[int, float]]])
 assert_type(counts.join(halves, "left"), Dataset[tuple[str, tuple[int, float | None]]])
 assert_type(counts.join(halves, "outer"), Dataset[tuple[str, tuple[int | None, float | None]]])
+assert_type(counts.join(halves, "right"), Dataset[tuple[str, tuple[int | None, float]]])
+assert_type(counts.join(halves, "anti"), Dataset[tuple[str, int]])
+assert_type(counts.group_by("value"), Dataset[tuple[Any, list[tuple[str, int]]]])
+assert_type([word for word in words.shuffle().limit(3).split([0.5, 0.5])[0]], list[str])
 
 # In strict mode, an ignore without its error is an error.
 Dataset.range(3).map(str.lower)  # type: ignore[arg-type]

@@ -1,0 +1,157 @@
+"""`aggregate`: several named results for each key, in one shuffle.
+
+Map tasks fold blocks of items into partial results, which reduce tasks fold in the same way. All
+folds are exact, so no result depends on where blocks and tasks begin.
+"""
+
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import mapreduce.aggregates as aggregates
+from mapreduce.api import Context, Pair
+from mapreduce.canonical import CANONICAL, canonical
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.contract import shown
+from mapreduce.dataset.arguments import check_choice
+from mapreduce.dataset.batches import lists
+from mapreduce.dataset.fields import Field, function_of
+from mapreduce.dataset.operations import Function, Items, Operation, check_function, fail
+from mapreduce.errors import JobError
+from mapreduce.snapshots import IMMUTABLE, snapshot
+
+BLOCK_ITEMS = 8192
+
+Wanted = str | tuple[Function | str, str]
+"""The name of a fold over the items themselves, or a field or function and that name."""
+Key = Function | str | Sequence[str] | None
+
+
+class _Fold(NamedTuple):
+    partial: Callable[[Iterable[Any]], Any]
+    """Of values, or of partial results."""
+    final: Callable[[Iterable[Any]], Any]
+
+
+_FOLDS = {
+    "count": _Fold(sum, sum),
+    "sum": _Fold(aggregates.partial_total, aggregates.exact_total),
+    "mean": _Fold(aggregates.partial_mean, aggregates.mean),
+    "min": _Fold(aggregates.minimum, aggregates.minimum),
+    "max": _Fold(aggregates.maximum, aggregates.maximum),
+}
+
+
+class _Column(NamedTuple):
+    name: str
+    of: Function | None
+    """None: the item itself."""
+    fold: str
+
+    def value(self, item: Any) -> Any:
+        value = item if self.of is None else self.of(item)
+        if self.fold == "count":
+            is_missing = value is None if type(value) in IMMUTABLE else tabular.is_missing(value)
+            return int(self.of is None or not is_missing)
+        if self.fold in ("sum", "mean") and isinstance(value, str | bytes | dict | list | tuple):
+            raise JobError(
+                f"{self.fold} needs numbers, not {shown(value)}: name a field, and convert the "
+                'texts of a CSV file, as in lambda row: float(row["price"])'
+            )
+        return value if type(value) in IMMUTABLE else snapshot(value)
+
+
+def operations_for(key: Key, results: Mapping[str, Wanted]) -> tuple[Operation, Operation]:
+    """What runs before and after the shuffle. Raises `JobError` for bad arguments."""
+    if key is None or callable(key):
+        keys = {} if key is None else {"key": key}
+    else:
+        keys = {name: Field(name) for name in ([key] if isinstance(key, str) else key)}
+    if not results:
+        raise JobError('aggregate needs results, as in aggregate("user", total=("price", "sum"))')
+    if both := sorted(keys.keys() & results.keys()):
+        raise JobError(f"{both[0]!r} names the key already: give the result another name")
+    columns = tuple(_column(name, wanted) for name, wanted in results.items())
+    for function in (*keys.values(), *(one.of for one in columns if one.of is not None)):
+        check_function("aggregate", function)
+    folds = tuple((one.name, one.fold) for one in columns)
+    return PartialRows(tuple(keys.values()), columns), FinalRows(tuple(keys), folds)
+
+
+def _column(name: str, wanted: Wanted) -> _Column:
+    match wanted:
+        case str(fold):
+            of = None
+        case (of, fold):
+            pass
+        case _:
+            raise JobError(f'{name}={shown(wanted)} is no result: write {name}=("price", "sum")')
+    check_choice(f"the second part of {name}", fold, tuple(_FOLDS))
+    return _Column(name, function_of(of), fold)
+
+
+@dataclass(frozen=True)
+class PartialRows(Operation):
+    """For each block of items, pairs of a key and its partial results."""
+
+    keys: tuple[Function, ...]
+    columns: tuple[_Column, ...]
+
+    @property
+    def label(self) -> str:
+        return f"aggregate({', '.join(one.name for one in self.columns)})"
+
+    @property
+    def may_change(self) -> bool:
+        functions = (*self.keys, *(one.of for one in self.columns))
+        return any(one is not None and type(one) is not Field for one in functions)
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        folds = [_FOLDS[one.fold].partial for one in self.columns]
+        for block in lists(self._keyed(items, context), BLOCK_ITEMS):
+            groups: dict[Any, tuple[Any, list[Any]]] = {}
+            for key, values in block:
+                same = key if CANONICAL.issuperset(map(type, key)) else canonical(key)
+                groups.setdefault(same, (key, []))[1].append(values)
+            for key, rows in groups.values():
+                yield key, _folded(folds, rows)
+
+    def _keyed(self, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            key, values = [], []
+            try:
+                for function in self.keys:
+                    key.append(function(item))
+                for column in self.columns:
+                    function = column.of or column.value
+                    values.append(column.value(item))
+            except Exception as error:
+                fail(function, error, item, context)
+            yield tuple(key), values
+
+
+@dataclass(frozen=True)
+class FinalRows(Operation):
+    key_names: tuple[str, ...]
+    folds: tuple[tuple[str, str], ...]
+    """The name of each result, and that of its fold."""
+
+    @property
+    def label(self) -> str:
+        return ", ".join(fold for _, fold in self.folds)
+
+    def apply(self, items: Items, context: Context) -> Items:
+        partials = [_FOLDS[fold].partial for _, fold in self.folds]
+        for key, rows in items:
+            so_far: list[Any] = []
+            for block in lists(rows, BLOCK_ITEMS):
+                so_far = [_folded(partials, itertools.chain(so_far, block))]
+            row = dict(zip(self.key_names, key))
+            for (name, fold), partial in zip(self.folds, so_far[0]):
+                row[name] = _FOLDS[fold].final([partial])
+            yield row
+
+
+def _folded(folds: Sequence[Callable[[Any], Any]], rows: Iterable[Any]) -> tuple[Any, ...]:
+    return tuple([fold(column) for fold, column in zip(folds, zip(*rows))])

@@ -1,0 +1,38 @@
+"""A field's name in the place of a function."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.contract import shown
+from mapreduce.errors import JobError
+
+
+@dataclass(frozen=True)
+class Field:
+    """Returns one column of an item, taken as a row.
+
+    >>> Field("id")({"id": 7}), Field("value")(("be", 2))
+    (7, 2)
+    """
+
+    name: str
+
+    def __call__(self, item: Any) -> Any:
+        row = item if type(item) is dict else tabular.as_row(item)
+        try:
+            return row[self.name]
+        except KeyError:
+            raise JobError(
+                f"an item has no field {self.name!r}, only {shown(list(row))}; if some rows lack "
+                f"it, write lambda row: row.get({self.name!r})"
+            ) from None
+
+    def __repr__(self) -> str:
+        return repr(self.name)
+
+
+def function_of(key: Callable[[Any], Any] | str | None) -> Any:
+    """`key` itself, unless it is the name of a field."""
+    return Field(key) if isinstance(key, str) else key

@@ -1,0 +1,63 @@
+"""`iter_batches`: cuts the items of a result into batches, in flat memory."""
+
+import random
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.dataset.batch_formats import CONVERSIONS
+from mapreduce.dataset.batches import lists
+
+SHUFFLED_ITEMS = 10_000
+"""About so many neighbours are shuffled among each other."""
+AHEAD = 2
+"""Batches that are prepared while the program works on one."""
+
+
+@dataclass(frozen=True)
+class Batching:
+    """Items are read in *windows*, each a whole number of batches for every rank. All ranks order a
+    window in the same way, and take its items in turn."""
+
+    size: int
+    seed: int | None
+    rank: int
+    ranks: int
+    drop_last: bool
+
+    def of_items(self, items: Iterable[Any]) -> Iterator[list[Any]]:
+        order = random.Random(self.seed)
+        for window in lists(iter(items), self._window):
+            yield from ([window[at] for at in batch] for batch in self._places(len(window), order))
+
+    def of_tables(self, tables: Iterable[Any], batch_format: str) -> Iterator[Any]:
+        from mapreduce.data.formats import row_tables  # it needs pyarrow
+
+        order, convert = random.Random(self.seed), CONVERSIONS[batch_format]
+        for window in row_tables.cut_anew(tables, self._window):
+            yield from (convert(window.take(batch)) for batch in self._places(len(window), order))
+
+    @property
+    def _window(self) -> int:
+        for_all = self.size * self.ranks
+        return for_all if self.seed is None else for_all * max(1, SHUFFLED_ITEMS // for_all)
+
+    def _places(self, count: int, order: random.Random) -> Iterator[Sequence[int]]:
+        """This rank's batches in a window of `count` items."""
+        places = list(range(count))
+        if self.seed is not None:
+            order.shuffle(places)
+        if self.drop_last:
+            del places[count - count % (self.size * self.ranks) :]
+        return lists(iter(places[self.rank :: self.ranks]), self.size)
+
+
+def prefetched(batches: Iterator[Any]) -> Iterator[Any]:
+    """The same batches, none of which is None, prepared by a thread."""
+    with ThreadPoolExecutor(1, thread_name_prefix="batches") as thread:
+        coming = deque(thread.submit(next, batches, None) for _ in range(AHEAD))
+        while (batch := coming.popleft().result()) is not None:
+            coming.append(thread.submit(next, batches, None))
+            yield batch

@@ -1,0 +1,98 @@
+"""`aggregate` and the actions that give one value equal pandas and Python, under any plan."""
+
+import dataclasses
+import math
+import operator
+import random
+from decimal import Decimal
+
+import numpy
+import pandas
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.dataset import aggregation
+
+INLINE = {"runner": "inline"}
+draw = random.Random(1)
+ORDERS = [
+    {
+        "user": draw.choice(["ann", "bo", None]),
+        "day": draw.randrange(3),
+        "price": draw.choice([None, draw.random() * 10 ** draw.randrange(12)]),
+    }
+    for _ in range(300)
+]
+PRICES = [row["price"] for row in ORDERS if row["price"] is not None]
+
+
+@pytest.mark.parametrize("per_task", [17, 300])
+def test_results_for_several_fields_are_those_of_pandas(per_task, monkeypatch):
+    monkeypatch.setattr(aggregation, "BLOCK_ITEMS", 7)
+    wanted = {name: ("price", name) for name in ("count", "sum", "mean", "min", "max")}
+    rows = Dataset.from_items(ORDERS, per_task=per_task).aggregate(
+        ["user", "day"], rows="count", **wanted
+    )
+    found = rows.to_pandas(**INLINE).sort_values(["user", "day"], ignore_index=True)
+    groups = pandas.DataFrame(ORDERS).groupby(["user", "day"], dropna=False)
+    expected = groups.agg(rows=("price", "size"), **wanted).reset_index()
+    pandas.testing.assert_frame_equal(found, expected, check_dtype=False)
+
+
+@pytest.mark.parametrize("per_task", [17, 100, 300])
+def test_sums_of_floats_do_not_depend_on_the_tasks(per_task):
+    orders = Dataset.from_items(ORDERS, per_task=per_task)
+    assert orders.sum("price", **INLINE) == math.fsum(PRICES)
+    assert orders.mean(lambda row: row["price"], **INLINE) == math.fsum(PRICES) / len(PRICES)
+
+
+@pytest.mark.parametrize(
+    ("items", "expected"),
+    [
+        ([], None),
+        ([None], None),
+        ([0.0], 0.0),
+        ([2**70, 1, True], 2**70 + 2),
+        ([Decimal("0.1")] * 3, Decimal("0.3")),
+        ([numpy.int8(100)] * 3, 300),
+        ([1.5, math.inf, 2], math.inf),
+        ([math.inf, 1.5, -math.inf], math.nan),
+    ],
+)
+def test_a_sum_keeps_the_kind_of_its_numbers(items, expected):
+    assert repr(Dataset.from_items(items, per_task=1).sum(**INLINE)) == repr(expected)
+
+
+def test_vectors_can_be_added():
+    vectors = Dataset.range(4, per_task=3).map(lambda n: numpy.array([n, 1.0]))
+    assert vectors.sum(**INLINE).tolist() == [6.0, 4.0]
+
+
+def test_a_count_leaves_out_only_what_is_missing():
+    rows = Dataset.from_items([{"tags": ["a"]}, {"tags": {}}, {"tags": 0}, {"tags": None}])
+    assert rows.aggregate(None, n=("tags", "count")).collect(**INLINE) == [{"n": 3}]
+
+
+@dataclasses.dataclass(frozen=True)
+class Word:
+    text: str
+    size: int
+
+
+def test_the_name_of_a_field_is_a_key_everywhere():
+    be, to, question = words = Word("be", 2), Word("to", 2), Word("question", 8)
+    dataset = Dataset.from_items(words, per_task=1)
+    assert dataset.sort("text").collect(**INLINE) == [be, question, to]
+    assert dataset.top(1, "size").collect(**INLINE) == [question]
+    assert dataset.distinct("size").sort("size").collect(**INLINE) == [be, question]
+    assert dict(dataset.count_by("size").collect(**INLINE)) == {2: 2, 8: 1}
+    assert dict(dataset.group_by("size").collect(**INLINE)) == {2: [be, to], 8: [question]}
+    in_order = dataset.map(lambda word: (0, word)).map_groups(lambda _, all: all, sort="text")
+    assert in_order.collect(**INLINE) == [be, question, to]
+    assert (dataset.min("text", **INLINE), dataset.max("size", **INLINE)) == ("be", 8)
+    assert "count_by('size')" in repr(dataset.count_by("size"))
+
+
+def test_reduce_folds_in_order_and_may_change_its_arguments():
+    lists = Dataset.range(10, per_task=3).filter(lambda n: n not in (3, 4, 5)).map(lambda n: [n])
+    assert lists.reduce(operator.iadd, **INLINE) == [0, 1, 2, 6, 7, 8, 9]
