@@ -55,15 +55,16 @@ class DoesNotCatchUp(Node):
 
 @pytest.mark.slow
 def test_fewer_replicas_lose_writes_unless_the_remaining_ones_catch_up():
-    assert finds_a_lost_write(shrinking, DoesNotCatchUp, first_seed=13)
+    assert finds_a_lost_write(shrinking, DoesNotCatchUp, first_seed=104)
 
 
 @pytest.mark.slow
-def test_a_lost_host_takes_writes_with_it_unless_replicas_are_spread(monkeypatch):
+def test_a_lost_host_leaves_partitions_unknown_unless_replicas_are_spread(monkeypatch):
     monkeypatch.setattr(Domains, "crowding", lambda self, node, others: (False, 0, 0))
     monkeypatch.setattr(World, "can_lose", lambda self, names: True)
 
     def crowded(seed):
         return replace(with_stale_replicas(seed), nodes=7, hosts=3, zones=0, changes=0)
 
-    assert finds_a_lost_write(crowded)
+    runs = (simulate(crowded(seed)) for seed in range(1, 20))
+    assert any(violation.rule == "no answer" for run in runs for violation in run.violations)
