@@ -296,7 +296,7 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
     if sources == ["-"]:
         with open_store(config) as store:
             files.read_target(store, target)  # refuse before the input is used up
-            with files.Writer(store, keep_small=True, resume=transfers.resume_upload) as writer:
+            with files.Writer(store, keep_small=True, resume=transfers.outlasting) as writer:
                 shutil.copyfileobj(sys.stdin.buffer, writer, files.CHUNK_BYTES)
             with ending.held_back():
                 writer.publish(target)

@@ -19,7 +19,7 @@ from dynamo.smallfiles import in_batches, read_many
 from dynamo.store import Store
 from mapreduce.data.inputs import publishing
 from mapreduce.data.locations import PUBLISHING
-from mapreduce.runners.cluster.transfers import Upload, transfer
+from mapreduce.runners.cluster.transfers import Upload, blocks_of, outlasting, transfer
 
 
 class Download(msgspec.Struct, frozen=True):
@@ -126,7 +126,8 @@ def _fetch(store: Store, batch: Sequence[Download], report: Progress) -> None:
         with appearing(batch[0].target) as file:
             copy_to(store, batch[0].manifest, file, report)
         return
-    contents = read_many(store, {one.path: one.manifest for one in batch})
+    manifests = {one.path: one.manifest for one in batch}
+    contents = outlasting(lambda: read_many(store, manifests), report)
     for one in batch:
         with appearing(one.target) as file:
             file.write(contents[one.path])
@@ -152,6 +153,5 @@ def appearing(target: Path) -> Iterator[BinaryIO]:
 def copy_to(
     store: Store, manifest: Manifest, target: BinaryIO, progress: Progress = lambda moved: None
 ) -> None:
-    for block in files.read_range(store, manifest, 0, manifest.size_bytes):
+    for block in blocks_of(store, manifest, progress):
         target.write(block)
-        progress(len(block))

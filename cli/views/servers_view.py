@@ -31,6 +31,8 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
         names = ", ".join(f"{server['kind']} {server['name']}" for server in silent)
         may_run = all(server["pid"] or server["details"] == NO_LEADER for server in silent)
         advice = "see the details above" if may_run else "start them with `mapreduce up`"
+        if not may_run and len(config.hosts) > 1:
+            advice = f"if no firewall hides them from this machine, {advice}"
         raise CommandError(f"no answer from {names}; {advice}")
 
 
@@ -89,7 +91,7 @@ def _master_and_worker_rows(config: ClusterConfig, hosts_up: Collection[str]) ->
     rows = master_rows(config, leader_infos)
     workers = {}
     expected = [worker.name for worker in config.workers]
-    if any(info["leads"] for info in leader_infos.values()):
+    if _has_leader(leader_infos):
         with contextlib.suppress(DynamoError):
             workers = {worker["name"]: worker for worker in masters.workers(expected)}
     for worker in config.workers:
@@ -103,11 +105,17 @@ def _master_and_worker_rows(config: ClusterConfig, hosts_up: Collection[str]) ->
     return rows
 
 
+def _has_leader(infos: Infos) -> bool:
+    """True also if only a standby has answered, which forwards calls to its leader."""
+    answered = {info["master"] for info in infos.values()}
+    return any(info["leads"] or info["leader"] not in ("", *answered) for info in infos.values())
+
+
 def _why_silent(
     config: ClusterConfig, worker: WorkerConfig, infos: Infos, hosts_up: Collection[str]
 ) -> str:
     """Nothing if the masters or the worker's host are down: their rows say it."""
-    if not any(info["leads"] for info in infos.values()):
+    if not _has_leader(infos):
         return NO_LEADER if infos else ""
     runs = any(s.label == f"worker-{worker.name}" for s in ClusterProcesses(config).running())
     if not runs and worker.host not in hosts_up:

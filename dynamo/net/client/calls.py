@@ -115,8 +115,11 @@ class Operation:
         return isinstance(request, Get) and len(request.keys) > 1
 
     def on_progress(self, now: float) -> None:
-        """Begin the timeout again, unless a node has found that a quorum is missing."""
         self.is_moving = True
+        self.renew(now)
+
+    def renew(self, now: float) -> None:
+        """Begin the timeout again, unless a node has found that a quorum is missing."""
         if not self.is_strict and not self.failed:
             renewed = min(now + self.timeout_s, self.began_at + LONGEST_REQUEST_S)
             self.deadline = max(self.deadline, renewed)

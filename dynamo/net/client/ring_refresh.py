@@ -19,7 +19,7 @@ from gevent.pool import Group
 from dynamo.errors import DynamoError
 from dynamo.net.identity import Incompatible
 from dynamo.net.transport.connection import KeyRefused
-from dynamo.net.transport.link import SILENCE_S, Link, OnLost, OnReplies, Prepare
+from dynamo.net.transport.link import Link, OnLost, OnReplies, Prepare
 from dynamo.net.transport.probe import ask
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, GetRing, GetRingReply, Message
@@ -29,6 +29,8 @@ REFRESH_S = 3.0
 """Average interval between two requests for the ring."""
 LEAST_S = 0.25
 """Minimum interval."""
+ASK_S = 5.0
+"""For a new connection and its first answer. Behind a tunnel nothing shows progress until then."""
 REACH_S = 0.25
 """A machine that has not reacted after this time is passed over, until it does. A link with a delay
 adds to it."""
@@ -141,12 +143,14 @@ class RingRefresh:
 
     def _ask_at(self, address: str, note: Callable[[Message | DynamoError], None]) -> None:
         began_at = time.monotonic()
-        reply = ask(address, GetRing(REQUEST_ID), SILENCE_S, self._context, self._relay, pin=True)
+        reply = ask(address, GetRing(REQUEST_ID), ASK_S, self._context, self._relay, pin=True)
         note(reply)
         if isinstance(reply, GetRingReply):
-            self.reach_s = REACH_S + (time.monotonic() - began_at) / 4  # about six round trips
+            in_ring = reply.addresses.get(reply.node, address)
+            if address == in_ring:  # else the others are not reached over the same link
+                self.reach_s = REACH_S + (time.monotonic() - began_at) / 4  # about six round trips
             if not self._relay:  # a relay has sockets for the addresses of the ring
-                self._routes[reply.node, reply.addresses.get(reply.node, "")] = address
+                self._routes[reply.node, in_ring] = address
             self._update(reply)
 
     def _on_replies(self, replies: list[Envelope]) -> None:

@@ -69,7 +69,7 @@ class Router:
             prefer,
             self._on_replies,
             self._on_lost,
-            self._send_unrouted,
+            self._on_ring_change,
             self._prepare,
             context,
             relay,
@@ -80,6 +80,7 @@ class Router:
         self._open_bytes = 0
         self._unrouted: list[Operation] = []
         """Open operations without a node: the ring is unknown, or no node answers."""
+        self._has_ring = False
         self._arrived: list[Operation] = []
         """New operations since the router last ran; they are sent together."""
         self._next_id = count(FIRST_BATCH_ID).__next__
@@ -172,6 +173,14 @@ class Router:
                 self._settle(operation.request.id, self._timeout_outcome(operation))
             self._send_unrouted()
 
+    def _on_ring_change(self) -> None:
+        """The first ring is progress: over a slow link it has taken much of the time."""
+        if not self._has_ring:
+            self._has_ring = True
+            for operation in self._unrouted:
+                operation.renew(time.monotonic())
+        self._send_unrouted()
+
     def _send_unrouted(self) -> None:
         now = time.monotonic()
         unrouted = [op for op in self._unrouted if op.request.id in self._open]
@@ -221,7 +230,7 @@ class Router:
         asked = ", ".join(self._ring_refresh.addresses)
         return Unreachable(
             f"{what} had no answer after {operation.timeout_s:g} s from any node of {asked}; "
-            "see `dynamo status`, start nodes with `mapreduce up`"
+            "check the link, see `dynamo status`, start nodes with `mapreduce up`"
         )
 
     def _choose(self, operation: Operation, chosen: Mapping[str, Sequence[Envelope]]) -> str | None:

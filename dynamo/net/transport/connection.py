@@ -88,6 +88,8 @@ class Connection:
         self._context = context
         self._rpc = Client(timeout_s, context)
         self._rpc.on_progress = on_progress
+        # A tunnel accepts connections at once, so only an earlier handshake tells its delay.
+        self._rpc.allow_delay(context.handshake_s.pop(address, 0.0))
         self._began_at = time.monotonic()
         self._is_reached = gevent.event.Event()
         """Set when the other machine has accepted or refused the connection."""
@@ -187,7 +189,11 @@ class Connection:
             self.lost = self._reason(event)
             return
         took_s = time.monotonic() - self._began_at
-        self._rpc.allow_delay(ROUND_TRIPS * took_s if event is Event.CONNECTED else took_s)
+        if event is Event.CONNECTED:
+            self._rpc.allow_delay(ROUND_TRIPS * took_s)
+        else:
+            self._rpc.allow_delay(took_s)
+            self._context.handshake_s[self._address] = took_s
 
     def _reason(self, event: Event) -> tuple[type[ConnectionLost], str]:
         key = self._context.key

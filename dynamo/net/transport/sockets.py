@@ -92,6 +92,8 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
     """The cluster that its servers belong to, and that its calls are meant for."""
     handshakes_failed: Counter[str]
     """By address, since the last call that had an answer."""
+    handshake_s: dict[str, float]
+    """By address, how long the last one took."""
     _next_key: Counter[str]
     _read_at: int
     _listened: int
@@ -104,6 +106,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         self.key = key
         self.cluster = cluster
         self.handshakes_failed = Counter()
+        self.handshake_s = {}
         self._next_key = Counter()
         self._listened = 0
         self._id_prefix = secrets.token_hex(8).encode()

@@ -3,12 +3,14 @@
 import contextlib
 import functools
 import math
+import posixpath
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import msgspec
 
+from dynamo import files
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce.cluster import history, records
 from mapreduce.cluster.connection import Record
@@ -18,7 +20,7 @@ from mapreduce.data import outputs
 from mapreduce.errors import JobFailed
 from mapreduce.jobs.summary import summarise
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import logs, notebook, outages, polling
+from mapreduce.runners.cluster import logs, notebook, outages, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.runners.output_decoder import decoder_for
@@ -195,7 +197,8 @@ class JobHandle:
 
 def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:
     """The blocks of a part of the output. The reference to `to` keeps the connections open."""
-    yield from outputs.open_output("store", folder, to.store).read(part)
+    manifest = files.stat(to.store, posixpath.join(folder, part))
+    yield from transfers.blocks_of(to.store, manifest)
 
 
 def _as_status(record: Record) -> JobStatus:

@@ -1,7 +1,7 @@
 """Works on several files in parallel, with a progress bar: reads, and uploads to the store."""
 
 import hashlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from functools import partial
 from pathlib import Path
@@ -12,7 +12,7 @@ import msgspec
 
 from dynamo import files
 from dynamo.errors import BatchFailed, DynamoError
-from dynamo.files import Progress
+from dynamo.files import Manifest, Progress
 from dynamo.paths import check_writable
 from dynamo.smallfiles import in_batches, write_many
 from dynamo.store import Store
@@ -132,22 +132,61 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
         raise BatchFailed("put", dict.fromkeys(done), failed, "files")
 
 
-def resume_upload(store_chunks: Callable[[], int], report: Progress = lambda moved: None) -> int:
-    """A `files.Resume` that outlasts an outage. `report` may raise, to end the wait."""
+def outlasting(move: Callable[[], Item], report: Progress = lambda moved: None) -> Item:
+    """Repeat a step of a transfer during an outage; also a `files.Resume`. `report` may raise, to
+    end the wait."""
 
-    def again() -> int:
+    def again() -> Item:
         report(0)
-        return store_chunks()
+        return move()
 
-    return outages.outlasted(again, "the upload will go on where it was")
+    return outages.outlasted(again, "the transfer will go on where it was")
+
+
+def blocks_of(
+    store: Store, manifest: Manifest, report: Progress = lambda moved: None
+) -> Iterator[bytes]:
+    """The contents of a file. After an outage they go on where they were."""
+    position, size_bytes = 0, manifest.size_bytes
+    blocks = files.read_range(store, manifest, position, size_bytes)
+
+    def next_block() -> bytes | None:
+        nonlocal blocks
+        try:
+            return next(blocks, None)
+        except DynamoError:
+            blocks = files.read_range(store, manifest, position, size_bytes)
+            raise
+
+    while (block := outlasting(next_block, report)) is not None:
+        position += len(block)
+        yield block
+        report(len(block))
+
+
+def _store_small(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
+    contents = {one.path: one.read() for one in batch}
+    done: dict[str, object] = {}
+
+    def store_the_rest() -> None:
+        rest = {path: data for path, data in contents.items() if path not in done}
+        try:
+            write_many(store, rest)
+        except BatchFailed as error:
+            done.update(error.done)
+            raise BatchFailed("put", done, error.failed, "files") from error
+        except DynamoError as error:
+            raise BatchFailed("put", done, dict.fromkeys(rest, error), "files") from error
+
+    outlasting(store_the_rest, report)
+    report(sum(one.size_bytes for one in batch))
+    return contents.keys()
 
 
 def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
     """Returns the stored paths; raises `BatchFailed` with those that failed."""
     if len(batch) > 1:
-        done = write_many(store, {one.path: one.read() for one in batch})
-        report(sum(one.size_bytes for one in batch))
-        return done
+        return _store_small(store, batch, report)
     (one,) = batch
     with one.open() as source:
         try:
@@ -156,7 +195,7 @@ def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[
                 one.path,
                 source,
                 progress=report,
-                resume=partial(resume_upload, report=report),
+                resume=partial(outlasting, report=report),
             )
         except DynamoError as error:
             raise BatchFailed("put", {}, {one.path: error}, "files") from error

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -10,7 +11,7 @@ from dynamo.cli.store import file_transfer
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.files import CHUNK_BYTES
 from dynamo.store import MemoryStore, Written
-from mapreduce.runners.cluster import transfers
+from mapreduce.runners.cluster import outages, transfers
 
 
 class Refusing(MemoryStore):
@@ -34,6 +35,48 @@ def files_with_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
     """The contents of small files have keys of their own, which a store can refuse."""
     monkeypatch.setattr(smallfiles, "SMALL_BYTES", -1)
     monkeypatch.setattr(files, "SMALL_BYTES", -1)
+
+
+@pytest.fixture(autouse=True)
+def no_patience(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A transfer tries only once more."""
+    monkeypatch.setattr(outages, "PATIENCE_S", 0.0)
+
+
+class Unsteady(MemoryStore):
+    """Loses the answer to the `failing` one of the calls with chunks."""
+
+    failing = calls = 0
+
+    def _count(self, keys):
+        if any(key.startswith("file:") for key in keys):
+            self.calls += 1
+            if self.calls == self.failing:
+                raise Unreachable("no node answered")
+
+    def multi_put(self, items, **options):
+        done = super().multi_put(items, **options)
+        self._count(items)
+        return done
+
+    def multi_get(self, keys, **options):
+        self._count(keys := list(keys))
+        return super().multi_get(keys, **options)
+
+
+@pytest.mark.parametrize("failing", [1, 2, 3])
+@pytest.mark.parametrize("sizes", [[9 * CHUNK_BYTES], [10] * 9], ids=["large", "small"])
+def test_transfers_go_on_after_an_outage(tmp_path, monkeypatch, sizes, failing):
+    monkeypatch.setattr(smallfiles, "BATCH_FILES", 3)
+    given = {str(number): Random(number).randbytes(size) for number, size in enumerate(sizes)}
+    store, target = Unsteady(), tmp_path / "down"
+    store.failing = failing
+    upload(store, tmp_path, given)
+    assert store.calls > 3
+    store.calls = 0
+    file_transfer.download(store, file_transfer.plan_downloads(store, "/x", target))
+    assert store.calls > 3
+    assert {path.name: path.read_bytes() for path in target.iterdir()} == given
 
 
 def upload(store: MemoryStore, folder: Path, contents: Mapping[str, bytes]) -> None:

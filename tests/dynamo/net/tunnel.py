@@ -12,7 +12,8 @@ class Tunnel:
     """Each connection has the rate in each direction. As with ssh, the caller's kernel takes
     megabytes at once."""
 
-    def __init__(self, target, bytes_per_s=1e9):
+    def __init__(self, target, bytes_per_s=1e9, delay_s=0.0):
+        self._delay_s = delay_s
         self.bytes_per_s = bytes_per_s
         self.is_open = Event()
         """Clear it to let nothing through."""
@@ -53,7 +54,7 @@ class Tunnel:
     def _carry(self, source, target):
         with suppress(OSError):
             while data := source.recv(1 << 14):
-                time.sleep(len(data) / self.bytes_per_s)
+                time.sleep(self._delay_s + len(data) / self.bytes_per_s)
                 self.is_open.wait()
                 target.sendall(data)
                 self.carried_bytes += len(data)

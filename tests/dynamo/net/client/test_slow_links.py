@@ -8,6 +8,7 @@ import pytest
 from dynamo import files
 from dynamo.errors import Unreachable
 from dynamo.net.client import Client, ring_refresh
+from dynamo.net.transport import link
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.runners.cluster import outages, transfers
 from tests.dynamo.net.tunnel import Tunnel
@@ -41,8 +42,19 @@ def test_an_explicit_timeout_ends_it_and_says_why(tunnel, of_client, of_call):
             store.put("too slow", VALUE, timeout_s=of_call)
 
 
+@pytest.mark.slow
+def test_a_handshake_may_take_longer_than_a_node_may_be_silent(cluster, monkeypatch):
+    monkeypatch.setattr(link, "SILENCE_S", 0.3)
+    monkeypatch.setattr(link, "LONGEST_S", 0.3)
+    with (
+        Tunnel(cluster.nodes[0].address, delay_s=0.2) as tunnel,
+        Client(tunnel.address, prefer="n1") as store,
+    ):
+        assert not store.get("absent").values
+
+
 def test_an_address_that_is_silent_does_not_hold_up_the_next(cluster, tunnel, monkeypatch):
-    monkeypatch.setattr(ring_refresh, "SILENCE_S", 1000.0)
+    monkeypatch.setattr(ring_refresh, "ASK_S", 1000.0)
     tunnel.is_open.clear()
     with Client([tunnel.address, cluster.nodes[1].address]) as store:
         assert not store.get("absent").values
