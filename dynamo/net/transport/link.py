@@ -21,6 +21,7 @@ import math
 import secrets
 import time
 from collections.abc import Callable, Mapping
+from itertools import chain, islice
 
 import gevent
 import gevent.event
@@ -42,6 +43,8 @@ SMALLEST_FRAME_BYTES = 1 << 20
 """A slow link may still send so much at once."""
 PROGRESS_S = 0.25
 """Interval between two reports of progress. Shorter exchanges have none."""
+PROGRESS_REQUESTS = 2000
+"""Only the oldest requests get one: to report on a full queue would take all of the processor."""
 IN_FLIGHT_LIMIT_BYTES = 128 << 20
 """Size of the unanswered requests above which no more are sent."""
 SILENCE_S = 2.0
@@ -284,8 +287,8 @@ class Link:
         self._end_silence()
         if self._heard_at >= self._reported_at + PROGRESS_S:
             self._reported_at = self._heard_at
-            held = self._open | self._waiting
-            self._on_replies([request.reply(Progress(id)) for id, request in held.items()])
+            held = islice(chain(self._open.items(), self._waiting.items()), PROGRESS_REQUESTS)
+            self._on_replies([request.reply(Progress(id)) for id, request in held])
 
     def _receive(self, answer: wire.Frame) -> None:
         for reply in answer.envelopes:
