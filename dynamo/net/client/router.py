@@ -216,17 +216,17 @@ class Router:
         if operation.failed:
             return operation.failed
         what = f"{operation.name} of {operation.key!r}"
-        if operation.is_moving and operation.is_strict:
-            return Unreachable(
-                f"{what} was still on its way after {operation.timeout_s:g} s, because a link is "
-                "slow; without a timeout it goes on for as long as bytes are moving"
-            )
         for link in self._ring_refresh.links.values():
             if link.has_queued(operation.sent_as):
                 return Overloaded(
                     f"{what} was not sent within {operation.timeout_s:g} s: the queue for the node "
                     f"at {link.address} is too long; use fewer callers"
                 )
+        if operation.is_moving and operation.is_strict:
+            return Unreachable(
+                f"{what} was still on its way after {operation.timeout_s:g} s, because a link is "
+                "slow; without a timeout it goes on for as long as bytes are moving"
+            )
         asked = ", ".join(self._ring_refresh.addresses)
         return Unreachable(
             f"{what} had no answer after {operation.timeout_s:g} s from any node of {asked}; "
