@@ -526,5 +526,5 @@ class TestAnyClient:
             "workers", "leader",
             "report", "kill_task", "pause_job", "resume_job", "remove_job", "drain_worker",
             "history", "submit_job", "await_job", "await_workers", "scoreboard", "latest_tasks",
-            "relay", "describe",
+            "relay", "describe", "forward", "call_for",
         }  # fmt: skip

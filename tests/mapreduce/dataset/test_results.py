@@ -51,14 +51,18 @@ def test_skipped_records_are_reported(action, capsys):
     assert "warning: skipped records: 1; the first error: ValueError" in capsys.readouterr().err
 
 
-def test_a_profile_is_shown_and_else_nothing(capsys):
+class Steps:
+    @staticmethod
     def slow(number):
         time.sleep(0.1)
 
+
+def test_a_profile_is_shown_and_else_nothing(capsys):
+    slow = Steps.slow
     Dataset.range(1).map(slow).collect(processes=1)
     assert capsys.readouterr().err == ""
     Dataset.range(1).map(slow).collect(processes=1, profile=True)
-    assert "in slow" in capsys.readouterr().err
+    assert "slow" in capsys.readouterr().err
 
 
 def test_opening_a_side_file_by_its_name_says_how_to_find_it(tmp_path):
