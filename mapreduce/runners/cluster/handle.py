@@ -17,6 +17,7 @@ from mapreduce.cluster.connection import Record
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
+from mapreduce.data.locations import KEYS
 from mapreduce.errors import JobFailed
 from mapreduce.jobs.summary import summarise
 from mapreduce.runners import bars
@@ -197,8 +198,10 @@ class JobHandle:
 
 def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:
     """The blocks of a part of the output. The reference to `to` keeps the connections open."""
-    manifest = files.stat(to.store, posixpath.join(folder, part))
-    yield from transfers.blocks_of(to.store, manifest)
+    if folder.startswith(KEYS):  # it has no files, and says how to read the keys
+        yield from outputs.open_output("store", folder, to.store).read(part)
+    else:
+        yield from transfers.blocks_of(to.store, files.stat(to.store, posixpath.join(folder, part)))
 
 
 def _as_status(record: Record) -> JobStatus:
