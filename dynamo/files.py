@@ -40,7 +40,7 @@ from dynamo.chunks import read_chunks as read_chunks
 from dynamo.chunks import read_range as read_range
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.interrupts import OneLineInterrupt
-from dynamo.manifest import SMALL_BYTES, Chunk, Extent, digest_of, of_extents, shortened
+from dynamo.manifest import SMALL_BYTES, Chunk, Extent, Headers, digest_of, of_extents, shortened
 from dynamo.manifest import Manifest as Manifest
 from dynamo.manifest import manifests_in as manifests_in
 from dynamo.manifest import newest as newest
@@ -133,6 +133,10 @@ class Writer(AbstractContextManager["Writer"]):
         self._when_dropped.detach()  # the manifest outlives its writer
         return self.manifest
 
+    def describe(self, etag: str, headers: Headers) -> None:
+        """Add these to the manifest of a writer that is closed."""
+        self.manifest = msgspec.structs.replace(self.manifest, etag=etag, headers=headers)
+
     def publish(self, path: str, expected: Reading | None = None) -> None:
         """`publish_upload` for a writer that is closed."""
         try:
@@ -143,6 +147,7 @@ class Writer(AbstractContextManager["Writer"]):
             self._note(-len(self._kept))
             with Writer(self._store, durable=self._durable, progress=self._progress) as again:
                 again.write(self._kept)
+            again.describe(self.manifest.etag, self.manifest.headers)
             self.manifest = again.manifest
             again.publish(path, expected)
         finally:

@@ -1,9 +1,10 @@
 """The manifest of a file: what the store has under the file's path. `dynamo.files` uses it.
 
-    manifest = [size, modified_at, [extent, ...], digests]
+    manifest = [size, modified_at, [extent, ...], digests, writer, etag, [[header, value], ...]]
     extent   = [route, offset, size, ends_record, [[size, crc32, stored], ...]]
 
-It is msgpack. `stored` is empty, or missing, if the chunk has a key of its own.
+It is msgpack; all from `digests` on may be missing. `stored` is empty, or missing, if the chunk has
+a key of its own.
 
 Every user can overwrite a chunk, and keep its CRC-32. So `digests` has the SHA-256 of each chunk:
 whoever has the manifest reads the bytes that it was made for, or gets an error.
@@ -31,6 +32,9 @@ SEALED_LIMIT_BYTES = VALUE_LIMIT_BYTES * 7 // 8
 file of about 140 GiB."""
 SEALED = "sha256-"
 """How the versions of sealed files begin, and no others."""
+
+Headers = tuple[tuple[str, str], ...]
+"""A file's content type and user metadata, as HTTP headers with names in lower case."""
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True):
@@ -74,6 +78,11 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     extents: tuple[Extent, ...]
     digests: bytes = b""
     """Those of all chunks, concatenated. Files of older releases have none."""
+    writer: str = ""
+    """The name of the person who wrote the file; "" if that is not known."""
+    etag: str = ""
+    """What S3 clients know the contents by, if they wrote the file."""
+    headers: Headers = ()
 
     @property
     def chunk_keys(self) -> list[str]:

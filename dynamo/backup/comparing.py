@@ -115,7 +115,7 @@ def _may_be_equal(one: Manifest, other: Manifest) -> bool:
     """True if nothing in the manifests says that the files differ."""
     if one.is_sealed and other.is_sealed and one.digests != other.digests:
         return False
-    return _outline(one) == _outline(other)
+    return one.headers == other.headers and _outline(one) == _outline(other)
 
 
 def _outline(manifest: Manifest) -> list[tuple[int, int]]:

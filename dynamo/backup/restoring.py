@@ -289,16 +289,18 @@ def _chunks_of(entry: Entry) -> bytes:
     manifest = entry.manifest
     if not (manifest and format.own_extents(manifest)):
         return b""
-    return hashlib.sha256(msgspec.msgpack.encode((manifest.extents, manifest.digests))).digest()
+    described = manifest.extents, manifest.digests, manifest.headers
+    return hashlib.sha256(msgspec.msgpack.encode(described)).digest()
 
 
 def _link_to(source: str, reading: Reading, copy: Entry) -> moves.Link:
-    """The file that was read at `source`, with the time of `copy`."""
+    """`copy` with the chunks of the file that was read at `source`."""
     file, saved = (
         msgspec.msgpack.decode(value, type=Manifest)
         for value in (reading.values[0], copy.values[0].data)
     )
-    return moves.Link(source, reading, msgspec.structs.replace(file, modified_at=saved.modified_at))
+    linked = msgspec.structs.replace(saved, extents=file.extents, digests=file.digests)
+    return moves.Link(source, reading, linked)
 
 
 def _as_of(entry: Entry, now: float) -> Entry:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
-from dynamo.catalog import calls, keys, leases, trash
+from dynamo.catalog import calls, keys, leases, parts, trash
 from dynamo.catalog.scan import Findings, Scan
 from dynamo.errors import Unreachable
 from dynamo.store import Reading, Sightings, Store
@@ -64,6 +64,7 @@ class Collector:
         # A lease whose delete has reached only some owners could still be confirmed.
         self._end_leases(set(map(keys.lease_of, suspects)) - {""})
         self._suspects = suspects
+        parts.drop_abandoned(self._store, found.in_parts)
         return Round(ended, dropped, chunks, len(suspects))
 
     def _scan(self) -> Findings:

@@ -83,6 +83,20 @@ def link(
     calls.raise_failed("move" if moving else "copy", links, failed)
 
 
+def join(store: Store, target: str, manifest: Manifest, sources: Mapping[str, Reading]) -> None:
+    """Put a file that consists of extents of the files that were read at `sources`. These stay; a
+    purge of them leaves the chunks that the new file needs."""
+    before = store.multi_get([target])
+    sharing.mark(store, [manifest])
+    calls.raise_failed("join", [target], naming.put(store, {target: manifest}, before))
+    sharing.mark(store, [manifest])
+    now = store.multi_get(sources, r=calls.majority(store))
+    links = (Link(path, reading, newest(path, reading)) for path, reading in sources.items())
+    if not all(_is_named(store, one, now[one.source]) for one in links):
+        why = "one of its parts was deleted meanwhile"
+        calls.raise_failed("join", [target], naming.unconfirmed(store, {target: manifest}, why))
+
+
 def _links(store: Store, sources: Mapping[str, str]) -> dict[str, Link]:
     readings = dict(calls.read_all(store, sources.values()))
     for source in sources.values():

@@ -8,7 +8,7 @@ renews the upload's mark, and the marks are read before and after.
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
-from dynamo.catalog import calls, jobs, keys, sharing, trash
+from dynamo.catalog import calls, jobs, keys, parts, sharing, trash
 from dynamo.manifest import Manifest, among
 from dynamo.store import Store
 
@@ -28,6 +28,8 @@ class Findings:
     files: int = 0
     incomplete: list[str] = field(default_factory=list)
     """Paths with a chunk that was not listed. They may have been written during the scan."""
+    in_parts: dict[str, float] = field(default_factory=dict)
+    """The folder of each upload in parts, and when its newest file was written."""
 
     @property
     def unnamed(self) -> set[str]:
@@ -85,6 +87,9 @@ class Scan:
         for path, manifests in self._manifests(self._list("/")):
             found.of_files |= keys.uploads_in(manifests)
             found.files += 1
+            if folder := parts.folder_of(path):
+                written_at = manifests[0].modified_at
+                found.in_parts[folder] = max(written_at, found.in_parts.get(folder, 0.0))
             if any(self._is_unlisted(key) for key in manifests[0].chunk_keys):
                 found.incomplete.append(path)
             self._progress()
