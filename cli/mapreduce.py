@@ -64,6 +64,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     from mapreduce.cluster.description import describe
     from mapreduce.cluster.master import server as master
     from mapreduce.reuse.cluster.entries import DAY_S, Limits
+    from mapreduce.scheduling.policy import Policy
 
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
@@ -74,6 +75,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
             config.masters,
             store,
             ready,
+            Policy(preempt_after_s=config.preempt_after_s),
             trusted_network=config.trusted_network,
             sandboxed=description.sandboxed,
             description=description,

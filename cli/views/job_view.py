@@ -25,6 +25,11 @@ Record = Mapping[str, Any]
 ENDED = ("succeeded", "failed", "killed")
 TASKS_SHOWN = 10
 SKIPPED_SHOWN = 10
+_ATTEMPT_ENDS = {
+    "failed_attempts": "failed",
+    "lost_attempts": "lost and repeated",
+    "preempted_attempts": "preempted for another person",
+}
 CELLS: show.Cells = {
     "job": lambda record: record["name"],
     "state": lambda record: state(record),
@@ -277,8 +282,8 @@ def stage_text(stage: Record) -> str:
     if any(stage["localities"].get(key) for key in places):
         counted = ((stage["localities"].get(key, 0), text) for key, text in places.items())
         parts.append(", ".join(f"{number:,} {text}" for number, text in counted if number))
-    for key, what in (("failed_attempts", "failed"), ("lost_attempts", "lost and repeated")):
-        if number := stage[key]:
+    for key, what in _ATTEMPT_ENDS.items():
+        if number := stage.get(key):
             parts.append(f"{show.number_of(number, 'attempt')} {what}")
     return "; ".join(parts)
 

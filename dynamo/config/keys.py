@@ -256,6 +256,13 @@ CLUSTER_KEYS = (
     Key("cache_mb", count, str(CACHE_MB), "MiB of finished work that is kept for --reuse"),
     Key("cache_days", count, str(CACHE_DAYS), "days for which it is kept after its last use"),
     Key(
+        "preempt_after_s",
+        seconds_or_never,
+        "0",
+        "seconds that a task waits before it takes a slot from a person above their share; "
+        "0: never",
+    ),
+    Key(
         "keys",
         folder,
         None,

@@ -145,6 +145,8 @@ class ClusterConfig:
     cache_mb: int = CACHE_MB
     cache_days: int = CACHE_DAYS
     """The limits of the finished work that the cluster keeps for reuse."""
+    preempt_after_s: float = 0.0
+    """How long a task waits before it takes a slot from a person above their share; 0: never."""
     is_from_key: bool = False
     """True if `path` is a key file. Then only the name, the timeout and the places of nodes and
     masters are the cluster's; all else is a default."""

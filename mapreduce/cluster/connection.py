@@ -8,6 +8,7 @@ dynamo.errors.Unreachable: no master answers at 127.0.0.1:1 (start it with `mapr
 """
 
 import contextlib
+import getpass
 import math
 import os
 import time
@@ -96,13 +97,13 @@ class Connection:
         self._hub.close()
 
     def submit_job(self, spec: "JobSpec", code: bytes) -> Record:
-        return self._record("submit_job", msgspec.to_builtins(spec), _small(code))
+        return self._record("submit_job", _with_login(spec), _small(code))
 
     def new_job(self, spec: "JobSpec", code: bytes, *, replace: bool = False) -> Record:
         """Store a job without starting it. With `replace` it may replace a job of the same name
         that is not running, and that job's output."""
         method = "replace_job" if replace else "new_job"
-        return self._record(method, msgspec.to_builtins(spec), _small(code))
+        return self._record(method, _with_login(spec), _small(code))
 
     def run_job(self, name: str, reuse_options: Sequence[str] = ()) -> Record:
         if reuse_options:
@@ -297,6 +298,15 @@ class _TimedOut(DynamoError):
 
 class _Disconnected(DynamoError):
     """A master ended during a call, which it may have carried out."""
+
+
+def _with_login(spec: "JobSpec") -> Record:
+    """The fields of a new job, with the name of this account."""
+    try:
+        login = getpass.getuser().encode(errors="replace").decode()
+    except (KeyError, OSError):  # in a container the account may have no name
+        login = f"uid {os.getuid()}"
+    return {**msgspec.to_builtins(spec), "login": login}
 
 
 def _small(code: bytes) -> bytes:

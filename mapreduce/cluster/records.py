@@ -15,6 +15,7 @@ import msgspec
 
 from dynamo import files
 from dynamo.errors import CorruptData, QuorumFailed
+from dynamo.keyfiles import Role
 from dynamo.store import Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.data import inputs, outputs
@@ -135,6 +136,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """True from the user's kill until the run has ended."""
     owner: str = ""
     """The only one, beside administrators, who may change the job; "": everyone may."""
+    login: str = ""
+    """The name of its creator's account, as the client has told it: see `person`."""
     revision: str = ""
     """In the keys of the specification and code of a job that has replaced another one. So the put
     of its record replaces all of the old job at once."""
@@ -149,7 +152,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
 # Making records ----------------------------------------------------------------------------------
 
 
-def new(spec: JobSpec, revision: str = "") -> JobRecord:
+def new(spec: JobSpec, revision: str = "", login: str = "") -> JobRecord:
     return JobRecord(
         name=spec.name,
         state=JobState.NEW,
@@ -158,6 +161,7 @@ def new(spec: JobSpec, revision: str = "") -> JobRecord:
         output_format=spec.output_format,
         created_at=time.time(),
         owner=spec.owner,
+        login=login,
         revision=revision,
         steps=len(spec.steps),
     )
@@ -176,6 +180,7 @@ def started(
         output_format=record.output_format,
         created_at=record.created_at,
         owner=record.owner,
+        login=record.login,
         revision=record.revision,
         replaces_output=record.replaces_output,
         steps=record.steps,
@@ -183,6 +188,12 @@ def started(
         term=term,
         reuse_options=tuple(reuse_options),
     )
+
+
+def person(record: JobRecord) -> str:
+    """Whose share of the slots a job uses: its owner's. Without a personal key, the login name
+    stands in."""
+    return record.login if record.owner in ("", Role.SERVER) else record.owner
 
 
 def with_reuse(spec: JobSpec, options: Iterable[str]) -> JobSpec:
@@ -295,9 +306,9 @@ def name_taken(name: str) -> JobError:
     )
 
 
-def create(store: Store, spec: JobSpec, code: bytes, term: int = 0) -> JobRecord:
+def create(store: Store, spec: JobSpec, code: bytes, term: int = 0, login: str = "") -> JobRecord:
     """Store a new job. Its record is stored last, so a job with a record is complete."""
-    record = msgspec.structs.replace(new(spec), term=term)
+    record = msgspec.structs.replace(new(spec, login=login), term=term)
     store.multi_put(description(spec, code))
     save_first(store, record)
     return record

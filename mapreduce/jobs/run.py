@@ -80,6 +80,8 @@ class Run:
         """True if the output folder has the output of an earlier job of the same name."""
         self.driver_notes: list[Note] = []
         """What its driver has to tell the user."""
+        self.person = ""
+        """Whose share of a cluster's slots it uses."""
         self.paused = False
         self.kill_wanted = False
         self.is_interrupted = False
@@ -181,6 +183,8 @@ class Run:
             paused=self.paused,
             group=self.id,
             request=self.spec.steps[subjob.step].request,
+            person=self.person,
+            is_followed=subjob is not self.last,
         )
 
     def subjob_spec(self, subjob: Subjob) -> SubjobSpec:

@@ -79,7 +79,7 @@ class JobStarted(Event, frozen=True):
     hosts: dict[str, str] = {}
     """Node -> its machine, where known."""
     priority: float = 1.0
-    """Weight in fair sharing: a job with priority 2 gets twice the slots of one with priority 1."""
+    """Weight among the jobs of its person: with 2 it gets twice the slots of a job with 1."""
     max_running: int = 0
     """Limit on tasks that run at the same time; 0: no limit."""
     slow_start: float = 0.05
@@ -102,6 +102,10 @@ class JobStarted(Event, frozen=True):
     """Jobs of one group, such as parallel steps of a run, share one priority and `max_running`."""
     request: Resources = Resources()
     """What each of its tasks needs, if that is more than one slot."""
+    person: str = ""
+    """Whose share of the slots it uses. All jobs without a person have one share."""
+    is_followed: bool = False
+    """True if another job of its group starts after it."""
 
 
 class JobKilled(Event, frozen=True):
@@ -276,6 +280,8 @@ class KillAttempt(Action, frozen=True):
 
     worker: str
     attempt: AttemptId
+    preempted_for: str | None = None
+    """The person who gets its slot, if it is taken back from someone above their share."""
 
 
 class DiscardResult(Action, frozen=True):

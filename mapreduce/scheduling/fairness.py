@@ -1,22 +1,55 @@
-"""Weighted fair sharing: which job gets the next free slot.
+"""Fair sharing, by person and then by job: which job gets the next free slot.
 
-The job with the fewest slots for its priority comes first, so a new short job gets its share at
-once. Among equals the job that has waited longest for a slot comes first. A job whose tasks all
-wait for a worker near their data is passed over (Zaharia et al., "Delay Scheduling", EuroSys 2010,
-section 3).
+The person with the fewest slots comes first, however many jobs each has (as the pools of Hadoop's
+fair scheduler). Of that person's jobs, the one with the fewest slots for its priority comes first,
+so a new short job gets its share at once. Among equals, a job that has a kept place (`places`)
+comes first, then whoever has waited longest for a slot. A job whose tasks all wait for a worker
+near their data is passed over (Zaharia et al., "Delay Scheduling", EuroSys 2010, section 3).
 """
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 
+from mapreduce.scheduling import reservations
 from mapreduce.scheduling.stages import Job
+from mapreduce.scheduling.workers import Workers
 
 LEAST_PRIORITY = 1e-3
 
 
 def in_turn(jobs: Iterable[Job]) -> list[Job]:
-    """The jobs that may have another slot, in the order in which they should get one. Equals keep
-    the order that they have in `jobs`."""
-    return sorted((job for job in jobs if job.has_room), key=share)
+    """The jobs that may have another slot, in the order in which they should get one. Equal jobs of
+    a person keep the order that they have in `jobs`."""
+    ready = [job for job in jobs if job.has_room]
+    return _sorted(ready, {}) if len(ready) > 1 else ready
+
+
+def reserving(jobs: list[Job], workers: Workers, reserved: reservations.Reserved) -> Iterator[Job]:
+    """`jobs`, which are in turn. What each one keeps free is added to `reserved` before the next.
+
+    These slots count for the job's person from then on. Otherwise that person's small tasks would
+    use up the share, and the large one would never have its turn.
+    """
+    kept: Counter[str] | None = None
+    left = jobs[::-1]
+    while left:
+        job = left.pop()
+        yield job
+        if slots := reservations.add(reserved, job, workers):
+            kept = kept or Counter()
+            kept[job.person.name] += slots
+            left = _sorted(left[::-1], kept)[::-1]
+
+
+def _sorted(jobs: list[Job], kept: Mapping[str, int]) -> list[Job]:
+    return sorted(jobs, key=partial(_rank, kept))
+
+
+def _rank(kept: Mapping[str, int], job: Job) -> tuple[int, int, str, float, bool]:
+    person = job.person
+    served = -1 if person.places else person.served
+    return person.slots + kept.get(person.name, 0), served, person.name, share(job), not job.place
 
 
 def admitted(new: Job, jobs: dict[str, Job]) -> dict[str, Job]:
@@ -24,6 +57,13 @@ def admitted(new: Job, jobs: dict[str, Job]) -> dict[str, Job]:
     request that has no slot: a stream of new jobs could keep that waiting for ever."""
     large = {id: job for id, job in jobs.items() if job.options.request and not job.slots}
     return {**large, new.id: new, **jobs}
+
+
+def has_less(job: Job, other: Job) -> bool:
+    """True if `job` is further below its share than `other`."""
+    if job.person is other.person:
+        return share(job) < share(other)
+    return job.person.slots < other.person.slots
 
 
 def share(job: Job) -> float:

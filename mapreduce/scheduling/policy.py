@@ -6,6 +6,13 @@ import msgspec
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
     """Times are in seconds."""
 
+    # Shares
+    keep_place_s: float = 5.0
+    """How long a job's last slot is kept for its next stage: enough for a commit, the planning of a
+    step and both waits of its first task for a near worker."""
+    preempt_after_s: float = 0.0
+    """How long a task waits before it may take a slot from a person above their share; 0: never."""
+
     # Placement
     locality_wait_s: float = 1.0
     """How long a task waits for a worker at a node that has its data."""

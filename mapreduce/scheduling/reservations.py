@@ -5,13 +5,15 @@ whose turn it is, and whose task fits nowhere, reserves on the worker that lacks
 after it in turn leave that free (as in YARN's capacity scheduler). Slots are reserved only once the
 memory and the GPUs are free, so a queue for a GPU leaves no CPU idle.
 
+A job with a kept place (`places`) reserves the slot that it had last.
+
 Reservations are not stored: they follow from the order of the jobs at each decision.
 """
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from mapreduce.scheduling.resources import NOTHING, Claim
+from mapreduce.scheduling.resources import NOTHING, ONE_SLOT, Claim
 from mapreduce.scheduling.stages import Job
 from mapreduce.scheduling.task_table import Worker
 from mapreduce.scheduling.workers import Workers
@@ -50,7 +52,7 @@ def wanted(job: Job, workers: Workers, reserved: Reserved) -> Reservation | None
     """What to keep free for the next task of `job`; None if it needs no reservation, or if no
     worker is large enough."""
     if not job.options.request or not len(job.current.waiting):
-        return None
+        return Reservation(job.place, ONE_SLOT) if job.place else None
     nearest = min(_lacks(job, workers, reserved), key=_distance, default=None)
     if nearest is None or not any(nearest[1]):
         return None
@@ -60,10 +62,13 @@ def wanted(job: Job, workers: Workers, reserved: Reserved) -> Reservation | None
     return Reservation(worker.name, claim._replace(slots=0) if needs_more_than_slots else claim)
 
 
-def add(reserved: Reserved, job: Job, workers: Workers) -> None:
-    """Add the reservation of `job`, if it wants one."""
-    if new := wanted(job, workers, reserved):
-        reserved[new.worker] = reserved.get(new.worker, NOTHING).plus(new.claim)
+def add(reserved: Reserved, job: Job, workers: Workers) -> int:
+    """Add the reservation of `job`, if it wants one. Returns the number of its slots."""
+    new = wanted(job, workers, reserved)
+    if new is None:
+        return 0
+    reserved[new.worker] = reserved.get(new.worker, NOTHING).plus(new.claim)
+    return new.claim.slots
 
 
 def _lacks(job: Job, workers: Workers, reserved: Reserved) -> Iterator[tuple[Worker, Claim]]:

@@ -5,7 +5,9 @@ reads no clock and no socket. A driver passes events in and carries out the retu
 order. Events are idempotent, so they may arrive late and more than once.
 
 Rules (defaults are in `policy`, sources in docs/scheduling.md):
-- A free slot goes to the job with the fewest slots for its priority: `fairness`.
+- A free slot goes to the person with the fewest slots, and there to the job with the fewest for its
+  priority: `fairness`. A job keeps its place between its stages: `places`. A task that has waited
+  long may take a slot from a person who has more: `preemption`.
 - A task runs on a worker near its data if one is free soon: `placement`.
 - A task that asks for CPUs, memory or GPUs runs where they are free, and they are kept free for it
   when it is its turn: `resources`, `reservations`.
@@ -38,6 +40,7 @@ from mapreduce.scheduling import (
     events,
     fairness,
     placement,
+    preemption,
     reservations,
     retry,
     slow_start,
@@ -45,7 +48,7 @@ from mapreduce.scheduling import (
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.policy import Policy
 from mapreduce.scheduling.scheduler_tables import SchedulerTables
-from mapreduce.scheduling.stages import Job, Stage
+from mapreduce.scheduling.stages import Job, Person, Stage
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 
 __all__ = ["Policy", "Scheduler"]
@@ -100,8 +103,11 @@ class Scheduler(SchedulerTables):
         for name in self._workers.strike(now, self.policy.worker_timeout_s, self.policy.strikes):
             self._worker_lost(events.WorkerLost(name))
         self._fire_timers()
+        if self._places:
+            self._places.expire(now)
         self._assign()
         if isinstance(event, events.Tick):
+            self._preempt()
             self._start_backups()
         return self._actions
 
@@ -110,7 +116,9 @@ class Scheduler(SchedulerTables):
     def _job_started(self, event: events.JobStarted) -> None:
         if event.job in self._jobs or event.job in self._forgotten:
             return
-        job = Job.of(event, self._now)
+        person = self._people.setdefault(event.person, Person(event.person))
+        job = Job.of(event, person, self._now)
+        self._places.step_started(job)
         for other in self._active.values():
             if event.group and other.options.group == event.group:
                 job.siblings.append(other)
@@ -199,6 +207,8 @@ class Scheduler(SchedulerTables):
             for task in (task for stage in job.stages for task in stage.tasks):
                 if task.winner:
                     self._actions.append(events.DiscardResult(task.winner.id, task.result))
+        if job.place and not (state is JobState.SUCCEEDED and job.options.is_followed):
+            self._places.give_up(job.group)
         job.state, job.error, job.ended_at = state, error, self._now
         del self._active[job.id]
         while job.siblings:
@@ -290,6 +300,8 @@ class Scheduler(SchedulerTables):
         for other in task.running:
             self._kill(other)
         self._advance(job)
+        if stage.complete:
+            self._places.stage_ended(job, attempt.worker, self._now + self.policy.keep_place_s)
 
     def _attempt_failed(self, event: events.AttemptFailed) -> None:
         job, task, attempt = self._find(event.attempt)
@@ -389,12 +401,11 @@ class Scheduler(SchedulerTables):
 
     def _next(self) -> tuple[Job, Task, Worker] | None:
         """The next task to start, and its worker. Maps go before early reduces."""
-        jobs = fairness.in_turn(self._active.values())
+        jobs = self._in_turn()
         reserved: reservations.Reserved = {}
-        for job in jobs:
+        for job in fairness.reserving(jobs, self._workers, reserved):
             if chosen := self._choose(job, job.current, reserved):
                 return job, *chosen
-            reservations.add(reserved, job, self._workers)
         for job in jobs:
             if slow_start.may_start(job, jobs):
                 if job.reduces.started_at is None:
@@ -410,10 +421,24 @@ class Scheduler(SchedulerTables):
             job, stage, self._workers, self._now, self.policy, least_idle, reserved
         )
 
+    def _preempt(self) -> None:
+        """Start tasks that have waited too long in the slots of people above their share."""
+        while self.policy.preempt_after_s and (
+            chosen := preemption.choose(self._active, self._workers, self._now, self.policy)
+        ):
+            for attempt in chosen.victims:
+                job = self._active[attempt.id.task.job]
+                stage = job.stage(attempt.id.task.kind)
+                stage.preempted += 1
+                self._kill(attempt, chosen.job.person.name)
+                self._try_again(job, stage.tasks[attempt.id.task.index], "")
+            self._start(chosen.job, chosen.task, chosen.worker)
+            self._assign()
+
     def _start_backups(self) -> None:
         """Start backups of slow tasks while there are slots for them."""
         reserved: reservations.Reserved = {}
-        for job in fairness.in_turn(self._active.values()):
+        for job in self._in_turn():
             reservations.add(reserved, job, self._workers)
         for job in list(self._active.values()):
             while backup := self._next_backup(job, reserved):

@@ -11,8 +11,9 @@ from functools import partial
 
 from mapreduce.scheduling import events, placement, retry
 from mapreduce.scheduling.events import AttemptId, Locality
+from mapreduce.scheduling.places import Places
 from mapreduce.scheduling.policy import Policy
-from mapreduce.scheduling.stages import Job, Stage
+from mapreduce.scheduling.stages import Job, Person, Stage
 from mapreduce.scheduling.status import StatusViews
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.scheduling.workers import Workers
@@ -27,6 +28,10 @@ class SchedulerTables(StatusViews):
         self._forgotten: set[str] = set()
         self._active: dict[str, Job] = {}
         """The running jobs. A new job comes first, the job that got the last slot comes last."""
+        self._people: dict[str, Person] = {}
+        """Everyone who has run a job under this leader, by name."""
+        self._places = Places()
+        self._assignments = 0
         self._workers = Workers()
         self._timers: list[tuple[float, int, Callable[[], None]]] = []
         """A heap of (time, sequence number, callback)."""
@@ -111,10 +116,16 @@ class SchedulerTables(StatusViews):
             worker.early += attempt.early
             self._workers.changed(worker)
         job.stage(task.id.kind).begin(task, attempt)
+        job.person.slots += attempt.claim.slots
+        if self._places:
+            self._places.give_up(job.group)
 
     def _close(self, attempt: Attempt, state: AttemptState) -> None:
         """The attempt ends and frees its slot."""
-        self._jobs[attempt.id.task.job].stage(attempt.id.task.kind).end(attempt, state)
+        job = self._jobs[attempt.id.task.job]
+        if attempt.state is AttemptState.RUNNING:
+            job.person.slots -= attempt.claim.slots
+        job.stage(attempt.id.task.kind).end(attempt, state)
         attempt.ended, attempt.ended_at = self._step, self._now
         worker = self._workers.get(attempt.worker)
         if worker and worker.attempts.pop(attempt.id, None):
@@ -122,9 +133,9 @@ class SchedulerTables(StatusViews):
             worker.early -= attempt.early
             self._workers.changed(worker)
 
-    def _kill(self, attempt: Attempt) -> None:
+    def _kill(self, attempt: Attempt, preempted_for: str | None = None) -> None:
         self._close(attempt, AttemptState.KILLED)
-        self._actions.append(events.KillAttempt(attempt.worker, attempt.id))
+        self._actions.append(events.KillAttempt(attempt.worker, attempt.id, preempted_for))
 
     def _open(self, stage: Stage) -> None:
         """Queue all tasks of `stage` that still have to run."""
@@ -158,6 +169,8 @@ class SchedulerTables(StatusViews):
             backup=backup,
         )
         task.attempts_started += 1
+        self._assignments += 1
+        job.person.served = self._assignments
         self._active[job.id] = self._active.pop(job.id)
         self._register(job, task, attempt)
         self._actions.append(

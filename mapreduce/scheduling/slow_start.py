@@ -12,7 +12,7 @@ all other jobs in the slots that it reserves: their maps may be waiting for the 
 from collections.abc import Iterable, Iterator
 
 from mapreduce.scheduling import reservations
-from mapreduce.scheduling.fairness import share
+from mapreduce.scheduling.fairness import has_less
 from mapreduce.scheduling.stages import Job
 from mapreduce.scheduling.task_table import Attempt
 from mapreduce.scheduling.workers import Workers
@@ -64,7 +64,7 @@ def _is_preemptible(job: Job, wanting: Job) -> bool:
         return False
     if job is wanting or job in wanting.siblings:
         return True
-    return wanting.has_room and (job.paused or share(wanting) < share(job))
+    return wanting.has_room and (job.paused or has_less(wanting, job))
 
 
 def youngest(attempts: Iterable[Attempt]) -> Attempt | None:

@@ -40,6 +40,8 @@ class Stage:
         self.ended_at: float | None = None
         self.ended: Counter[AttemptState] = Counter()
         """Ended attempts by state."""
+        self.preempted = 0
+        """How many attempts were killed for the share of another person."""
         self.localities: Counter[str] = Counter()
         """Winning attempts by locality."""
         self.durations: deque[float] = deque(maxlen=REMEMBERED)
@@ -106,12 +108,26 @@ class Stage:
 
 
 @dataclass(slots=True, eq=False)
+class Person:
+    """Someone who runs jobs. Each has an equal share of the slots."""
+
+    name: str
+    slots: int = 0
+    """How many slots the attempts of all their jobs take."""
+    served: int = 0
+    """The number of their last assignment among those of everyone; 0 before the first."""
+    places: int = 0
+    """How many of their jobs have a kept place."""
+
+
+@dataclass(slots=True, eq=False)
 class Job:
     """One run of a job."""
 
     id: str
     options: JobStarted
     """The event that has started it, with its priority, limits and so on."""
+    person: Person
     maps: Stage
     reduces: Stage
     started_at: float
@@ -135,12 +151,18 @@ class Job:
     """The workers that get no more tasks of this job, oldest exclusion first."""
     siblings: "list[Job]" = field(default_factory=list, repr=False)
     """The other running jobs of its group."""
+    place: str = ""
+    """The worker on which a slot is kept for its next stage (`mapreduce.scheduling.places`)."""
 
     @classmethod
-    def of(cls, event: JobStarted, now: float) -> "Job":
+    def of(cls, event: JobStarted, person: Person, now: float) -> "Job":
         maps = Stage(event.job, "map", event.map_nodes)
         reduces = Stage(event.job, "reduce", event.reduce_nodes)
-        return cls(event.job, event, maps, reduces, now, paused=event.paused)
+        return cls(event.job, event, person, maps, reduces, now, paused=event.paused)
+
+    @property
+    def group(self) -> str:
+        return self.options.group or self.id
 
     @property
     def stages(self) -> tuple[Stage, Stage]:

@@ -1,21 +1,25 @@
 """The status of jobs, tasks and workers: read-only copies of the scheduler's tables."""
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import Any
 
 import msgspec
 
-from mapreduce.scheduling import reservations
+from mapreduce.scheduling import fairness, reservations
 from mapreduce.scheduling.events import AttemptId, JobState, Locality, TaskId
+from mapreduce.scheduling.places import Places
 from mapreduce.scheduling.policy import Policy
 from mapreduce.scheduling.resources import NOTHING, Capacity
-from mapreduce.scheduling.stages import Job, Stage
+from mapreduce.scheduling.stages import Job, Person, Stage
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.scheduling.usage import Usage
 from mapreduce.scheduling.workers import Workers
 
 RATE_WINDOW_S = 10.0
 """The rate of a stage is measured over this time."""
+PEOPLE_NAMED = 3
+"""How many of the people that a job waits for are named."""
 
 
 class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -29,6 +33,8 @@ class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Attempts that ended with an error."""
     lost_attempts: int = 0
     """Attempts that were lost with their worker, or whose output or input was lost."""
+    preempted_attempts: int = 0
+    """Attempts that were killed because their person had more than their share."""
     localities: dict[str, int] = {}
     """Winning attempts by locality: "node", "host", "remote" or "any"."""
     started_at: float | None = None
@@ -158,6 +164,9 @@ class StatusViews:
 
     policy: Policy
     _jobs: dict[str, Job]
+    _active: dict[str, Job]
+    _people: dict[str, Person]
+    _places: Places
     _workers: Workers
     _now: float
 
@@ -172,8 +181,8 @@ class StatusViews:
             state=known.state,
             error=known.error,
             committing=known.committing and not known.state.ended,
-            map=stage_status(known, known.maps, self._workers, self._now),
-            reduce=stage_status(known, known.reduces, self._workers, self._now),
+            map=stage_status(known, known.maps, self._waits(known, known.maps), self._now),
+            reduce=stage_status(known, known.reduces, self._waits(known, known.reduces), self._now),
             started_at=known.started_at,
             ended_at=known.ended_at,
             first_error=known.first_error,
@@ -225,6 +234,49 @@ class StatusViews:
             gone=self._worker_statuses(self._workers.gone(), gone=True),
         )
 
+    def _in_turn(self) -> list[Job]:
+        """The jobs that may get a slot or keep one free, in turn."""
+        if self._places:
+            return fairness.in_turn((*self._active.values(), *self._places.between_steps()))
+        return fairness.in_turn(self._active.values())
+
+    def _waits(self, job: Job, stage: Stage) -> dict[str, int]:
+        """How many tasks of `stage` wait for each reason."""
+        backing_off = len(stage.backing_off)
+        waiting = len(stage.tasks) - stage.done - stage.running_tasks - backing_off
+        counts = {self._reason(job, stage): waiting} if waiting > 0 and not job.state.ended else {}
+        return counts | ({"for another try after it failed": backing_off} if backing_off else {})
+
+    def _reason(self, job: Job, stage: Stage) -> str:
+        """The first reason why pending tasks can't start."""
+        workers, request = self._workers, job.options.request
+        if job.is_recovering:
+            return "for workers to tell what they still run"
+        if job.paused:
+            return "the job is paused"
+        if stage is not job.current:
+            return f"for {len(job.maps.tasks) - job.maps.done} maps"
+        if not workers.usable:
+            return "no worker is alive" if not len(workers) else "all workers are drained"
+        if not job.has_room:
+            return f"the job may run {job.options.max_running} tasks at once"
+        if request and not reservations.capable(job, workers):
+            return f"for a worker with {request}: none has that much"
+        if self._could_start(job):
+            return "for a worker near its data, or another than it failed on"
+        wanted = f"for {request} to be free on one worker" if request else "for a free slot"
+        return wanted + _holders(job, self._people.values())
+
+    def _could_start(self, job: Job) -> bool:
+        """True if a worker has room for a task of `job` that no job before it keeps free."""
+        if not self._workers.any_free:
+            return False
+        reserved: reservations.Reserved = {}
+        for other in fairness.reserving(self._in_turn(), self._workers, reserved):
+            if other is job:
+                break
+        return bool(reservations.with_room(job, self._workers, reserved, -math.inf))
+
     def _worker_statuses(self, workers: Iterable[Worker], gone: bool = False) -> list[WorkerStatus]:
         return [
             WorkerStatus(
@@ -246,7 +298,7 @@ class StatusViews:
         ]
 
 
-def stage_status(job: Job, stage: Stage, workers: Workers, now: float) -> StageStatus:
+def stage_status(job: Job, stage: Stage, waits: dict[str, int], now: float) -> StageStatus:
     rate = recent_rate(stage, now)
     ended_at = now if stage.ended_at is None else stage.ended_at
     return StageStatus(
@@ -256,47 +308,31 @@ def stage_status(job: Job, stage: Stage, workers: Workers, now: float) -> StageS
         done=stage.done,
         failed_attempts=stage.ended[AttemptState.FAILED],
         lost_attempts=stage.ended[AttemptState.LOST] + stage.ended[AttemptState.OUTPUT_LOST],
+        preempted_attempts=stage.preempted,
         localities=dict(+stage.localities),
         started_at=stage.started_at,
         ended_at=stage.ended_at,
         seconds=None if stage.started_at is None else ended_at - stage.started_at,
-        waits={} if job.state.ended else waits(job, stage, workers),
+        waits=waits,
         rate=rate,
         seconds_left=None if job.state.ended else seconds_left(stage, rate, now),
         underway=_underway(stage),
     )
 
 
-def waits(job: Job, stage: Stage, workers: Workers) -> dict[str, int]:
-    """How many tasks of `stage` wait for each reason."""
-    waiting = len(stage.tasks) - stage.done - stage.running_tasks
-    backing_off = len(stage.backing_off)
-    counts = {
-        _reason(job, stage, workers): waiting - backing_off,
-        "for another try after it failed": backing_off,
+def _holders(job: Job, people: Iterable[Person]) -> str:
+    """Whom `job` waits for, as the end of a reason; "" if nobody else has a slot."""
+    held = {
+        person.name or "users without a name": person.slots
+        for person in people
+        if person is not job.person
     }
-    return {reason: count for reason, count in counts.items() if count > 0}
-
-
-def _reason(job: Job, stage: Stage, workers: Workers) -> str:
-    """The first reason why pending tasks can't start."""
-    if job.is_recovering:
-        return "for workers to tell what they still run"
-    if job.paused:
-        return "the job is paused"
-    if stage is not job.current:
-        return f"for {len(job.maps.tasks) - job.maps.done} maps"
-    if not workers.usable:
-        return "no worker is alive" if not len(workers) else "all workers are drained"
-    if not job.has_room:
-        return f"the job may run {job.options.max_running} tasks at once"
-    if (request := job.options.request) and not reservations.capable(job, workers):
-        return f"for a worker with {request}: none has that much"
-    if request and not reservations.with_room(job, workers, {}, 1):
-        return f"for {request} to be free on one worker"
-    if not request and workers.most_idle(job.excluded) is None:
-        return "for a free slot"
-    return "for a worker near its data, or another than it failed on"
+    held[f"other jobs of {job.person.name}".removesuffix(" of ")] = job.person.slots - job.slots
+    most = [name for name in sorted(held, key=lambda name: (-held[name], name)) if held[name]]
+    named = [f"{held[name]:,} by {name}" for name in most[:PEOPLE_NAMED]]
+    if rest := sum(held[name] for name in most[PEOPLE_NAMED:]):
+        named.append(f"{rest:,} by others")
+    return f"; slots in use: {' and '.join(named)}" if named else ""
 
 
 def recent_rate(stage: Stage, now: float) -> float:

@@ -11,7 +11,7 @@ from mapreduce.scheduling import events
 from mapreduce.scheduling.events import Action, AttemptId, Event, Locality, TaskId
 from mapreduce.scheduling.scheduler import Policy, Scheduler
 from mapreduce.scheduling.task_table import Attempt, AttemptState
-from tests.simulation.jobs.plan import Plan, cramped
+from tests.simulation.jobs.plan import Plan, contested, cramped
 from tests.simulation.jobs.world import simulate
 
 SEEDS = 100
@@ -195,6 +195,27 @@ class NeverPreempts(Broken):
         self._fill()
 
 
+class IgnoresPeople(Broken):
+    def change_event(self, event: Event) -> Event:
+        return changed(event, person="") if isinstance(event, events.JobStarted) else event
+
+
+class ForgetsPeopleInATakeover(Broken):
+    def change_event(self, event: Event) -> Event:
+        is_resumed = isinstance(event, events.JobStarted) and event.resumed
+        return changed(event, person="") if is_resumed else event
+
+
+class NeverTakesSlotsBack(Broken):
+    def __init__(self, policy: Policy) -> None:
+        super().__init__(changed(policy, preempt_after_s=0.0))
+
+
+class TakesSlotsBackUnasked(Broken):
+    def __init__(self, policy: Policy) -> None:
+        super().__init__(changed(policy, preempt_after_s=1.0))
+
+
 class BacksUpAllTasks(Broken):
     def __init__(self, policy: Policy) -> None:
         super().__init__(changed(policy, backup_share=1.0))
@@ -352,6 +373,10 @@ DETECTED = {
     NeverGivesUp: "never ended",
     KeepsReturnedAttempts: "free slots got",
     NeverPreempts: "never ended",
+    IgnoresPeople: "who has fewer slots",
+    ForgetsPeopleInATakeover: "who has fewer slots",
+    NeverTakesSlotsBack: "keeps a slot above its person's share",
+    TakesSlotsBackUnasked: "was preempted unasked",
     IgnoresLimits: "exceeds max_running",
     StartsReducesTooEarly: "maps are done",
     BacksUpAllTasks: "is backup number",
@@ -375,7 +400,8 @@ DETECTED = {
 """Broken scheduler -> a part of the message of the rule that detects it."""
 
 
-PLANS = {NeverPreempts: cramped}
+OF_SHARES = IgnoresPeople, ForgetsPeopleInATakeover, NeverTakesSlotsBack, TakesSlotsBackUnasked
+PLANS = {NeverPreempts: cramped, **dict.fromkeys(OF_SHARES, contested)}
 """Plans in which a fault shows soon; for all others any plan will do."""
 
 

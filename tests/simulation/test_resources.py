@@ -62,7 +62,7 @@ def drawn(seed: int):
             most = msgspec.structs.astuple(dice.choice(list(capacities.values())))[:3]
             amounts = (dice.choice((0, dice.randint(0, amount), amount)) for amount in most)
             requests[f"{job.name}.{step + 1}"] = Resources(*amounts if dice.random() < 0.6 else ())
-    return replace(plan, bound_s=900.0), scheduler_with(capacities, requests)
+    return replace(plan, bound_s=900.0, has_requests=True), scheduler_with(capacities, requests)
 
 
 @pytest.mark.parametrize("first", CHUNKS)
@@ -84,7 +84,9 @@ def small_tasks_done_before_the_large_one(seed: int) -> int:
     large = JobPlan(name="large", starts_at=3.0, steps=(_maps(1),))
     capacities = {worker.name: Capacity(cpus=6) for worker in workers}
     scheduler = scheduler_with(capacities, {"large.1": Resources(cpus=6)})
-    run = simulate(Plan(seed=seed, workers=workers, jobs=(small, large)), scheduler)
+    run = simulate(
+        Plan(seed=seed, workers=workers, jobs=(small, large), has_requests=True), scheduler
+    )
     assert not run.violations, run.report
     tasks = run.world.leader.scheduler.tasks
     began = tasks("large.1")[0].attempts[0].started_at

@@ -2,7 +2,7 @@
 
 The modules in `tests/simulation/jobs/`: `plan` has the parameters of a seed; `world` has clock,
 store and elections; `worker` and `leader` drive the tracker; `users` and `trouble` disturb it;
-`work` has the jobs; `rules` and `record` check what must hold.
+`work` has the jobs; `rules`, `shares` and `record` check what must hold.
 `make simulate-jobs SEED=7` prints the events of one seed, SEEDS=10000 runs many.
 """
 
@@ -17,7 +17,16 @@ import pytest
 from mapreduce.scheduling import fairness
 from mapreduce.scheduling.stages import Job
 from tests.simulation.jobs.__main__ import main
-from tests.simulation.jobs.plan import BIG_EVERY, TROUBLE, JobPlan, Plan, StepPlan, crowded, walled
+from tests.simulation.jobs.plan import (
+    BIG_EVERY,
+    TROUBLE,
+    JobPlan,
+    Plan,
+    StepPlan,
+    contested,
+    crowded,
+    walled,
+)
 from tests.simulation.jobs.world import World, simulate, simulate_seed
 from tests.waiting import DEADLINE_S
 
@@ -92,14 +101,23 @@ def test_a_short_job_does_not_wait_for_a_long_one() -> None:
     assert all(longest_of_small_jobs(seed) < 15.0 for seed in range(1, 11))
 
 
-def test_a_short_job_would_wait_if_jobs_were_served_in_order(
+def test_the_rules_notice_if_jobs_are_served_in_order(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def first_in_first_out(jobs: Iterable[Job]) -> list[Job]:
         return sorted((job for job in jobs if job.has_room), key=lambda job: job.started_at)
 
     monkeypatch.setattr(fairness, "in_turn", first_in_first_out)
-    assert any(longest_of_small_jobs(seed) > 15.0 for seed in range(1, 11))
+    assert any("which has less" in simulate(crowded(seed)).report for seed in range(1, 11))
+
+
+def test_shares_hold_while_people_compete_for_slots() -> None:
+    counted: Counter[str] = Counter()
+    for seed in range(1, 13):
+        run = simulate(contested(seed))
+        assert not run.violations, run.report
+        counted.update(run.world.counted)
+    assert all(counted[event] for event in ("turns between people", "taken back", "leaders"))
 
 
 @pytest.mark.slow

@@ -5,6 +5,7 @@ import contextlib
 import secrets
 import time
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from typing import Any, NamedTuple
 
 import gevent
@@ -39,6 +40,9 @@ WORKERS_WAIT_S = 2.0
 """How long after the start of a term calls wait for workers: these have to find the new leader."""
 SUMS_SHARE = 0.003
 """The part of this process's time in which the sums of one running job are computed for readers."""
+
+login: ContextVar[str] = ContextVar("login", default="")
+"""The login name that came with the job of the current call, in its greenlet."""
 
 
 class Sums(NamedTuple):
@@ -80,7 +84,8 @@ class ClientService:
     def new_job(self, spec: JobSpec, code: bytes) -> JobRecord:
         """Store a job. Of the specification, name, inputs (a list of paths in the store) and output
         are needed. A job of one step may have the fields of its `StepSpec` there too. `code` is the
-        text of the source file. With a `submission` the call can be repeated."""
+        text of the source file. With a `submission` the call can be repeated. `login` names the
+        person whose share of the slots it uses, if the caller has no personal key."""
         return self._once(self._create, spec, code)
 
     def replace_job(self, spec: JobSpec, code: bytes) -> JobRecord:
@@ -123,7 +128,9 @@ class ClientService:
         self._check_paths(records.new(spec))
         with self._new(spec.name), self._dispatcher.vault.sealed(spec) as spec:
             spec = self._blocking(records.check, self._store, spec, code)
-            record = self._blocking(records.create, self._store, spec, code, self._term)
+            record = self._blocking(
+                records.create, self._store, spec, code, self._term, login.get()
+            )
             self._records[spec.name] = record
         return record
 
@@ -139,7 +146,8 @@ class ClientService:
         with self._dispatcher.reserving(name), self._dispatcher.vault.sealed(spec) as spec:
             self._blocking(records.recover_output, self._store, old)
             spec = self._blocking(records.check, self._store, spec, code, old)
-            record = self._blocking(replacement.replace, self._store, old, spec, code, self._term)
+            arguments = old, spec, code, self._term, login.get()
+            record = self._blocking(replacement.replace, self._store, *arguments)
             self._records[name] = record
         return record
 
@@ -156,7 +164,7 @@ class ClientService:
         ):
             arguments = spec, code, run_id, self._scheduler, self._dispatcher.knows_all_jobs
             run = self._blocking(runs.plan_new, self._store, *arguments)
-            record = records.started(records.new(run.spec), run_id, self._term)
+            record = records.started(records.new(run.spec, login=login.get()), run_id, self._term)
             self._blocking(runs.save_new, self._store, run, code, record)
             self._records[spec.name] = record
         self._dispatcher.begin(run)

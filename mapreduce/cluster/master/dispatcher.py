@@ -181,7 +181,7 @@ class Dispatcher:
     def _add(self, run: Run, first: lifecycle.Event) -> None:
         record = self.records[run.spec.name]
         run.paused, run.kill_wanted = record.paused, record.kill_wanted
-        run.takeovers = record.takeovers
+        run.takeovers, run.person = record.takeovers, records.person(record)
         self._drivers[run.id] = RunDriver(self, run)
         self._unsettled.add(run.id)
         self.handle(RunEvent(run, first))

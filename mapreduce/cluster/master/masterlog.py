@@ -104,6 +104,9 @@ def _line(message: events.Event | events.Action, term: int) -> tuple[str, str] |
             return attempt.task.job, f"assigned {name(attempt)} to {worker} {how}"
         case events.AttemptWon(attempt=attempt, worker=worker):
             return attempt.task.job, f"{name(attempt)} done on {worker}"
+        case events.KillAttempt(attempt=attempt, worker=worker, preempted_for=str(person)):
+            text = f"preempting {name(attempt)} on {worker} for {person or 'a user without a name'}"
+            return attempt.task.job, text
         case events.KillAttempt(attempt=attempt, worker=worker):
             return attempt.task.job, f"killing {name(attempt)} on {worker}"
         case events.OutputLost(task=task):

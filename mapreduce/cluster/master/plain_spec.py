@@ -11,6 +11,7 @@ from mapreduce.jobs.specs import JobSpec, StepSpec
 
 _SHORT_FIELDS = (*StepSpec.__struct_fields__, "input_format")
 """What the short forms add to the fields of a job."""
+_LOGIN_CHARACTERS = 64
 
 
 def read(fields: dict[str, Any], owner: str) -> tuple[JobSpec, list[str]]:
@@ -26,6 +27,7 @@ def read(fields: dict[str, Any], owner: str) -> tuple[JobSpec, list[str]]:
     if step and "steps" in fields:
         raise RequestError(f"{', '.join(step)}: put this into one of the `steps`, not next to them")
     job = {name: value for name, value in fields.items() if name not in step}
+    job.pop("login", None)
     input_format = job.pop("input_format", "text")
     job["inputs"] = [
         {"path": path, "format": input_format} if isinstance(path, str) else path
@@ -38,6 +40,19 @@ def read(fields: dict[str, Any], owner: str) -> tuple[JobSpec, list[str]]:
     except msgspec.ValidationError as error:
         raise RequestError(f"the job's specification is wrong: {error}") from None
     return spec, list(_unknown_fields(job, spec))
+
+
+def login(fields: dict[str, Any]) -> str:
+    """The login name of the job's creator; "" if the client has sent none. Others will see it, so
+    it is cut and has only printable characters.
+
+    >>> login({"login": "ann\\n"}), login({})
+    ('ann', '')
+    """
+    name = fields.get("login", "")
+    if not isinstance(name, str):
+        raise RequestError(f"the job's `login` must be a text, not {type(name).__name__}")
+    return "".join(filter(str.isprintable, name[:_LOGIN_CHARACTERS]))
 
 
 def _as_list(inputs: Any) -> list[Any]:

@@ -41,13 +41,15 @@ def check_replaceable(old: JobRecord, replace: bool = True) -> None:
         )
 
 
-def replace(store: Store, old: JobRecord, spec: JobSpec, code: bytes, term: int = 0) -> JobRecord:
+def replace(
+    store: Store, old: JobRecord, spec: JobSpec, code: bytes, term: int = 0, login: str = ""
+) -> JobRecord:
     """Store a job in the place of `old`, which does not run, and delete what is left of `old`.
 
     The put of the new record replaces all of the old job at once. If it fails, or the master dies
     before, `old` stays as it was. If the master dies after it, the next leader calls `finish`.
     """
-    record = records.new(spec, secrets.token_hex(4))
+    record = records.new(spec, secrets.token_hex(4), login)
     replaces_output = records.replaces_output(store, spec, old)
     record = msgspec.structs.replace(record, term=term, replaces_output=replaces_output)
     replaced = Replaced(old)

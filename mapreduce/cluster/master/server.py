@@ -31,7 +31,7 @@ from mapreduce.cluster import messages
 from mapreduce.cluster.description import Description
 from mapreduce.cluster.master import call_forwarder, plain_spec
 from mapreduce.cluster.master import metrics as master_metrics
-from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.cluster.master.client_service import ClientService, login
 from mapreduce.cluster.master.departures import Departures
 from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.master.report_forwarder import ReportForwarder
@@ -186,6 +186,7 @@ class MasterService:
 def _with_spec(method: Call, service: ClientService, fields: dict[str, Any], code: bytes) -> Any:
     """Call a method that creates a job. The reply and the log get the warnings about `fields`."""
     spec, warnings = plain_spec.read(fields, caller.get().name)
+    login.set(plain_spec.login(fields))
     record = msgspec.to_builtins(method(service, spec, code))
     for warning in warnings:
         log.warning("job %r: %s", spec.name, warning)

@@ -60,7 +60,7 @@ class TestStart:
         assert s.handle(AttemptFailed(map_attempt(0, 2), "w1", "boom"), 1.0) == []
 
     def test_another_job_comes_first(self):
-        s = early(maps=1, reduces=4, slots=2, slow_start=1.0)
+        s = early(maps=1, reduces=0, slots=2, slow_start=1.0)
         s.handle(started(1, 4, job="early", slow_start=0.0), 0.0)
         s.handle(started(9, job="other"), 0.0)
         assert {a.attempt.task.kind for a in s.running("early")} == {"map"}

@@ -97,7 +97,7 @@ class Leader:
     def _run_of(self, record: Record) -> Run:
         run = record.new_run(self.scheduler)
         run.paused, run.kill_wanted = record.paused, record.kill_requested
-        run.takeovers = record.takeovers
+        run.takeovers, run.person = record.takeovers, record.plan.person
         return run
 
     def _tick(self) -> None:

@@ -75,6 +75,7 @@ class JobPlan:
     max_running: int = 0
     slow_start: float = 1.0
     backups: bool = False
+    person: str = ""
     skips: bool = False
     """True if bad records may be skipped after some failures."""
 
@@ -116,6 +117,9 @@ class Plan:
     bound_s: float = 150.0
     """Every job must end within this time after the trouble."""
     max_losses: int = 1000
+    preempt_after_s: float = 0.0
+    has_requests: bool = False
+    """True if the scheduler is made to give some tasks more than one slot."""
     losses: float = 0.0
     crashes: int = 0
     deaths: int = 0
@@ -146,13 +150,13 @@ class Plan:
         """The plan of a seed, with about half of the kinds of trouble."""
         dice = Random(seed)
         if seed % BIG_EVERY == 0:
-            return big(seed, dice)
+            return _shared(big(seed, dice))
 
         def some(*amounts: float) -> float:
             return dice.choice((0, *amounts)) if dice.random() < 0.7 else 0
 
         workers = _workers(dice, dice.randint(1, 6))
-        return cls(
+        plan = cls(
             seed=seed,
             workers=workers,
             jobs=tuple(_job(dice, f"job{i}") for i in range(dice.randint(1, 4))),
@@ -170,6 +174,22 @@ class Plan:
             commits=some(0.3),
             walls=_walls(dice, workers) if dice.random() < 0.3 else frozenset(),
         )
+        return _shared(plan)
+
+
+def _shared(plan: Plan) -> Plan:
+    """`plan` with its jobs divided among people, and in half of the seeds with preemption."""
+    dice = Random(f"people of {plan.seed}")
+    jobs = tuple(replace(job, person=dice.choice(("ann", "bo", "cy"))) for job in plan.jobs)
+    return replace(plan, jobs=jobs, preempt_after_s=dice.choice((0.0, 0.0, 0.5, 3.0)))
+
+
+def contested(seed: int) -> Plan:
+    """The trouble of a seed, while people have more long tasks than there are slots."""
+    dice, plan = Random(seed), Plan.drawn(seed)
+    long = (_job(dice, f"long{i}", maps=20, reduces=2, bad=0.0) for i in range(4))
+    jobs = (*long, _job(dice, "other"))
+    return _shared(replace(plan, jobs=jobs, task_s=3.0, bound_s=2000.0))
 
 
 def big(seed: int, dice: Random, tasks: int = 10_000) -> Plan:

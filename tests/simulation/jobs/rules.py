@@ -31,10 +31,12 @@ from mapreduce.scheduling.events import (
     OutputLost,
     RunAttempt,
     TaskId,
+    Tick,
     WorkerLost,
     WorkerReported,
 )
 from mapreduce.scheduling.scheduler import Scheduler
+from tests.simulation.jobs.shares import Shares
 
 if TYPE_CHECKING:
     from tests.simulation.jobs.world import World
@@ -77,6 +79,7 @@ class Watch:
         self._won: dict[TaskId, AttemptId] = {}
         self._failures: Counter[TaskId] = Counter()
         self._maps_done: Counter[str] = Counter()
+        self._shares = Shares(world, self._require)
 
     @property
     def open(self) -> list[AttemptId]:
@@ -89,6 +92,7 @@ class Watch:
 
     def check(self, event: Event, actions: list[Action]) -> None:
         """Check the `actions` with which the leader's scheduler has answered `event`."""
+        self._shares.note(event)
         match event:
             case JobStarted():
                 self._job_started(event)
@@ -114,6 +118,16 @@ class Watch:
                 self._attempt_failed(event)
         for action in actions:
             self._check(action)
+            self._shares.note(action)
+        if isinstance(event, Tick):
+            self._shares.check_tick(self._is_full)
+
+    def _is_full(self, name: str) -> bool:
+        """True if a worker takes tasks, and has exactly one attempt for each slot."""
+        worker, policy = self._workers[name], self._world.policy
+        silent_s = self._world.now - self._seen_at[name]
+        takes_tasks = silent_s < policy.worker_timeout_s / policy.strikes and not worker.draining
+        return takes_tasks and self._held[name] + self._strays[name] == worker.slots
 
     # Events --------------------------------------------------------------------------------------
 
@@ -178,7 +192,9 @@ class Watch:
             case RunAttempt():
                 self._check_run(action)
                 self._hold(action.attempt, action.worker)
-            case KillAttempt(attempt=attempt):
+            case KillAttempt(attempt=attempt, preempted_for=person):
+                if person is not None:
+                    self._shares.check_preemption(attempt, person)
                 if attempt in self._open and self._is_early(attempt):
                     self._world.counted["preempted"] += 1
                 self._close(attempt)
@@ -233,6 +249,7 @@ class Watch:
         text = f"has locality {run.locality} instead of {locality}"
         self._require(run.locality == locality, attempt, text)
         self._check_backup(run, job)
+        self._shares.check_run(attempt, job.priority)
         if self._is_early(attempt):
             self._world.counted["early"] += 1
             self._check_early(attempt, job)
@@ -324,6 +341,7 @@ class Watch:
 
     def _hold(self, attempt: AttemptId, worker: str) -> None:
         self._open[attempt] = worker
+        self._shares.hold(attempt, worker)
         self._held.update((worker, run_of(attempt.task.job), attempt.task))
 
     def _close(self, attempt: AttemptId) -> None:
@@ -332,6 +350,7 @@ class Watch:
         if worker is not None:
             self._held.subtract((worker, run_of(attempt.task.job), attempt.task))
             self._backups.discard(attempt)
+            self._shares.release(attempt)
 
     def _note_won(self, attempt: AttemptId) -> None:
         self._won[attempt.task] = attempt

@@ -106,7 +106,9 @@ class World:
         self.counted: Counter[str] = Counter()
         """Event -> how often it happened, for tests of the simulation itself."""
         # Tasks are short here, and many of them should have backups.
-        self.policy = Policy(max_losses=plan.max_losses, backup_after_s=1.0)
+        self.policy = Policy(
+            max_losses=plan.max_losses, backup_after_s=1.0, preempt_after_s=plan.preempt_after_s
+        )
         self._make_scheduler = scheduler
         self._log = log
         self._agenda: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
