@@ -8,14 +8,16 @@ near their data is passed over (Zaharia et al., "Delay Scheduling", EuroSys 2010
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import partial
 
 from mapreduce.scheduling import reservations
-from mapreduce.scheduling.stages import Job
+from mapreduce.scheduling.stages import Job, Person
 from mapreduce.scheduling.workers import Workers
 
 LEAST_PRIORITY = 1e-3
+SHORT_S = 1.0
+"""A stage whose last task took less, with its wait at the worker, has short tasks."""
 
 
 def in_turn(jobs: Iterable[Job]) -> list[Job]:
@@ -50,6 +52,27 @@ def _rank(kept: Mapping[str, int], job: Job) -> tuple[int, int, str, float, bool
     person = job.person
     served = -1 if person.places else person.served
     return person.slots + kept.get(person.name, 0), served, person.name, share(job), not job.place
+
+
+def not_prefetched(jobs: list[Job], slots: int) -> Collection[Job]:
+    """Those of `jobs` that get only idle slots: their tasks may be long, and such tasks already
+    take their person's share of all `slots`.
+
+    Prefetched tasks count as slots, so a person with short tasks seems to have many. Without this
+    rule the long tasks of another would queue between them, and end up in every slot.
+    """
+    if len(jobs) < 2 or (people := len({job.person for job in jobs})) < 2:
+        return ()
+    long = [job for job in jobs if not _has_short_tasks(job)]
+    held: Counter[Person] = Counter()
+    for job in long:
+        held[job.person] += job.maps.slots + job.reduces.slots
+    return {job for job in long if held[job.person] * people >= slots}
+
+
+def _has_short_tasks(job: Job) -> bool:
+    durations = job.current.durations
+    return bool(durations) and durations[-1] < SHORT_S
 
 
 def admitted(new: Job, jobs: dict[str, Job]) -> dict[str, Job]:

@@ -403,8 +403,10 @@ class Scheduler(SchedulerTables):
         """The next task to start, and its worker. Maps go before early reduces."""
         jobs = self._in_turn()
         reserved: reservations.Reserved = {}
+        not_prefetched = fairness.not_prefetched(jobs, self._workers.slots)
         for job in fairness.reserving(jobs, self._workers, reserved):
-            if chosen := self._choose(job, job.current, reserved):
+            least_idle = 1 if job in not_prefetched else -math.inf
+            if chosen := self._choose(job, job.current, reserved, least_idle):
                 return job, *chosen
         for job in jobs:
             if slow_start.may_start(job, jobs):
@@ -415,7 +417,7 @@ class Scheduler(SchedulerTables):
         return None
 
     def _choose(
-        self, job: Job, stage: Stage, reserved: reservations.Reserved, least_idle: float = -math.inf
+        self, job: Job, stage: Stage, reserved: reservations.Reserved, least_idle: float
     ) -> tuple[Task, Worker] | None:
         return placement.choose(
             job, stage, self._workers, self._now, self.policy, least_idle, reserved

@@ -272,10 +272,12 @@ class StatusViews:
         if not self._workers.any_free:
             return False
         reserved: reservations.Reserved = {}
-        for other in fairness.reserving(self._in_turn(), self._workers, reserved):
+        jobs = self._in_turn()
+        for other in fairness.reserving(jobs, self._workers, reserved):
             if other is job:
                 break
-        return bool(reservations.with_room(job, self._workers, reserved, -math.inf))
+        least_idle = 1 if job in fairness.not_prefetched(jobs, self._workers.slots) else -math.inf
+        return bool(reservations.with_room(job, self._workers, reserved, least_idle))
 
     def _worker_statuses(self, workers: Iterable[Worker], gone: bool = False) -> list[WorkerStatus]:
         return [

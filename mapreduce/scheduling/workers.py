@@ -24,6 +24,8 @@ class Workers:
         """Store node -> its machine, where known."""
         self.usable = 0
         """The number of workers that do not drain."""
+        self.slots = 0
+        """How many slots these have."""
         self.free_nodes: Counter[str] = Counter()
         """Store node -> number of free workers attached to it."""
         self.free_hosts: Counter[str] = Counter()
@@ -157,6 +159,7 @@ class Workers:
     def _count(self, worker: Worker, by: int) -> None:
         if not worker.draining:
             self.usable += by
+            self.slots += by * worker.slots
             _add(self._nodes, worker.node, by)
             _add(self._hosts, worker.host, by)
 

@@ -81,6 +81,15 @@ class TestPeople:
                 finish(s, job)
         assert s.running("large")
 
+    def test_long_tasks_are_prefetched_between_short_ones_only_up_to_their_share(self):
+        s = cluster(4, of("bo"))
+        finish(s, "bo", 0.1)
+        s.handle(of("ann", "a"), 0.1)
+        s.handle(of("ann", "b"), 0.1)
+        running = tuple(one.attempt for one in s.running("bo"))
+        s.handle(WorkerReported("w1", "n1", 4, running, prefetch=20), 0.2)
+        assert slots(s, "a", "b", "bo") == [1, 1, 22]
+
     def test_an_early_reduce_yields_to_a_person_with_fewer_slots(self):
         s = cluster(3, of("ann", maps=1, reduces=2, slow_start=0.0, priority=100.0))
         s.handle(of("bo", maps=9), 0.0)

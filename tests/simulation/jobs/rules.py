@@ -249,7 +249,7 @@ class Watch:
         text = f"has locality {run.locality} instead of {locality}"
         self._require(run.locality == locality, attempt, text)
         self._check_backup(run, job)
-        self._shares.check_run(attempt, job.priority)
+        self._shares.check_run(attempt, job.priority, is_prefetched=held >= worker.slots)
         if self._is_early(attempt):
             self._world.counted["early"] += 1
             self._check_early(attempt, job)

@@ -119,9 +119,10 @@ class Shares:
 
     # The rules -----------------------------------------------------------------------------------
 
-    def check_run(self, attempt: AttemptId, priority: float) -> None:
+    def check_run(self, attempt: AttemptId, priority: float, *, is_prefetched: bool) -> None:
         """A free slot goes to the person with the fewest, and to that person's job with the fewest
-        for its priority. A slot that was taken back goes to the one for whom it was taken."""
+        for its priority. A slot that was taken back goes to the one for whom it was taken. A
+        place in a worker's queue is no slot: only a person without any has a right to it."""
         self._assigned.add(attempt)
         person, run = self._person(attempt.task.job), run_of(attempt.task.job)
         wanting, self._preempted_for = self._preempted_for, None
@@ -130,6 +131,8 @@ class Shares:
             return
         for job in self._ready():
             other = self._person(job.job)
+            if is_prefetched and self._of_person[other]:
+                continue
             if other == person:
                 has_less = (
                     self._of_run[run_of(job.job)] / job.priority < self._of_run[run] / priority
