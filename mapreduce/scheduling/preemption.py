@@ -80,8 +80,8 @@ def _victims(job: Job, worker: Worker, jobs: Mapping[str, Job]) -> list[Attempt]
     return victims
 
 
-def _preference(attempt: Attempt, jobs: Mapping[str, Job]) -> tuple[int, int, float, int]:
+def _preference(attempt: Attempt, jobs: Mapping[str, Job]) -> tuple[int, int, float]:
     """Highest for the youngest attempt of the person with the most slots. Of attempts that an
     earlier leader has started only the progress is known."""
     slots = jobs[attempt.id.task.job].person.slots
-    return slots, attempt.began, -attempt.progress, attempt.id.task.index
+    return slots, attempt.began, 0.0 if attempt.began else -attempt.progress

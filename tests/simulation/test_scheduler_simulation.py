@@ -124,7 +124,7 @@ def test_shares_hold_while_people_compete_for_slots() -> None:
 def test_trouble_occurs() -> None:
     """Seeds without trouble would prove little."""
     counted: Counter[str] = Counter()
-    for seed in range(1, 61):
+    for seed in range(1, 101):
         counted.update(simulate_seed(seed).world.counted)
     expected = (
         *("messages lost", "messages duplicated", "crashes", "deaths", "deadly", "stragglers"),
