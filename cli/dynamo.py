@@ -256,6 +256,7 @@ for command in (
     ("convert", "store.convert:convert", "Copy a node's data to its other storage engine."),
     ("backup", "store.backup:backup", "Back up keys, files and jobs to a folder or a URL."),
     ("restore", "store.restore:restore", "Write a backup into the cluster."),
+    ("s3", "store.s3:s3", "Serve the files to S3 clients."),
     ("detach", "store.detach:detach", "Make a copy of a cluster a cluster of its own."),
 ):
     main.add_command(Later(*command))

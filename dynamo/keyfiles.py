@@ -182,8 +182,10 @@ def used(path: str | os.PathLike[str]) -> Iterator[None]:
         use(None)
 
 
-def chosen(path: str | os.PathLike[str] | None = None) -> KeyFile | None:
+def chosen(path: str | os.PathLike[str] | KeyFile | None = None) -> KeyFile | None:
     """Read the key file `path`, or that of this process if it is None. None if there is none."""
+    if isinstance(path, KeyFile):  # a key that has no file
+        return path
     if path is None:
         path = os.environ.get(ENVIRONMENT, "") if _default is None else _default
     return read(path) if path else None

@@ -29,6 +29,8 @@ class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     revoked_at: float = 0.0
     """0: the key is valid."""
     revoked_by: str = ""
+    access_key: str = ""
+    """For a person's second key, with which S3 gateways act for them: what clients call it."""
 
     @property
     def can_write(self) -> bool:
@@ -63,19 +65,24 @@ def encode(people: People) -> bytes:
     return msgspec.json.encode(list(people.values()))
 
 
-def add(store: Store, key: KeyFile, by: str = "") -> None:
+def add(store: Store, key: KeyFile, by: str = "", access_key: str = "") -> None:
     """Accept `key`; `by` is the name of the administrator. Raises `RequestError` if its name has a
-    valid key already."""
+    valid key already, unless this is the one for an `access_key`."""
 
     def change(reading: Reading) -> bytes:
         people = decode(reading.values)
-        if _valid(people, key.name):
+        if _valid(people, key.name) and not access_key:
             raise RequestError(
                 f"{key.name} has a key already: revoke it first (`mapreduce keys revoke "
                 f"{key.name}`), or choose another name"
             )
         person = Person(
-            name=key.name, role=key.role, public=key.public, added_at=time.time(), added_by=by
+            name=key.name,
+            role=key.role,
+            public=key.public,
+            added_at=time.time(),
+            added_by=by,
+            access_key=access_key,
         )
         return encode({**people, key.public: person})
 
@@ -91,11 +98,22 @@ def revoke(store: Store, name: str, by: str = "") -> None:
         revoked = _valid(people, name)
         if not revoked:
             raise RequestError(f"{name} has no valid key; `mapreduce keys list` lists all")
-        end = {"revoked_at": time.time(), "revoked_by": by}
-        again = {one.public: msgspec.structs.replace(one, **end) for one in revoked}
-        return encode({**people, **again})
+        return encode(people | _as_revoked(revoked, by))
 
     update(store, KEY, change)
+
+
+def revoke_access_keys(store: Store, by: str = "") -> list[str]:
+    """Revoke the keys of all S3 credentials. Returns the names of their people."""
+    revoked = [one for one in everyone(store) if one.access_key and not one.revoked_at]
+    if revoked:
+        update(store, KEY, lambda now: encode(decode(now.values) | _as_revoked(revoked, by)))
+    return sorted({one.name for one in revoked})
+
+
+def _as_revoked(keys: Iterable[Person], by: str) -> People:
+    end = {"revoked_at": time.time(), "revoked_by": by}
+    return {one.public: msgspec.structs.replace(one, **end) for one in keys}
 
 
 def everyone(store: Store) -> list[Person]:

@@ -118,6 +118,20 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.streams",
         "dynamo.net",
     ),
+    "dynamo.s3": (
+        "dynamo.addresses",
+        "dynamo.catalog",
+        "dynamo.config",
+        "dynamo.ending",
+        "dynamo.errors",
+        "dynamo.files",
+        "dynamo.keyfiles",
+        "dynamo.manifest",
+        "dynamo.net",
+        "dynamo.paths",
+        "dynamo.people",
+        "dynamo.store",
+    ),
     "dynamo.simulation": (
         "dynamo.cpus",
         "dynamo.errors",
@@ -374,7 +388,8 @@ ONE_DOOR: Mapping[str, tuple[str, ...]] = {
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),
     "starlette": ("dynamo.cli.ui",),
-    "uvicorn": ("dynamo.cli.ui",),
+    "uvicorn": ("dynamo.cli.ui", "dynamo.s3.server"),
+    "anycrc": ("dynamo.s3.checksums",),
     "jinja2": ("dynamo.cli.ui",),
 }
 

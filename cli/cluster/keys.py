@@ -1,5 +1,6 @@
 """The commands `mapreduce keys`: make the servers' key, and make and revoke those of people."""
 
+import shlex
 import time
 from pathlib import Path
 
@@ -18,20 +19,22 @@ from dynamo.cli.options import (
     open_store,
     ssh_option,
 )
-from dynamo.cli.views import servers_view, show
+from dynamo.cli.store.s3 import first_gateway
+from dynamo.cli.views import gateway_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.config.from_key import addresses_of
 from dynamo.config.keys import name_of
 from dynamo.errors import RequestError, Unreachable
 from dynamo.keyfiles import KeyFile, Role
-from dynamo.net.client import inspect
+from dynamo.net.client import Client, inspect
 from dynamo.net.transport.sockets import new_key
+from dynamo.s3 import credentials
 from mapreduce.cluster.launch import cluster_keys
 from mapreduce.cluster.launch.processes import wait_for
 
 ROLES = [role.value for role in (Role.READER, Role.USER, Role.ADMIN)]
 CELLS: show.Cells = {
-    "name": lambda person: person.name,
+    "name": lambda person: person.name + " (S3)" * bool(person.access_key),
     "role": lambda person: person.role,
     "added": lambda person: show.minute(person.added_at),
     "revoked": lambda person: show.minute(person.revoked_at),
@@ -147,6 +150,37 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
     )
 
 
+@keys_group.command(short_help="Print a person's credentials for S3 clients.")
+@click.argument("name")
+@json_option
+@config_file_option
+def s3(name: str, as_json: bool, config: ClusterConfig) -> None:
+    """Print the credentials of the person NAME for S3 clients, and the gateway's address, as
+    commands for a shell. Needs the servers' key.
+
+    They permit what the key of NAME permits, and end when it is revoked or the servers' key is
+    changed. Until then each call prints the same ones. A cluster without keys has the same
+    credentials for everyone.
+
+    \b
+    Examples:
+      mapreduce keys s3 ann
+      eval "$(mapreduce keys s3 ann)"
+    """
+    issued = credentials.OPEN
+    if config.keys is not None:
+        own = _own_key(config, Role.SERVER)
+        with open_store(config) as store:
+            issued, key = credentials.issue(store, own, name)
+        nodes = inspect.answering(config.node_addresses.values(), own)
+        wait_for(lambda: inspect.answering(nodes, key) == nodes, ACCEPTED_S, POLL_S)
+    settings = gateway_view.settings(first_gateway(config), *issued)
+    if as_json:
+        show.answer(as_json, settings, [])
+    else:
+        click.echo("\n".join(f"export {one}={shlex.quote(text)}" for one, text in settings.items()))
+
+
 @keys_group.command("list", short_help="List the keys of people.")
 @json_option
 @config_option
@@ -170,7 +204,8 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
 def revoke(name: str, config: ClusterConfig) -> None:
     """Revoke the key of the person NAME. Needs the role admin.
 
-    Servers refuse the key within seconds. Data and jobs of NAME stay.
+    Servers refuse the key, and the S3 credentials of NAME, within seconds. Data and jobs of NAME
+    stay.
 
     \b
     Example:
@@ -301,7 +336,15 @@ class Rotation:
             self._store(replace(new, servers=(new.public, old.public)))
         self._wait(replace(new, servers=(new.public,)), "use the new key")
         self._store(new)
+        self._revoke_access_keys()
         self._next.unlink()
+
+    def _revoke_access_keys(self) -> None:
+        """They follow from the old key, so whoever knows that could still act as their people."""
+        with Client(self._config.node_addresses.values(), key=self._file) as store:
+            if names := people.revoke_access_keys(store, Role.SERVER):
+                listed = ", ".join(names)
+                click.echo(f"{listed}: S3 credentials revoked; `mapreduce keys s3` makes new ones")
 
     def _let_accept(self, old: KeyFile, new: KeyFile) -> None:
         self._store(replace(old, servers=(old.public, new.public)))

@@ -8,7 +8,7 @@ import msgspec
 
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import open_master, open_store
-from dynamo.cli.views import node_view, reach_view, show
+from dynamo.cli.views import gateway_view, node_view, reach_view, show
 from dynamo.config import ClusterConfig, WorkerConfig
 from dynamo.errors import DynamoError
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
@@ -24,7 +24,7 @@ NO_LEADER = "not known while no master leads"
 
 def print_servers(config: ClusterConfig, as_json: bool) -> None:
     """Print every server of cluster.ini; `CommandError` if one does not answer."""
-    rows = _with_pids(config, _rows(config))
+    rows = _with_pids(config, [*_rows(config), *gateway_view.rows(config)])
     value = [dict(zip(SERVER_COLUMNS, row)) for row in rows]
     show.answer(as_json, value, [show.Table(SERVER_COLUMNS, rows)])
     if silent := [server for server in value if server["state"] != "up"]:
@@ -37,7 +37,7 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
 
 
 def silent(config: ClusterConfig) -> list[str]:
-    """The servers of cluster.ini that do not answer."""
+    """The nodes, masters and workers of cluster.ini that do not answer."""
     return [f"{kind} {name}" for kind, name, _, state, _ in _rows(config) if state != "up"]
 
 

@@ -7,6 +7,7 @@
 from dynamo.config.keys import KEYS as KEYS
 from dynamo.config.loading import load as load
 from dynamo.config.model import ClusterConfig as ClusterConfig
+from dynamo.config.model import GatewayConfig as GatewayConfig
 from dynamo.config.model import HostConfig as HostConfig
 from dynamo.config.model import LimitsConfig as LimitsConfig
 from dynamo.config.model import MasterConfig as MasterConfig

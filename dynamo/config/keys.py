@@ -123,6 +123,12 @@ def folder(text: str) -> str:
     return text
 
 
+def file(text: str) -> str:
+    if not text:
+        raise ValueError("expected the path of a file")
+    return text
+
+
 def address(text: str) -> str:
     """host:port in its shortest form; `localhost` becomes 127.0.0.1."""
     host, port = addresses.split(addresses.check(text))
@@ -325,6 +331,16 @@ WORKER_KEYS = (
     Key("open_files", files, None, "open files of each process of a task; default: no limit"),
     Key("processes", count, None, "processes of each task, with its own; default: no limit"),
 )
+GATEWAY_KEYS = (
+    Key("address", address, REQUIRED, "host:port at which S3 clients call the gateway"),
+    LISTEN,
+    Key("host", name_of, None, "the machine it runs on; default: the host of its address"),
+    Key(
+        "certificate", file, None, "PEM file with its certificates for HTTPS, relative to this file"
+    ),
+    Key("private_key", file, None, "PEM file with the key of the certificate"),
+    METRICS,
+)
 HOST_KEYS = (
     Key("ssh", ssh_target, None, "its name for ssh, NAME or USER@NAME; default: the host's name"),
     Key("ssh_options", words, None, "further options for ssh, such as -p 2222"),
@@ -336,5 +352,6 @@ KEYS: Mapping[str, tuple[Key, ...]] = {
     "node": NODE_KEYS,
     "master": MASTER_KEYS,
     "worker": WORKER_KEYS,
+    "s3": GATEWAY_KEYS,
     "host": HOST_KEYS,
 }

@@ -5,7 +5,14 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from dynamo.config.model import HostConfig, LimitsConfig, MasterConfig, NodeConfig, WorkerConfig
+from dynamo.config.model import (
+    GatewayConfig,
+    HostConfig,
+    LimitsConfig,
+    MasterConfig,
+    NodeConfig,
+    WorkerConfig,
+)
 from dynamo.config.sections import Section
 from dynamo.cpus import usable_cpus
 
@@ -113,7 +120,7 @@ def _limits(section: Section, slots: int) -> LimitsConfig:
 
 
 def hosts(
-    servers: Iterable[NodeConfig | MasterConfig | WorkerConfig],
+    servers: Iterable[NodeConfig | MasterConfig | WorkerConfig | GatewayConfig],
     sections: Iterable[Section],
     folder: str,
 ) -> tuple[HostConfig, ...]:

@@ -9,7 +9,7 @@ from dynamo import addresses
 from dynamo.config.keys import CLUSTER_KEYS, check_open, check_reach
 from dynamo.config.layout import hosts as hosts_of
 from dynamo.config.layout import workers as workers_of
-from dynamo.config.model import LEAST_SIZE, ClusterConfig, MasterConfig, NodeConfig
+from dynamo.config.model import LEAST_SIZE, ClusterConfig, GatewayConfig, MasterConfig, NodeConfig
 from dynamo.config.sections import Section, read_sections
 from dynamo.errors import ConfigError
 
@@ -34,17 +34,20 @@ def load(path: str | os.PathLike[str], worker_counts: Mapping[str, int] = {}) ->
     masters = _masters(path, clusters[0], sections["master"], nodes)
     _check_workers(sections["worker"], nodes, masters)
     workers = workers_of(nodes, sections["worker"], worker_counts)
-    listening = [*sections["node"], *sections["master"]]
+    listening = [*sections["node"], *sections["master"], *sections["s3"]]
     _check_addresses(listening, clusters[0].has("keys") or clusters[0].get("trusted_network"))
     _check_metrics([*listening, *sections["worker"]], {node.name: node.host for node in nodes})
     _check_master_folders(sections["master"], masters, nodes)
+    gateways = tuple(_gateway(s, clusters[0].get("trusted_network")) for s in sections["s3"])
+    folder = str(path.parent.resolve())
     return ClusterConfig(
         path=path,
         **_cluster_values(clusters[0], len(nodes)),
         nodes=nodes,
         masters=masters,
         workers=workers,
-        hosts=hosts_of([*nodes, *masters, *workers], sections["host"], str(path.parent.resolve())),
+        hosts=hosts_of([*nodes, *masters, *workers, *gateways], sections["host"], folder),
+        gateways=gateways,
     )
 
 
@@ -158,6 +161,26 @@ def _masters(
             listen=_listen(s),
         )
         for s in sections
+    )
+
+
+def _gateway(section: Section, is_trusted: bool) -> GatewayConfig:
+    address, listen = section.get("address"), _listen(section)
+    certificate, private_key = (
+        _path(section.path, section.get(key)) if section.has(key) else None
+        for key in ("certificate", "private_key")
+    )
+    if bool(certificate) != bool(private_key):
+        raise section.error("", "HTTPS needs both keys, certificate and private_key")
+    if not (certificate or is_trusted or addresses.is_loopback(listen or address)):
+        raise section.error(
+            "listen" if listen else "address",
+            "other machines reach it, and without HTTPS the network can read and change what it "
+            "carries; add certificate and private_key, or trusted_network = yes in [cluster]",
+        )
+    metrics = section.get("metrics") or ""
+    return GatewayConfig(
+        section.name, address, _host(section), listen, metrics, certificate, private_key
     )
 
 

@@ -89,6 +89,24 @@ class WorkerConfig:
 
 
 @dataclass(frozen=True)
+class GatewayConfig:
+    """An S3 gateway. With a `certificate` and its `private_key` it speaks HTTPS."""
+
+    name: str
+    address: str
+    host: str = ""
+    listen: str = ""
+    """The host:port on which it listens; "" for `address`."""
+    metrics: str = ""
+    certificate: Path | None = None
+    private_key: Path | None = None
+
+    @property
+    def url(self) -> str:
+        return f"{'https' if self.certificate else 'http'}://{self.address}"
+
+
+@dataclass(frozen=True)
 class HostConfig:
     """A machine with servers, and how `mapreduce up --ssh` starts them there.
 
@@ -104,7 +122,7 @@ class HostConfig:
     python: str
 
 
-Server = TypeVar("Server", NodeConfig, MasterConfig, WorkerConfig)
+Server = TypeVar("Server", NodeConfig, MasterConfig, WorkerConfig, GatewayConfig)
 
 
 @dataclass(frozen=True)
@@ -150,6 +168,7 @@ class ClusterConfig:
     is_from_key: bool = False
     """True if `path` is a key file. Then only the name, the timeout and the places of nodes and
     masters are the cluster's; all else is a default."""
+    gateways: tuple[GatewayConfig, ...] = ()
 
     def node(self, name: str) -> NodeConfig:
         """The store node `name`; raises `ConfigError` if there is none."""
@@ -162,6 +181,10 @@ class ClusterConfig:
     def worker(self, name: str) -> WorkerConfig:
         """The worker `name`; raises `ConfigError` if there is none."""
         return _named(self.path, "worker", self.workers, name)
+
+    def gateway(self, name: str) -> GatewayConfig:
+        """The S3 gateway `name`; raises `ConfigError` if there is none."""
+        return _named(self.path, "s3", self.gateways, name)
 
     def host(self, name: str) -> HostConfig:
         """The host `name`; raises `ConfigError` if there is none."""

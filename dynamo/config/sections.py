@@ -70,8 +70,8 @@ def _section(path: Path, header: str, line: int, entries: Mapping[str, Entry]) -
     name = name.strip()
     if kind not in KEYS or (kind == "cluster") != (name == ""):
         raise ConfigError(
-            f"{path}:{line}: unknown section [{header}]; "
-            "there are [cluster], [node NAME], [master NAME], [worker NAME] and [host NAME]"
+            f"{path}:{line}: unknown section [{header}]; there are [cluster], [node NAME], "
+            "[master NAME], [worker NAME], [s3 NAME] and [host NAME]"
         )
     try:
         section = Section(path, kind, name and name_of(name), line, entries)

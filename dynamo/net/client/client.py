@@ -85,7 +85,7 @@ class Client(Store):
         timeout_s: float | None = None,
         silence_s: float = 10.0,
         relay: str = "",
-        key: str | os.PathLike[str] | None = None,
+        key: str | os.PathLike[str] | keyfiles.KeyFile | None = None,
         cluster: str = "",
     ) -> None:
         self._addresses = check_all(addresses)

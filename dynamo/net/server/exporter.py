@@ -44,12 +44,18 @@ class Metric(NamedTuple):
 
 
 def serve(
-    server: str, address: str, metrics: tuple[Metric, ...], read: Callable[[], Figures]
+    server: str,
+    address: str,
+    metrics: tuple[Metric, ...],
+    read: Callable[[], Figures],
+    *,
+    in_hub: bool = True,
 ) -> None:
     """Serve `metrics` at `address` until this process ends; do nothing if `address` is "".
 
-    `read` is called in the hub of this thread for each request. `server` is for the error: raises
-    `NodeFailed` if prometheus_client is not installed, or if the port is in use.
+    `read` is called in the hub of this thread for each request, or without `in_hub` in any thread.
+    `server` is for the error: raises `NodeFailed` if prometheus_client is not installed, or if the
+    port is in use.
     """
     if not address:
         return
@@ -62,7 +68,7 @@ def serve(
         ) from None
     registry = CollectorRegistry()
     ProcessCollector(registry=registry)
-    registry.register(_Collector(metrics, read))
+    registry.register(_Collector(metrics, read, get_hub() if in_hub else None))
     host, port = addresses.split(address)
     try:
         start_http_server(port, host, registry)
@@ -76,13 +82,13 @@ def serve(
 class _Collector:
     """Gives the metrics to prometheus_client, in its threads."""
 
-    def __init__(self, metrics: tuple[Metric, ...], read: Callable[[], Figures]) -> None:
+    def __init__(self, metrics: tuple[Metric, ...], read: Callable[[], Figures], hub: Any) -> None:
         self._metrics = metrics
         self._read = read
-        self._hub = get_hub()
+        self._hub = hub
 
     def collect(self) -> Iterator[Any]:
-        figures = self._figures()
+        figures = self._read() if self._hub is None else self._figures()
         return (_family(metric, figures) for metric in self._metrics)
 
     def _figures(self) -> Figures:

@@ -18,8 +18,9 @@ from typing import Any
 
 import zerorpc
 from msgspec.structs import replace
-from zmq import curve_keypair
+from zmq import curve_keypair, curve_public
 from zmq.error import ZMQError
+from zmq.utils import z85
 
 import dynamo.keyfiles as keyfiles
 from dynamo.addresses import is_ipv6
@@ -54,6 +55,12 @@ def new_key(
         secret=secret,
         servers=servers or (public,),
     )
+
+
+def key_pair(seed: bytes) -> tuple[str, str]:
+    """The public and the secret key that 32 secret bytes stand for."""
+    secret = z85.encode(seed)
+    return curve_public(secret).decode(), secret.decode()
 
 
 def server_keys(key: KeyFile | None) -> tuple[str, ...]:
@@ -155,8 +162,9 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
                 servers = tuple(frame.get(f"{SERVERS}{number}").split(","))
         if servers != self.key.servers:
             self.key = replace(self.key, servers=servers)
-            with suppress(OSError):  # the file may be read-only
-                keyfiles.replace(Path(self.key.path), self.key)
+            if self.key.path:
+                with suppress(OSError):  # the file may be read-only
+                    keyfiles.replace(Path(self.key.path), self.key)
             self._read_at = _modified_at(self.key)
 
     def has_other_key(self, address: str) -> bool:

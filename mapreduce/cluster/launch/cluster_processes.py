@@ -4,9 +4,9 @@
     <data>/log/KIND-NAME.log      output of the process
     <data>/run/lock               locked while `up` or `down` run
 
-Nodes start first, then masters, workers and the dashboard. Each process reports on a pipe that it
-answers. If it ends, the pipe is closed, so a failure is detected immediately. With several hosts, a
-server may have to wait for servers on other hosts; `up` does not wait for that.
+Nodes start first, then masters, workers, gateways and the dashboard. Each process reports on a pipe
+that it answers. If it ends, the pipe is closed, so a failure is detected immediately. With several
+hosts, a server may have to wait for servers on other hosts; `up` does not wait for that.
 """
 
 import contextlib
@@ -43,7 +43,7 @@ class ServerFailed(DynamoError):
 
 
 class Server(msgspec.Struct, frozen=True):
-    """One process. Its kind is "node", "master" or "worker", or "ui" for the dashboard."""
+    """One process. Its kind is "node", "master", "worker" or "s3", or "ui" for the dashboard."""
 
     kind: str
     name: str
@@ -75,6 +75,7 @@ def servers(config: ClusterConfig) -> list[Server]:
         *(Server("node", node.name, node.host, node.address, node.listen) for node in config.nodes),
         *(Server("master", m.name, m.host, m.address, m.listen) for m in config.masters),
         *(Server("worker", worker.name, worker.host) for worker in config.workers),
+        *(Server("s3", one.name, one.host, one.address, one.listen) for one in config.gateways),
         *([_dashboard(config, config.ui)] if config.ui else ()),
     ]
 
@@ -107,7 +108,7 @@ class ClusterProcesses:
         with self._locked():
             started: list[Server] = []
             try:
-                for kind in ("node", "master", "worker"):
+                for kind in ("node", "master", "worker", "s3"):
                     self._start_kind(kind, host, started, say)
                 self._start_dashboard(host, started, say)
             except BaseException:
@@ -128,7 +129,7 @@ class ClusterProcesses:
                 if (host is None or server.host in (host, ""))
                 and (not only or server.label in only)
             ]
-            for kind in ("ui", "worker", "master", "node"):
+            for kind in ("ui", "s3", "worker", "master", "node"):
                 self._stop_and_say([s for s in recorded if s.kind == kind and self.process(s)], say)
             for server in recorded:
                 self._record(server).unlink(missing_ok=True)
@@ -166,7 +167,8 @@ class ClusterProcesses:
         """The command that runs a server, without --ready-fd."""
         config = str(self._config.path.resolve())
         python = [sys.executable, "-P"]  # -P: import no modules from the current folder
-        module, verb = ("dynamo", "serve") if server.kind == "node" else ("mapreduce", server.kind)
+        module = "dynamo" if server.kind in ("node", "s3") else "mapreduce"
+        verb = "serve" if server.kind == "node" else server.kind
         return [*python, "-m", f"dynamo.cli.{module}", verb, server.name, "--config", config]
 
     def _record(self, server: Server) -> Path:

@@ -16,6 +16,7 @@ from click.testing import CliRunner
 from dynamo.cli.dynamo import main as dynamo
 from dynamo.cli.mapreduce import main as mapreduce
 from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
 from tests.waiting import DEADLINE_S, wait_until
 
 PAGE = (Path(__file__).parents[3] / "docs" / "services.md").read_text("utf-8")
@@ -53,7 +54,7 @@ def setting(unit: str, key: str) -> str:
 
 
 def unit_commands(server_names: list[str]) -> list[list[str]]:
-    """What systemd runs for these servers: a node, a master and a worker."""
+    """What systemd runs for these servers: a node, a master, a worker and a gateway."""
     lines = [setting(unit, "ExecStart") for unit in units().values()]
     return [
         shlex.split(line.replace("/opt/dynamo/bin", str(BIN)).replace("%i", name))
@@ -97,21 +98,25 @@ def served(start: Start, commands: list[list[str]], *request: str) -> str:
     printed = CliRunner().invoke(dynamo, request).stdout
     for server in servers:
         server.terminate()
-    assert [server.wait(DOCKER_STOPS_S) for server in servers] == [0, 0, 0]
+    assert [server.wait(DOCKER_STOPS_S) for server in servers] == [0] * len(servers)
     return printed
 
 
 @pytest.mark.slow
 def test_units_and_containers_run_a_cluster(start: Start, tmp_path: Path) -> None:
     """Both on the same data folder, so the containers find what the units have stored."""
-    served(start, unit_commands(["n1", "m1", "w1"]), "put", "colour", "green")
+    path = tmp_path / "cluster.ini"
+    without_gateway = path.read_text()
+    path.write_text(f"{without_gateway}[s3 g1]\naddress = 127.0.0.1:{free_ports(1)[0]}\n")
+    served(start, unit_commands(["n1", "m1", "w1", "g1"]), "put", "colour", "green")
+    path.write_text(without_gateway)
     assert served(start, container_commands(), "get", "colour") == "green"
     assert {"n1", "m1"} <= {path.name for path in (tmp_path / "dynamo").iterdir()}
     assert json.loads(re.findall(r"^CMD (.*)$", PAGE, re.M)[0]) == container_commands()[0]
 
 
 def test_an_error_in_the_configuration_is_not_repeated(start: Start) -> None:
-    for unit, command in zip(units().values(), unit_commands(["x", "x", "x"])):
+    for unit, command in zip(units().values(), unit_commands(["x"] * 4)):
         assert start(command).wait(DEADLINE_S) == int(setting(unit, "RestartPreventExitStatus"))
 
 

@@ -1,0 +1,114 @@
+"""The calls for buckets, which are the top-level folders."""
+
+import re
+
+from dynamo import files
+from dynamo.catalog import calls, parts
+from dynamo.manifest import among
+from dynamo.s3 import documents, keys, names
+from dynamo.s3.call import Call
+from dynamo.s3.documents import elements
+from dynamo.s3.errors import S3Error, not_implemented
+from dynamo.s3.messages import Reply
+from dynamo.store import Store
+
+REGION = "us-east-1"
+"""What clients assume if they are told nothing. Signatures may name any region."""
+MOST_LISTED = 10_000
+
+
+def exists(store: Store, bucket: str) -> bool:
+    marker = names.marker_of(bucket)
+    return bool(marker and (store.get(marker).values or next(store.list(f"/{bucket}/"), "")))
+
+
+def require(store: Store, bucket: str) -> None:
+    if not exists(store, bucket):
+        raise S3Error("NoSuchBucket", f"there is no bucket {bucket!r}; create it first")
+
+
+def keep(store: Store, bucket: str) -> None:
+    """Give a bucket its marker, unless it exists."""
+    if not exists(store, bucket):
+        with files.Writer(store) as writer:
+            pass
+        writer.publish(names.marker_of(bucket))
+
+
+def list_all(call: Call) -> Reply:
+    """The cluster's own folders, which begin with an underscore, are left out."""
+    query, most = call.request.query, call.request.number("max-buckets", MOST_LISTED)
+    folders = filter(files.is_folder, files.names_in(call.store, "/"))
+    found = sorted(
+        name
+        for name in (folder[1:-1] for folder in folders)
+        if name.startswith(query.get("prefix", "")) and name > query.get("continuation-token", "")
+        if names.marker_of(name) and not name.startswith("_")
+    )
+    markers = {name: names.marker_of(name) for name in found[:most]}
+    made_at = {
+        path: manifest.modified_at
+        for path, reading in calls.read_all(call.store, markers.values())
+        for manifest in among(reading.values[:1])
+    }
+    buckets = [
+        elements(Name=name, CreationDate=documents.timestamp(made_at.get(path, 0.0)))
+        for name, path in markers.items()
+    ]
+    return documents.reply(
+        "ListAllMyBucketsResult",
+        Owner=elements(ID=call.person, DisplayName=call.person),
+        Buckets=elements(Bucket=buckets),
+        Prefix=query.get("prefix"),
+        ContinuationToken=found[most - 1] if 0 < most < len(found) else None,
+    )
+
+
+def create(call: Call) -> Reply:
+    """It succeeds for a bucket that exists, as in S3's first region."""
+    bucket = call.request.bucket
+    if data := documents.read(call.body):
+        settings = documents.fields(documents.parse([data], "CreateBucketConfiguration"))
+        if unknown := settings.keys() - {"LocationConstraint"}:
+            raise not_implemented(f"{min(unknown)} for a bucket")
+    if not _is_valid(bucket) and not exists(call.store, bucket):
+        raise S3Error(
+            "InvalidBucketName",
+            f"{bucket!r} can't name a new bucket: use 3 to 63 small letters, digits, '-' and '.'",
+        )
+    keep(call.store, bucket)
+    return Reply(headers={"location": f"/{bucket}"} if _is_valid(bucket) else {})
+
+
+def _is_valid(bucket: str) -> bool:
+    """By the rules of S3."""
+    has_shape = re.fullmatch(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", bucket)
+    return bool(has_shape) and not re.search(r"\.\.|\.-|-\.|^([0-9]+\.){3}[0-9]+$", bucket)
+
+
+def head(call: Call) -> Reply:
+    require(call.store, call.request.bucket)
+    return Reply(headers={"x-amz-bucket-region": REGION})
+
+
+def location(call: Call) -> Reply:
+    require(call.store, call.request.bucket)
+    return documents.reply("LocationConstraint")
+
+
+def versioning(call: Call) -> Reply:
+    """It was never enabled. s3fs and rclone ask before they delete a bucket."""
+    require(call.store, call.request.bucket)
+    return documents.reply("VersioningConfiguration")
+
+
+def delete(call: Call) -> Reply:
+    store, bucket = call.store, call.request.bucket
+    require(store, bucket)
+    if entry := next(keys.entries(store, bucket), None):
+        raise S3Error("BucketNotEmpty", f"{bucket!r} still has keys, such as {entry.name!r}")
+    for folder in filter(files.is_folder, files.names_in(store, f"/{bucket}/{parts.FOLDER}/")):
+        parts.drop(store, folder)
+    if (marker := store.get(names.marker_of(bucket))).values:
+        files.remove(store, names.marker_of(bucket), marker, purge=True)
+    return Reply(204)

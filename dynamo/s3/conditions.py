@@ -1,0 +1,60 @@
+"""Conditions and ranges of reads (RFC 9110, sections 13 and 14)."""
+
+import re
+from collections.abc import Mapping
+from datetime import UTC
+from email.utils import parsedate_to_datetime
+
+from dynamo.s3.errors import S3Error, not_implemented
+
+HEADERS = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-since")
+
+
+def is_modified(headers: Mapping[str, str], etag: str, modified_at: float) -> bool:
+    """False if the client has the file already. Raises if it wants another one."""
+    match, none_match, since, not_since = (headers.get(name, "") for name in HEADERS)
+    if match:
+        if not _is_among(etag, match):
+            raise failed(f"the ETag is {etag}")
+    elif (at := time_of(not_since)) is not None and int(modified_at) > at:
+        raise failed("the file was modified since then")
+    if none_match:
+        return not _is_among(etag, none_match.replace("W/", ""))
+    return (at := time_of(since)) is None or int(modified_at) > at
+
+
+def failed(why: str) -> S3Error:
+    return S3Error("PreconditionFailed", f"a condition of the request does not hold: {why}")
+
+
+def _is_among(etag: str, listed: str) -> bool:
+    return any(one.strip(' "') in ("*", etag.strip('"')) for one in listed.split(","))
+
+
+def time_of(text: str) -> float | None:
+    """None unless `text` is a date of HTTP."""
+    try:
+        date = parsedate_to_datetime(text)
+        return date.replace(tzinfo=date.tzinfo or UTC).timestamp()
+    except (ValueError, OverflowError):
+        return None
+
+
+def range_of(text: str, size_bytes: int) -> tuple[int, int]:
+    """Where the bytes start and stop that a header Range names.
+
+    >>> [range_of(f"bytes={one}", 10) for one in ("2-4", "2-", "-3", "8-99")]
+    [(2, 5), (2, 10), (7, 10), (8, 10)]
+    """
+    if "," in text:
+        raise not_implemented("several ranges in one request")
+    match = re.fullmatch(r"bytes=([0-9]{0,20})-([0-9]{0,20})", text)
+    first, last = match.groups() if match else ("", "")
+    if first:
+        start, stop = int(first), min(int(last or size_bytes) + 1, size_bytes)
+    else:
+        start, stop = max(size_bytes - int(last or 0), 0), size_bytes
+    if start >= stop:
+        message = f"{text!r} is no range of a file of {size_bytes:,} bytes"
+        raise S3Error("InvalidRange", message, {"content-range": f"bytes */{size_bytes}"})
+    return start, stop

@@ -1,0 +1,57 @@
+"""What S3 says about a file beside its bytes: its ETag, and the headers that are kept with it."""
+
+import hashlib
+from collections.abc import Mapping
+from email.utils import formatdate
+
+from dynamo.manifest import Headers, Manifest
+from dynamo.s3.errors import S3Error
+
+KEPT = (
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+)
+METADATA = "x-amz-meta-"
+METADATA_LIMIT_BYTES = 2048
+DEFAULT_TYPE = "binary/octet-stream"
+
+
+def etag_of(manifest: Manifest) -> str:
+    """With its quotes. The MD5 of a file that no S3 client wrote is not known. Its ETag looks like
+    that of a multipart upload, which clients don't take for an MD5."""
+    if manifest.etag:
+        return f'"{manifest.etag}"'
+    contents = manifest.digests if manifest.is_sealed else manifest.version.encode()
+    return f'"{hashlib.sha256(contents).hexdigest()[:32]}-1"'
+
+
+def kept(headers: Mapping[str, str]) -> Headers:
+    """Those of a request that stay with its file."""
+    metadata = {name: value for name, value in headers.items() if name.startswith(METADATA)}
+    size_bytes = sum(len(name) - len(METADATA) + len(value) for name, value in metadata.items())
+    if size_bytes > METADATA_LIMIT_BYTES:
+        raise S3Error(
+            "MetadataTooLarge",
+            f"the metadata has {size_bytes:,} bytes; the limit is {METADATA_LIMIT_BYTES:,}",
+        )
+    standard = {name: headers.get(name, "") for name in KEPT}
+    codings = standard["content-encoding"].split(",")
+    standard["content-encoding"] = ",".join(
+        c for c in codings if c.strip() != "aws-chunked"
+    ).strip()
+    return (*(pair for pair in standard.items() if pair[1]), *sorted(metadata.items()))
+
+
+def headers_of(manifest: Manifest) -> dict[str, str]:
+    """Those of a reply. Any user can write a manifest, so it can't choose other headers."""
+    return {
+        "content-type": DEFAULT_TYPE,
+        **{name: value for name, value in manifest.headers if name.startswith((*KEPT, METADATA))},
+        "etag": etag_of(manifest),
+        "last-modified": formatdate(int(manifest.modified_at), usegmt=True),
+        "accept-ranges": "bytes",
+    }

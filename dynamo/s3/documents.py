@@ -1,0 +1,107 @@
+"""The XML documents of requests and replies."""
+
+import re
+import time
+from collections.abc import Iterable
+from xml.etree.ElementTree import Element, ParseError, TreeBuilder, XMLParser
+
+from dynamo.s3.errors import S3Error
+from dynamo.s3.messages import Reply
+
+LIMIT_BYTES = 4 << 20
+"""Enough for 1,000 long keys, or for 10,000 parts with checksums."""
+NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
+
+_ESCAPED = re.compile(r"[&<>\x00-\x1f\ufffe\uffff]")
+_ENTITIES = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
+
+
+class Xml(str):
+    """A text that is XML already."""
+
+
+def elements(**values: object) -> Xml:
+    """An element for each value, several for a list, and none for None.
+
+    >>> elements(Key="a&b", Marker=None, Part=[elements(Size=1), elements(IsLast=True)])
+    '<Key>a&amp;b</Key><Part><Size>1</Size></Part><Part><IsLast>true</IsLast></Part>'
+    """
+    return Xml(
+        "".join(
+            f"<{name}>{_text(one)}</{name}>"
+            for name, value in values.items()
+            for one in (value if isinstance(value, list) else [value])
+            if one is not None
+        )
+    )
+
+
+def _text(value: object) -> str:
+    if isinstance(value, Xml):
+        return value
+    text = str(value).lower() if isinstance(value, bool) else str(value)
+    return _ESCAPED.sub(lambda found: _ENTITIES.get(found[0]) or f"&#{ord(found[0])};", text)
+
+
+def can_hold(text: str) -> bool:
+    """False if parsers of XML 1.0 refuse a character of `text`, even as an escape."""
+    return not re.search(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]", text)
+
+
+def reply(root: str, **values: object) -> Reply:
+    return _reply(200, f'<{root} xmlns="{NAMESPACE}">{elements(**values)}</{root}>')
+
+
+def error_reply(error: S3Error) -> Reply:
+    failure = _reply(error.status, elements(Error=elements(Code=error.code, Message=str(error))))
+    failure.headers |= error.headers
+    return failure
+
+
+def _reply(status: int, xml: str) -> Reply:
+    text = f'<?xml version="1.0" encoding="UTF-8"?>\n{xml}'
+    return Reply(status, {"content-type": "application/xml"}, text.encode(errors="replace"))
+
+
+def timestamp(at: float) -> str:
+    """In whole seconds, as in the header Last-Modified."""
+    return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(at))
+
+
+class _Builder(TreeBuilder):
+    def doctype(self, *_: object) -> None:
+        raise malformed("it has a document type")  # whose entities could expand without a limit
+
+
+def parse(body: Iterable[bytes], root: str) -> Element:
+    """The document, without namespaces in its tags."""
+    data = read(body)
+    parser = XMLParser(target=_Builder())
+    try:
+        parser.feed(data)
+        document: Element = parser.close()
+    except (ParseError, LookupError, ValueError) as error:  # the last two for its encoding
+        raise malformed(str(error)) from None
+    for element in document.iter():
+        element.tag = element.tag.rpartition("}")[2]
+    if document.tag != root:
+        raise malformed(f"its root is not {root}")
+    return document
+
+
+def read(body: Iterable[bytes]) -> bytes:
+    """All of a body that is not a file's."""
+    data = bytearray()
+    for block in body:
+        data += block
+        if len(data) > LIMIT_BYTES:
+            raise S3Error("MaxMessageLengthExceeded", f"XML may have {LIMIT_BYTES:,} bytes")
+    return bytes(data)
+
+
+def fields(element: Element) -> dict[str, str]:
+    return {child.tag: child.text or "" for child in element}
+
+
+def malformed(why: str) -> S3Error:
+    return S3Error("MalformedXML", f"the XML of the request is invalid: {why}")

@@ -1,0 +1,78 @@
+"""The errors of S3, and which of them stands for an error of the store."""
+
+from dynamo import errors
+
+STATUS = {
+    **dict.fromkeys(
+        (
+            "AuthorizationHeaderMalformed",
+            "AuthorizationQueryParametersError",
+            "BadDigest",
+            "EntityTooLarge",
+            "EntityTooSmall",
+            "IncompleteBody",
+            "InvalidArgument",
+            "InvalidBucketName",
+            "InvalidDigest",
+            "InvalidPart",
+            "InvalidPartOrder",
+            "InvalidRequest",
+            "InvalidURI",
+            "KeyTooLongError",
+            "MalformedXML",
+            "MaxMessageLengthExceeded",
+            "MetadataTooLarge",
+            "RequestHeaderSectionTooLarge",
+            "RequestTimeout",
+            "XAmzContentSHA256Mismatch",
+        ),
+        400,
+    ),
+    "AccessDenied": 403,
+    "InvalidAccessKeyId": 403,
+    "QuotaExceeded": 403,
+    "RequestTimeTooSkewed": 403,
+    "SignatureDoesNotMatch": 403,
+    "NoSuchBucket": 404,
+    "NoSuchKey": 404,
+    "NoSuchUpload": 404,
+    "BucketNotEmpty": 409,
+    "MissingContentLength": 411,
+    "PreconditionFailed": 412,
+    "InvalidRange": 416,
+    "InternalError": 500,
+    "NotImplemented": 501,
+    "ServiceUnavailable": 503,
+    "InsufficientStorage": 507,
+}
+"""Clients repeat a request after 500 and 503."""
+
+_CODES: tuple[tuple[type[errors.DynamoError], str], ...] = (
+    (errors.NotPermitted, "AccessDenied"),
+    (errors.FileMissing, "NoSuchKey"),
+    (errors.TooLarge, "EntityTooLarge"),
+    (errors.RequestError, "InvalidArgument"),
+    (errors.ReadOnly, "InsufficientStorage"),
+    (errors.CorruptData, "InternalError"),
+    (errors.DynamoError, "ServiceUnavailable"),
+)
+
+
+class S3Error(Exception):
+    """The reply to a request that fails. Clients decide by `code`, and show the message."""
+
+    def __init__(self, code: str, message: str, headers: dict[str, str] | None = None) -> None:
+        super().__init__(message)
+        self.code = code
+        self.status = STATUS[code]
+        self.headers = headers or {}
+
+
+def not_implemented(what: str) -> S3Error:
+    return S3Error("NotImplemented", f"this gateway does not support {what}; see docs/s3.md")
+
+
+def translated(error: errors.DynamoError) -> S3Error:
+    if isinstance(error, errors.BatchFailed):
+        error = next(iter(error.failed.values()))
+    return S3Error(next(code for kind, code in _CODES if isinstance(error, kind)), str(error))

@@ -1,0 +1,58 @@
+"""Answers one request: checks its signature, and runs its call with the rights of its person."""
+
+import time
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from dynamo import addresses
+from dynamo.s3 import checksums, multipart, routes, signatures
+from dynamo.s3.bodies import Body
+from dynamo.s3.call import Call
+from dynamo.s3.callers import Callers
+from dynamo.s3.errors import S3Error, not_implemented
+from dynamo.s3.messages import Request, header_of
+from dynamo.s3.routes import Route
+
+
+class Gateway:
+    """`address` is where clients call it. One that `is_local` trusts all programs of its machine,
+    and must keep out web pages whose own name leads there."""
+
+    def __init__(self, callers: Callers, address: str, *, is_local: bool) -> None:
+        self._callers = callers
+        self._host = addresses.host_of(address)
+        self._is_local = is_local
+
+    def admit(self, signed: Request) -> tuple[Route, Call]:
+        """Raises `S3Error` or `DynamoError`. Nothing of the body is read."""
+        self._check_host(signed.headers.get("host", ""))
+        claim = signatures.claim_of(signed, time.time())
+        signer = signatures.Signer(claim, self._callers.secret_of(claim.access_key))
+        signer.check_request(signed)
+        request = _without_signature(signed)
+        route, caller = routes.route_of(request), self._callers.caller(claim.access_key)
+        if request.method not in ("GET", "HEAD") and not caller.may_write:
+            raise S3Error("AccessDenied", f"{caller.name} may not write: that needs the role user")
+        # The checksums in a request that completes an upload are those of the file.
+        of_file = checksums.BY_HEADER if route.run is multipart.complete else ()
+        headers = {name: value for name, value in request.headers.items() if name not in of_file}
+        body = Body(request.body, headers, claim.payload, signer)
+        return route, Call(request, body, caller.store, caller.name)
+
+    def _check_host(self, header: str) -> None:
+        try:
+            host = urlsplit(f"//{header}").hostname or ""
+        except ValueError:
+            raise S3Error("InvalidURI", "the header Host is invalid") from None
+        if host.endswith((f".{self._host}", ".localhost")):
+            raise not_implemented("buckets in the name of the host: choose the path style")
+        if self._is_local and host != "localhost" and not addresses.ip_of(host):
+            raise S3Error("AccessDenied", f"this cluster has no keys: call it as {self._host}")
+
+
+def _without_signature(request: Request) -> Request:
+    """A presigned URL has the signature, and may have headers, among its parameters."""
+    query = {name: v for name, v in request.query.items() if name not in signatures.PARAMETERS}
+    moved = [name for name in query if name.lower().startswith("x-amz-")]
+    headers = dict(header_of(name, query.pop(name)) for name in moved)
+    return replace(request, query=query, headers={**request.headers, **headers})

@@ -1,0 +1,104 @@
+"""The two listings of a bucket. A page reads its own keys and manifests, and no others."""
+
+import base64
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import islice
+from urllib.parse import quote
+
+from dynamo.manifest import Manifest, among
+from dynamo.s3 import buckets, documents, keys, names
+from dynamo.s3.call import Call
+from dynamo.s3.descriptions import etag_of
+from dynamo.s3.documents import elements
+from dynamo.s3.errors import S3Error
+from dynamo.s3.messages import Reply, Request
+from dynamo.store import Store
+
+PAGE_KEYS = 1000
+BATCH_FILES = 250
+"""So many manifests are in memory at once. That of a file of 5 GB has 250 KB."""
+
+
+def first_version(call: Call) -> Reply:
+    encode, after = encoder(call.request), call.request.query.get("marker", "")
+    page, _, last = _page(call, after, with_owners=True)
+    following = encode(last) if last and call.request.query.get("delimiter") else None
+    return documents.reply("ListBucketResult", Marker=encode(after), NextMarker=following, **page)
+
+
+def second_version(call: Call) -> Reply:
+    query, encode = call.request.query, encoder(call.request)
+    if query["list-type"] != "2":
+        raise S3Error("InvalidArgument", "list-type must be 2")
+    token, start = query.get("continuation-token"), query.get("start-after")
+    after = _key_in(token) if token else start or ""
+    page, count, last = _page(call, after, with_owners=query.get("fetch-owner") == "true")
+    return documents.reply(
+        "ListBucketResult",
+        KeyCount=count,
+        StartAfter=start and encode(start),
+        ContinuationToken=token,
+        NextContinuationToken=base64.urlsafe_b64encode(last.encode()).decode() if last else None,
+        **page,
+    )
+
+
+def encoder(request: Request) -> Callable[[str], str]:
+    """How the reply writes keys. XML can't hold all characters, so clients ask for URL encoding."""
+    if (encoding := request.query.get("encoding-type")) not in (None, "url"):
+        raise S3Error("InvalidArgument", "encoding-type must be url")
+    return partial(quote, safe="/") if encoding else str
+
+
+def manifests_at(store: Store, paths: Iterable[str]) -> Iterator[tuple[str, Manifest]]:
+    """Paths that hold no file are left out: it may just have been deleted."""
+    rest = iter(paths)
+    while batch := list(islice(rest, BATCH_FILES)):
+        for path, reading in store.multi_get(batch).items():
+            yield from ((path, manifest) for manifest in among(reading.values[:1]))
+
+
+def _page(call: Call, after: str, with_owners: bool) -> tuple[dict[str, object], int, str]:
+    """What both versions say, the number of entries, and the last one if more follow."""
+    request, store, encode = call.request, call.store, encoder(call.request)
+    prefix, delimiter = request.query.get("prefix", ""), request.query.get("delimiter", "")
+    asked = request.number("max-keys", PAGE_KEYS)
+    most = min(asked, PAGE_KEYS)
+    found = list(islice(keys.entries(store, request.bucket, prefix, delimiter, after), most + 1))
+    if not found:
+        buckets.require(store, request.bucket)
+    page, last = found[:most], found[most - 1].name if 0 < most < len(found) else ""
+    key_at = {names.path_of(request.bucket, key): key for key, is_group in page if not is_group}
+    contents = [
+        elements(
+            Key=encode(key_at[path]),
+            LastModified=documents.timestamp(file.modified_at),
+            ETag=etag_of(file),
+            Size=file.size_bytes,
+            Owner=elements(ID=file.writer, DisplayName=file.writer) if with_owners else None,
+            StorageClass="STANDARD",
+        )
+        for path, file in manifests_at(store, key_at)
+    ]
+    groups = [elements(Prefix=encode(name)) for name, is_group in page if is_group]
+    # In the first version clients don't decode the prefix. But XML must be able to hold it.
+    is_raw = "list-type" not in request.query and documents.can_hold(prefix)
+    shown: dict[str, object] = {
+        "Name": request.bucket,
+        "Prefix": prefix if is_raw else encode(prefix),
+        "Delimiter": encode(delimiter) or None,
+        "MaxKeys": asked,
+        "EncodingType": request.query.get("encoding-type"),
+        "IsTruncated": bool(last),
+        "Contents": contents,
+        "CommonPrefixes": groups,
+    }
+    return shown, len(contents) + len(groups), last
+
+
+def _key_in(token: str) -> str:
+    try:
+        return base64.b64decode(token, b"-_", validate=True).decode()
+    except ValueError:
+        raise S3Error("InvalidArgument", "the continuation token is not from a listing") from None

@@ -1,0 +1,54 @@
+"""The paths of buckets and keys.
+
+    s3://BUCKET/KEY        /BUCKET/KEY
+    s3://BUCKET/FOLDER/    /BUCKET/FOLDER/.s3-folder, an empty file: the marker of a folder
+    s3://BUCKET            the top-level folder. Its own marker keeps it while it has no files
+
+Other keys have no path: they can't be written, and are never found.
+"""
+
+from dynamo.catalog import parts
+from dynamo.paths import is_path
+from dynamo.s3.errors import S3Error
+from dynamo.store import KEY_LIMIT_BYTES
+
+MARKER = ".s3-folder"
+
+
+def path_of(bucket: str, key: str) -> str:
+    """The path of a key; "" if it has none.
+
+    >>> [path_of("b", key) for key in ("a/b", "a/", "a//b", "../a", "a/.s3-folder")]
+    ['/b/a/b', '/b/a/.s3-folder', '', '', '']
+    """
+    names = key.split("/")
+    path = f"/{bucket}/{key}{MARKER * key.endswith('/')}"
+    is_ours = MARKER in names or names[0] == parts.FOLDER
+    return path if is_path(path) and _fits(path) and not is_ours else ""
+
+
+def writable_path(bucket: str, key: str) -> str:
+    if path := path_of(bucket, key):
+        return path
+    if not _fits(f"/{bucket}/{key}{MARKER * key.endswith('/')}"):
+        raise S3Error("KeyTooLongError", f"/BUCKET/KEY may have {KEY_LIMIT_BYTES:,} bytes")
+    raise S3Error(
+        "InvalidArgument",
+        f"{key!r} can't name a file in the store: no part between slashes may be empty, '.', '..' "
+        f"or {MARKER!r}, and the first may not be {parts.FOLDER!r}",
+    )
+
+
+def marker_of(bucket: str) -> str:
+    """The path of a bucket's own marker; "" if there can be no such bucket."""
+    path = f"/{bucket}/{MARKER}"
+    return path if is_path(path) and _fits(path) else ""
+
+
+def check_contents(key: str, size_bytes: int) -> None:
+    if key.endswith("/") and size_bytes:
+        raise S3Error("InvalidArgument", f"{key!r} ends with a slash, so it must be empty")
+
+
+def _fits(path: str) -> bool:
+    return len(path.encode()) <= KEY_LIMIT_BYTES

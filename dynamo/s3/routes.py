@@ -1,0 +1,117 @@
+"""Which call a request is, and which parameters and headers that call understands.
+
+Any other parameter, and any other header that could change the meaning, is refused: a client must
+never believe that a condition was checked, or that its file is encrypted.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from dynamo.s3 import bodies, buckets, checksums, conditions, listing, multipart, objects
+from dynamo.s3.call import Call
+from dynamo.s3.descriptions import METADATA
+from dynamo.s3.errors import not_implemented
+from dynamo.s3.messages import Reply, Request
+from dynamo.s3.signatures import PAYLOAD
+
+
+class Route(NamedTuple):
+    """A request is this call if it has its `form`: method, target, and the parameters and the
+    header that follow them there."""
+
+    name: str
+    form: str
+    run: Callable[[Call], Reply]
+    parameters: tuple[str, ...] = ()
+    headers: tuple[str, ...] = ()
+
+
+_SOURCE = objects.SOURCE
+_LISTING = ("prefix", "delimiter", "encoding-type")
+_READ = (*conditions.HEADERS, "range", "if-range")
+_COPY = tuple(f"{_SOURCE}-{name}" for name in conditions.HEADERS)
+_SUMS = tuple(checksums.BY_HEADER)
+_BODY = (*_SUMS, bodies.TRAILER, bodies.DECODED_LENGTH)
+_ALGORITHM, _TYPE = "x-amz-checksum-algorithm", "x-amz-checksum-type"
+
+ROUTES = (
+    Route("ListBuckets", "GET /", buckets.list_all,
+          ("prefix", "max-buckets", "continuation-token")),
+    Route("CreateBucket", "PUT bucket", buckets.create, (), _BODY),
+    Route("HeadBucket", "HEAD bucket", buckets.head),
+    Route("DeleteBucket", "DELETE bucket", buckets.delete),
+    Route("GetBucketLocation", "GET bucket location", buckets.location),
+    Route("GetBucketVersioning", "GET bucket versioning", buckets.versioning),
+    Route("ListMultipartUploads", "GET bucket uploads", multipart.list_uploads,
+          (*_LISTING, "max-uploads", "key-marker", "upload-id-marker")),
+    Route("ListObjectsV2", "GET bucket list-type", listing.second_version,
+          (*_LISTING, "max-keys", "continuation-token", "start-after", "fetch-owner")),
+    Route("ListObjects", "GET bucket", listing.first_version, (*_LISTING, "max-keys", "marker")),
+    Route("DeleteObjects", "POST bucket delete", objects.delete_many, (), _BODY),
+    Route("CreateMultipartUpload", "POST key uploads", multipart.create, (),
+          (METADATA, _ALGORITHM, _TYPE)),
+    Route("UploadPartCopy", f"PUT key uploadId {_SOURCE}", multipart.copy_part, ("partNumber",),
+          (*_COPY, multipart.SOURCE_RANGE)),
+    Route("UploadPart", "PUT key uploadId", multipart.put_part, ("partNumber",),
+          (*_BODY, _ALGORITHM)),
+    Route("CompleteMultipartUpload", "POST key uploadId", multipart.complete, (),
+          (*_SUMS, _TYPE, multipart.OBJECT_SIZE)),
+    Route("AbortMultipartUpload", "DELETE key uploadId", multipart.abort),
+    Route("ListParts", "GET key uploadId", multipart.list_parts,
+          ("max-parts", "part-number-marker")),
+    Route("CopyObject", f"PUT key {_SOURCE}", objects.copy, (),
+          (*_COPY, METADATA, objects.DIRECTIVE, _ALGORITHM)),
+    Route("PutObject", "PUT key", objects.put, (), (*_BODY, METADATA, _ALGORITHM)),
+    Route("GetObject", "GET key", objects.get, objects.OVERRIDES, _READ),
+    Route("HeadObject", "HEAD key", objects.get, objects.OVERRIDES, _READ),
+    Route("DeleteObject", "DELETE key", objects.delete),
+)  # fmt: skip
+"""The first that fits is chosen."""
+
+MEANINGFUL = ("x-amz-", "if-", "range", "content-range")
+"""How the headers begin that can change the meaning of a request."""
+HARMLESS = (
+    PAYLOAD,
+    "x-amz-api-version",
+    "x-amz-checksum-mode",
+    "x-amz-date",
+    "x-amz-optional-object-attributes",
+    "x-amz-sdk-checksum-algorithm",
+    "x-amz-te",
+    "x-amz-user-agent",
+)
+"""These describe the request, or ask for something that a reply may lack."""
+DEFAULTS: Mapping[str, tuple[str, ...]] = {
+    "x-amz-acl": ("private", "bucket-owner-full-control"),
+    "x-amz-bucket-object-lock-enabled": ("false",),
+    "x-amz-object-ownership": ("bucketownerenforced",),
+    "x-amz-storage-class": ("standard",),
+    "x-amz-tagging-directive": ("copy", "replace"),
+}
+"""With these values a header asks for what happens anyway."""
+
+
+def route_of(request: Request) -> Route:
+    target = "key" if request.key else "bucket" if request.bucket else "/"
+    has = {*request.query, *(request.headers.keys() & {_SOURCE})}
+    for route in ROUTES:
+        method, kind, *needed = route.form.split()
+        if (method, kind) == (request.method, target) and has.issuperset(needed):
+            _check_understood(request, route, needed)
+            return route
+    raise not_implemented(f"this {request.method} request")
+
+
+def _check_understood(request: Request, route: Route, needed: list[str]) -> None:
+    if unknown := request.query.keys() - {*route.parameters, *needed, "x-id"}:
+        raise not_implemented(f"the parameter {min(unknown)!r} in a {request.method} request")
+    for name, value in request.headers.items():
+        kind = METADATA if name.startswith(METADATA) else name
+        is_known = kind in (*route.headers, *needed, *HARMLESS)
+        if (
+            name.startswith(MEANINGFUL)
+            and not is_known
+            and value.lower() not in DEFAULTS.get(name, ())
+        ):
+            why = ": conditional writes need consensus" * (name in conditions.HEADERS)
+            raise not_implemented(f"the header {name} in {route.name}{why}")

@@ -1,0 +1,47 @@
+import os
+from itertools import count
+
+import pytest
+
+from tests.dynamo.s3.gateways import Gateways, write_cluster
+from tests.running import running
+
+NUMBERS = count()
+
+
+@pytest.fixture(scope="package", autouse=True)
+def no_other_service():
+    """Clients find no credentials and no endpoint but those that a test gives them."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name in [name for name in os.environ if name.startswith(("AWS_", "RCLONE_"))]:
+            patch.delenv(name)
+        patch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+        for name in ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"):
+            patch.setenv(name, os.devnull)
+        yield
+
+
+@pytest.fixture(scope="package")
+def cluster(tmp_path_factory):
+    config = write_cluster(tmp_path_factory.mktemp("gateways"))
+    with running(config):
+        yield Gateways(config)
+
+
+@pytest.fixture(scope="package")
+def s3(cluster):
+    with cluster.client() as client:
+        yield client
+
+
+@pytest.fixture(scope="package")
+def store(cluster):
+    with cluster.store() as client:
+        yield client
+
+
+@pytest.fixture
+def bucket(s3):
+    name = f"bucket-{next(NUMBERS)}"
+    s3.create_bucket(Bucket=name)
+    return name

@@ -1,0 +1,232 @@
+"""Who gets in, and that no broken request stores anything."""
+
+import hashlib
+import io
+import json
+import signal
+import subprocess
+import sys
+from contextlib import closing
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+from botocore.exceptions import ClientError
+
+from dynamo import people
+from dynamo.config import load
+from dynamo.errors import ConfigError
+from dynamo.s3.metrics import METRICS
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.launch.ports import free_ports
+from tests.dynamo.s3.gateways import MIB, Gateways, boto, keys_in, read, refused
+from tests.running import running
+from tests.waiting import DEADLINE_S, wait_until
+
+pytestmark = pytest.mark.slow
+
+DATA = b"x" * (2 * MIB)
+TEXT_CRC32 = "O4unxw=="
+
+
+def code_of(call, **options):
+    try:
+        call(**options)
+    except ClientError as error:
+        return error.response["Error"]["Code"]
+    return ""
+
+
+def test_only_the_right_credentials_get_in(cluster, bucket):
+    access_key, secret = cluster.ann
+    for keys, code in [
+        ((access_key, secret[::-1]), "SignatureDoesNotMatch"),
+        (("anyone", "anyone"), "InvalidAccessKeyId"),
+    ]:
+        with cluster.client(credentials=keys) as s3, refused(code):
+            s3.put_object(Bucket=bucket, Key="a", Body=io.BytesIO(DATA))
+    assert cluster.send("GET", f"/{bucket}")[0] == 403
+    headers, *_ = cluster.signed("PUT", f"/{bucket}/a")
+    assert cluster.send("PUT", f"/{bucket}/b", headers)[0] == 403
+    assert cluster.send("PUT", f"/{bucket}/a", headers | {"x-amz-meta-a": "b"})[0] == 403
+    old = headers | {"X-Amz-Date": "20200101T000000Z"}
+    assert b"RequestTimeTooSkewed" in cluster.send("PUT", f"/{bucket}/a", old)[1]
+    assert cluster.send("PUT", f"/{bucket}/a", headers | {"a": "a" * 20_000})[0] == 400
+    assert cluster.send("PUT", f"/{bucket}/a", headers)[0] == 200
+
+
+def test_the_store_has_no_secret_and_the_credentials_stay(cluster, store):
+    assert cluster.credentials("ann") == cluster.ann
+    assert cluster.ann[1].encode() not in store.get(people.KEY).value
+    assert "ann (S3)" in cluster.command("keys", "list")
+    assert f"export AWS_ENDPOINT_URL={cluster.url()}\n" in cluster.command("keys", "s3", "ann")
+
+
+def test_a_reader_only_reads_until_the_key_is_revoked(cluster, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=b"text")
+    with cluster.client(credentials=cluster.add("rita", "reader")) as rita:
+        assert read(rita, bucket, "a") == b"text"
+        for call in (rita.put_object, rita.delete_object, rita.create_multipart_upload):
+            assert code_of(call, Bucket=bucket, Key="a") == "AccessDenied"
+        cluster.command("keys", "revoke", "rita")
+        wait_until(lambda: code_of(rita.list_buckets) == "InvalidAccessKeyId", "the refusal")
+
+
+def test_a_presigned_url_permits_its_own_request_for_its_time(cluster, s3, bucket):
+    def target(call, expires_s=600):
+        url = s3.generate_presigned_url(call, {"Bucket": bucket, "Key": "a b+é"}, expires_s)
+        return url.removeprefix(cluster.url())
+
+    assert cluster.send("PUT", target("put_object"), body=b"text")[0] == 200
+    assert cluster.send("GET", target("get_object")) == (200, b"text")
+    assert cluster.send("DELETE", target("get_object"))[0] == 403
+    assert cluster.send("GET", target("get_object").replace("Expires=600", "Expires=601"))[0] == 403
+    assert cluster.send("GET", target("get_object", 0))[0] == 403
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"ContentMD5": "A" * 22 + "=="},
+        {"ChecksumCRC32": "AAAAAA=="},
+        {"ChecksumCRC64NVME": "A" * 11 + "="},
+        {"ChecksumSHA256": "A" * 43 + "="},
+    ],
+    ids=min,
+)
+def test_a_wrong_checksum_stores_nothing(s3, store, bucket, wrong):
+    before = set(store.list("file:"))
+    with refused("BadDigest"):
+        s3.put_object(Bucket=bucket, Key="a", Body=DATA * 3, **wrong)
+    assert (keys_in(s3, bucket), set(store.list("file:")) - before) == ([], set())
+
+
+def test_a_body_must_have_the_hash_that_is_signed(cluster, s3, bucket):
+    headers, *_ = cluster.signed("PUT", f"/{bucket}/a", hashlib.sha256(b"text").hexdigest())
+    assert b"XAmzContentSHA256Mismatch" in cluster.send("PUT", f"/{bucket}/a", headers, b"next")[1]
+    assert keys_in(s3, bucket) == []
+
+
+def test_an_upload_whose_connection_ends_leaves_nothing(cluster, s3, store, bucket):
+    before = set(store.list("file:"))
+    headers, *_ = cluster.signed("PUT", f"/{bucket}/a")
+    with cluster.connection() as connection:
+        connection.request("PUT", f"/{bucket}/a", DATA * 4, headers | {"Content-Length": 9 * MIB})
+        wait_until(lambda: set(store.list("file:")) - before, "the first chunks")
+    wait_until(lambda: not set(store.list("file:")) - before, "their delete")
+    assert keys_in(s3, bucket) == []
+
+
+def in_signed_chunks(cluster, target, crc32):
+    """The headers and the body that AWS's clients for Java send, with botocore's signatures."""
+    announced = {"x-amz-decoded-content-length": "4", "x-amz-trailer": "x-amz-checksum-crc32"}
+    payload = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER"
+    announced["content-encoding"] = "aws-chunked"
+    headers, signer, request = cluster.signed("PUT", target, payload, announced)
+    signatures = [headers["Authorization"][-64:]]
+
+    def sign(kind, *texts):
+        lines = [
+            f"AWS4-HMAC-SHA256-{kind}",
+            headers["X-Amz-Date"],
+            signer.credential_scope(request),
+        ]
+        lines += [signatures[-1], *(hashlib.sha256(text.encode()).hexdigest() for text in texts)]
+        signatures.append(signer.signature("\n".join(lines), request))
+        return signatures[-1]
+
+    lines = []
+    for chunk in ("tex", "t", ""):
+        lines += [f"{len(chunk):x};chunk-signature={sign('PAYLOAD', '', chunk)}", chunk]
+    trailer = lines[-1] = f"x-amz-checksum-crc32:{crc32}"
+    lines += ["x-amz-trailer-signature:" + sign("TRAILER", f"{trailer}\n"), "", ""]
+    return headers, "\r\n".join(lines).encode()
+
+
+def test_signed_chunks_and_their_trailer_are_checked(cluster, s3, bucket):
+    target = f"/{bucket}/a"
+    headers, body = in_signed_chunks(cluster, target, TEXT_CRC32)
+    for changed, code in [
+        (body.replace(b"\ntex\r", b"\nnex\r"), b"SignatureDoesNotMatch"),
+        (body.replace(TEXT_CRC32.encode(), b"AAAAAA=="), b"SignatureDoesNotMatch"),
+        (body[: body.index(b"x-amz-checksum")], b"IncompleteBody"),
+        (body[: body.index(b"\n0;") + 1], b"IncompleteBody"),
+    ]:
+        assert code in cluster.send("PUT", target, headers, changed)[1]
+    assert (
+        b"BadDigest"
+        in cluster.send("PUT", target, *in_signed_chunks(cluster, target, "AAAAAA=="))[1]
+    )
+    assert keys_in(s3, bucket) == []
+    assert cluster.send("PUT", target, headers, body)[0] == 200
+    assert read(s3, bucket, "a") == b"text"
+    assert "ContentEncoding" not in s3.head_object(Bucket=bucket, Key="a")
+
+
+def test_status_and_metrics_know_the_gateways(cluster, bucket):
+    rows = [row for row in json.loads(cluster.command("status", "--json")) if row["kind"] == "s3"]
+    assert [(row["name"], row["state"]) for row in rows] == [("plain", "up"), ("tls", "up")]
+    url = f"http://{cluster.config.gateway('plain').metrics}/metrics"
+    with build_opener(ProxyHandler({})).open(url) as reply:
+        text = reply.read().decode()
+    assert 'dynamo_s3_requests_total{call="CreateBucket",status="200"}' in text
+    assert all(metric.name in text for metric in METRICS)
+
+
+def one_node(folder, settings=""):
+    path = write_config(folder, nodes=1, masters=0, workers=0, settings=settings).path
+    path.write_text(f"{path.read_text()}[s3 plain]\naddress = 127.0.0.1:{free_ports(1)[0]}\n")
+    return load(path)
+
+
+def test_a_new_key_of_the_servers_ends_all_credentials(tmp_path):
+    with running(one_node(tmp_path, "keys = keys")):
+        cluster = Gateways(load(tmp_path / "cluster.ini"))
+        assert "ann: S3 credentials revoked" in cluster.command("keys", "rotate", "--now")
+        with cluster.store() as store:
+            assert [bool(one.revoked_at) for one in people.everyone(store)] == [False, True]
+        with closing(boto(cluster.url(), *cluster.ann)) as s3:
+            assert code_of(s3.list_buckets) == "InvalidAccessKeyId"
+        with closing(boto(cluster.url(), *cluster.credentials("ann"))) as s3:
+            s3.create_bucket(Bucket="new")
+
+
+def test_without_keys_it_serves_the_programs_of_its_machine(tmp_path):
+    config = one_node(tmp_path)
+    url, command = config.gateways[0].url, [sys.executable, "-m", "dynamo.cli.dynamo", "s3"]
+    with running(config) as servers, closing(boto(url, "anyone", "anyone")) as s3:
+        servers.down(say=str, only=["s3-plain"])
+        with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as gateway:
+            try:
+                assert url in gateway.stdout.readline()
+                s3.create_bucket(Bucket="open")
+                s3.meta.events.register(
+                    "before-sign",
+                    lambda request, **_: request.headers.add_header("Host", "page.invalid"),
+                )
+                assert code_of(s3.list_buckets) == "AccessDenied"
+            finally:
+                gateway.send_signal(signal.SIGTERM)
+            assert gateway.wait(DEADLINE_S) == 0
+
+
+@pytest.mark.parametrize(
+    ("settings", "section", "error"),
+    [
+        ("keys = keys", "", "add certificate and private_key"),
+        ("keys = keys", "certificate = a", "needs both keys"),
+        ("", "certificate = a\nprivate_key = b", "this cluster has no keys"),
+        ("keys = keys", "certificate = a\nprivate_key = b", ""),
+        ("trusted_network = yes", "", ""),
+    ],
+)
+def test_other_addresses_than_loopback_need_tls_or_a_trusted_network(
+    tmp_path, settings, section, error
+):
+    path = tmp_path / "cluster.ini"
+    node, gateway = "[node n1]\naddress = 127.0.0.1:1", "[s3 g1]\naddress = 192.0.2.1:2"
+    path.write_text("\n".join(["[cluster]", settings, node, gateway, section]))
+    if error:
+        with pytest.raises(ConfigError, match=error):
+            load(path)
+    else:
+        assert [host.name for host in load(path).hosts] == ["127.0.0.1", "192.0.2.1"]

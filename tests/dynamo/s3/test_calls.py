@@ -1,0 +1,204 @@
+"""What the gateway does with the store, and where it differs from S3."""
+
+import hashlib
+import io
+import random
+import zlib
+from base64 import b64encode
+
+import pytest
+
+from dynamo import files
+from dynamo.catalog import moves
+from dynamo.s3 import checksums
+from tests.dynamo.s3.gateways import MIB, keys_in, read, refused
+
+pytestmark = pytest.mark.slow
+
+LARGE = random.Random(1).randbytes(21 * MIB)
+DESCRIBED = {"ContentType": "text/csv", "CacheControl": "no-cache", "Metadata": {"by": "a  b"}}
+
+
+def description(s3, bucket, key):
+    head = s3.head_object(Bucket=bucket, Key=key)
+    return {name: head[name] for name in DESCRIBED}
+
+
+def begin(s3, bucket, key, **options):
+    where = {"Bucket": bucket, "Key": key}
+    return where | {"UploadId": s3.create_multipart_upload(**where, **options)["UploadId"]}
+
+
+def complete(s3, upload, etags, **options):
+    listed = [{"PartNumber": number, "ETag": etag} for number, etag in enumerate(etags, 1)]
+    return s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": listed}, **options)
+
+
+def chunks(store, path):
+    return files.stat(store, path).chunk_keys
+
+
+def test_a_folder_is_a_bucket_and_outlasts_its_last_key(s3, store):
+    files.write(store, "/Of_a_job/out/part", io.BytesIO(b"x" * 1000))
+    assert "Of_a_job" in [one["Name"] for one in s3.list_buckets()["Buckets"]]
+    (listed,) = s3.list_objects_v2(Bucket="Of_a_job")["Contents"]
+    assert listed["ETag"] == s3.head_object(Bucket="Of_a_job", Key="out/part")["ETag"]
+    assert listed["ETag"].endswith('-1"')  # so nobody takes it for an MD5
+    s3.delete_object(Bucket="Of_a_job", Key="out/part")
+    begin(s3, "Of_a_job", "unfinished")
+    s3.delete_bucket(Bucket="Of_a_job")
+    assert list(store.list("/Of_a_job/")) == []
+
+
+def test_a_description_outlasts_a_move_in_the_store(s3, store, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=b"text", **DESCRIBED)
+    moves.move(store, {f"/{bucket}/b": f"/{bucket}/a"})
+    assert description(s3, bucket, "b") == DESCRIBED
+    got = s3.get_object(Bucket=bucket, Key="b", ResponseContentType="text/plain")
+    assert (got["ContentType"], got["Body"].read()) == ("text/plain", b"text")
+
+
+@pytest.mark.parametrize(
+    "key", ["a//b", "/a", "./a", "a/../b", "file/a", "folder", "a/.s3-folder", ".s3-uploads/a"]
+)
+def test_a_key_without_a_path_is_refused_and_never_found(s3, bucket, key):
+    for other in ("file", "folder/a"):
+        s3.put_object(Bucket=bucket, Key=other)
+    with refused("InvalidArgument"):
+        s3.put_object(Bucket=bucket, Key=key)
+    with refused("NoSuchKey"):
+        read(s3, bucket, key)
+    s3.delete_object(Bucket=bucket, Key=key)
+    assert keys_in(s3, bucket) == ["file", "folder/a"]
+
+
+def test_the_marker_of_a_folder_is_empty(s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a/")
+    with refused("InvalidArgument"):
+        s3.put_object(Bucket=bucket, Key="b/", Body=b"text")
+    assert (keys_in(s3, bucket), read(s3, bucket, "a/")) == (["a/"], b"")
+
+
+@pytest.mark.parametrize(
+    ("call", "options"),
+    [
+        ("put_object", {"IfNoneMatch": "*"}),
+        ("put_object", {"IfMatch": "etag"}),
+        ("put_object", {"ACL": "public-read"}),
+        ("put_object", {"ServerSideEncryption": "AES256"}),
+        ("put_object", {"Tagging": "a=b"}),
+        ("put_object", {"StorageClass": "GLACIER"}),
+        ("put_object", {"WriteOffsetBytes": 4}),
+        ("put_object_acl", {"ACL": "private"}),
+        ("put_object_tagging", {"Tagging": {"TagSet": []}}),
+        ("delete_object", {"IfMatch": "etag"}),
+        ("delete_object", {"VersionId": "1"}),
+        ("delete_object_tagging", {}),
+        ("get_object", {"PartNumber": 1}),
+        ("get_object", {"Range": "bytes=0-0,2-3"}),
+        ("get_object_acl", {}),
+    ],
+    ids=str,
+)
+def test_nothing_that_changes_the_meaning_is_ignored(s3, bucket, call, options):
+    s3.put_object(Bucket=bucket, Key="a", Body=b"text")
+    with refused("NotImplemented"):
+        getattr(s3, call)(Bucket=bucket, Key="a", **options)
+    assert read(s3, bucket, "a") == b"text"
+
+
+def test_other_calls_for_buckets_are_not_taken_for_ours(s3, bucket):
+    for call in (s3.delete_bucket_policy, s3.list_object_versions, s3.get_bucket_acl):
+        with refused("NotImplemented"):
+            call(Bucket=bucket)
+    with refused("NotImplemented"):
+        s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "a", "ETag": "e"}]})
+    s3.head_bucket(Bucket=bucket)
+
+
+def test_two_gateways_share_an_upload_and_no_byte_is_moved(cluster, s3, store, bucket):
+    upload, blocks = begin(s3, bucket, "a", **DESCRIBED), [LARGE[: 5 * MIB], b"end"]
+    with cluster.client("tls") as other:
+        etags = [
+            client.upload_part(**upload, PartNumber=number, Body=block)["ETag"]
+            for number, (client, block) in enumerate(zip((other, s3), blocks), 1)
+        ]
+        assert [one["Size"] for one in other.list_parts(**upload)["Parts"]] == [5 * MIB, 3]
+        assert (keys_in(s3, bucket), len(s3.list_multipart_uploads(Bucket=bucket)["Uploads"])) == (
+            [],
+            1,
+        )
+        of_part = chunks(store, f"/{bucket}/.s3-uploads/{upload['UploadId']}/00001")
+        etag = complete(other, upload, etags)["ETag"]
+    digests = b"".join(hashlib.md5(block).digest() for block in blocks)
+    assert etag == f'"{hashlib.md5(digests).hexdigest()}-2"'
+    assert complete(s3, upload, etags)["ETag"] == etag  # as after a lost reply
+    assert (read(s3, bucket, "a"), description(s3, bucket, "a")) == (b"".join(blocks), DESCRIBED)
+    assert chunks(store, f"/{bucket}/a") == of_part
+    assert list(store.list(f"/{bucket}/.s3-uploads/")) == []
+
+
+def test_copies_share_their_chunks_and_only_cut_extents_are_stored_again(s3, store, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=LARGE)
+    source, original = {"Bucket": bucket, "Key": "a"}, chunks(store, f"/{bucket}/a")
+    s3.copy_object(Bucket=bucket, Key="whole", CopySource=source)
+    s3.copy(source, bucket, "in-parts")
+    assert chunks(store, f"/{bucket}/whole") == chunks(store, f"/{bucket}/in-parts") == original
+    upload = begin(s3, bucket, "cut")
+    copied = [
+        s3.upload_part_copy(**upload, PartNumber=n, CopySource=source, CopySourceRange=f"bytes={r}")
+        for n, r in enumerate([f"{15 * MIB}-{len(LARGE) - 1}", "7-9"], 1)
+    ]
+    s3.delete_object(**source)
+    complete(s3, upload, [one["CopyPartResult"]["ETag"] for one in copied])
+    assert read(s3, bucket, "cut") == LARGE[15 * MIB :] + LARGE[7:10]
+    assert original[-1] in chunks(store, f"/{bucket}/cut")
+    assert read(s3, bucket, "in-parts") == LARGE
+
+
+def test_a_wrong_checksum_of_the_whole_file_completes_nothing(s3, bucket):
+    upload = begin(s3, bucket, "a", ChecksumAlgorithm="CRC32", ChecksumType="FULL_OBJECT")
+    etags = [s3.upload_part(**upload, PartNumber=1, Body=b"text")["ETag"]]
+    with refused("BadDigest"):
+        complete(s3, upload, etags, ChecksumCRC32="AAAAAA==")
+    with refused("InvalidRequest"):
+        complete(s3, upload, etags, MpuObjectSize=5)
+    assert keys_in(s3, bucket) == []
+    complete(s3, upload, etags, ChecksumCRC32=b64encode(zlib.crc32(b"text").to_bytes(4)).decode())
+
+
+def test_uploads_and_parts_are_listed_in_pages(s3, bucket):
+    uploads = [begin(s3, bucket, key) for key in ("a", "a", "b/c", "b/d", "é")]
+    paged = {"PaginationConfig": {"PageSize": 1}}
+    pages = s3.get_paginator("list_multipart_uploads").paginate(
+        Bucket=bucket, Delimiter="/", **paged
+    )
+    found = pages.build_full_result()
+    assert [one["UploadId"] for one in found["Uploads"]] == [
+        uploads[n]["UploadId"] for n in (0, 1, 4)
+    ]
+    assert found["CommonPrefixes"] == [{"Prefix": "b/"}]
+    for number in (10_000, 2, 10):
+        s3.upload_part(**uploads[0], PartNumber=number, Body=b"")
+    parts = s3.get_paginator("list_parts").paginate(**uploads[0], **paged).build_full_result()
+    assert [one["PartNumber"] for one in parts["Parts"]] == [2, 10, 10_000]
+    with refused("NoSuchUpload"):
+        s3.list_parts(**uploads[0] | {"Key": "b/c"})
+
+
+def test_a_lost_chunk_is_an_error_and_never_a_short_file(s3, store, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=LARGE[: 3 * MIB])
+    store.put(chunks(store, f"/{bucket}/a")[-1], b"other bytes")
+    with pytest.raises(Exception, match="IncompleteRead"):
+        read(s3, bucket, "a")
+    with refused("InternalError"):
+        read(s3, bucket, "a", Range="bytes=-1")
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("crc32", "cbf43926"), ("crc32c", "e3069283"), ("crc64nvme", "ae8b14860a799888")],
+)
+def test_each_crc_has_its_check_value(name, value):
+    expected = b64encode(bytes.fromhex(value)).decode()
+    assert checksums.of(checksums.PREFIX + name, [b"1234", b"", b"56789"]) == expected

@@ -1,0 +1,135 @@
+"""Real clients, over HTTP and HTTPS."""
+
+import io
+import os
+import random
+import shutil
+import subprocess
+import sys
+
+import pyarrow as pa
+import pyarrow.fs
+import pyarrow.parquet as pq
+import pytest
+import s3fs
+
+from mapreduce import Dataset
+from tests.dynamo.s3.gateways import MIB, keys_in, read
+from tests.waiting import DEADLINE_S
+
+pytestmark = pytest.mark.slow
+
+LARGE = random.Random(2).randbytes(11 * MIB)
+POLARS = """
+import sys, polars
+bucket = sys.argv[1]
+counts = polars.scan_parquet(f"s3://{bucket}/counts/*.parquet").sort("word")
+counts.sink_parquet(f"s3://{bucket}/sorted.parquet")
+print(polars.read_parquet(f"s3://{bucket}/sorted.parquet").rows())
+"""
+
+
+@pytest.fixture(params=["plain", "tls"])
+def gateway(request):
+    return request.param
+
+
+@pytest.fixture
+def run(cluster, gateway):
+    """Runs a program with the settings of docs/s3.md."""
+    lines = cluster.command("keys", "s3", "ann").splitlines()
+    settings = dict(line.removeprefix("export ").split("=") for line in lines)
+    settings |= {
+        "AWS_ENDPOINT_URL": cluster.url(gateway),
+        "SSL_CERT_FILE": cluster.certificate,
+        "NO_PROXY": "127.0.0.1",
+        "RCLONE_CONFIG": os.devnull,
+        "RCLONE_CONFIG_STORE_TYPE": "s3",
+        "RCLONE_CONFIG_STORE_PROVIDER": "Other",
+        "RCLONE_CONFIG_STORE_ENDPOINT": cluster.url(gateway),
+        "RCLONE_CONFIG_STORE_ENV_AUTH": "true",
+    }
+
+    def run(*command):
+        if not shutil.which(command[0]):
+            pytest.skip(f"needs {command[0]}")
+        options = {"capture_output": True, "text": True, "timeout": DEADLINE_S}
+        done = subprocess.run(command, env=os.environ | settings, check=False, **options)
+        assert done.returncode == 0 and "ERROR" not in done.stderr, done.stderr
+        return done.stdout
+
+    return run
+
+
+def test_boto3(cluster, gateway, bucket):
+    with cluster.client(gateway) as s3:
+        sent = []
+        s3.meta.events.register("before-send", lambda request, **_: sent.append(request.headers))
+        for key, data in {"empty": b"", "small": b"text", "large": LARGE}.items():
+            s3.upload_fileobj(io.BytesIO(data), bucket, key)
+            s3.download_fileobj(bucket, key, received := io.BytesIO())
+            assert received.getvalue() == data
+    assert any("X-Amz-Trailer" in headers for headers in sent) == (gateway == "tls")
+
+
+def test_s3fs(cluster, gateway, bucket):
+    fs = s3fs.S3FileSystem(
+        key=cluster.ann[0],
+        secret=cluster.ann[1],
+        endpoint_url=cluster.url(gateway),
+        client_kwargs={"verify": cluster.certificate, "region_name": "us-east-1"},
+        skip_instance_cache=True,
+    )
+    with fs.open(f"{bucket}/a/large", "wb", block_size=5 * MIB) as file:
+        file.write(LARGE)
+    with fs.open(f"{bucket}/a/large", "ab") as file:
+        file.write(b"end")
+    fs.mv(f"{bucket}/a/large", f"{bucket}/b/moved")
+    assert fs.find(bucket) == [f"{bucket}/b/moved"]
+    assert fs.cat_file(f"{bucket}/b/moved", start=MIB) == LARGE[MIB:] + b"end"
+    fs.rm(bucket, recursive=True)
+    assert not fs.exists(bucket)
+
+
+def test_pyarrow(cluster, gateway, bucket):
+    fs = pyarrow.fs.S3FileSystem(
+        access_key=cluster.ann[0],
+        secret_key=cluster.ann[1],
+        region="us-east-1",
+        endpoint_override=cluster.url(gateway),
+        tls_ca_file_path=cluster.certificate,
+    )
+    table = pa.table({"data": [LARGE, b"small"], "year": [2025, 2026]})
+    pq.write_to_dataset(table, f"{bucket}/table", ["year"], filesystem=fs)
+    found = pq.read_table(f"{bucket}/table", filesystem=fs)
+    assert found["data"].to_pylist() == [LARGE, b"small"]
+    fs.delete_dir(f"{bucket}/table")
+    assert fs.get_file_info(pyarrow.fs.FileSelector(bucket, recursive=True)) == []
+
+
+def test_rclone_syncs_and_checks(run, s3, bucket, tmp_path):
+    (tmp_path / "a b").mkdir()
+    contents = {"a b/é+%&.txt": b"text", "empty": b"", "large": LARGE, "old": b"old"}
+    for name, data in contents.items():
+        (tmp_path / name).write_bytes(data)
+    sync = ("rclone", "sync", "--s3-upload-cutoff", "5M", tmp_path, f"store:{bucket}")
+    run(*sync)
+    (tmp_path / "old").unlink()
+    os.utime(tmp_path / "large", (1e9, 1e9))  # rclone then copies the file to itself
+    run(*sync)
+    run("rclone", "check", tmp_path, f"store:{bucket}")
+    assert keys_in(s3, bucket) == list(contents)[:-1]
+    assert read(s3, bucket, "large") == LARGE
+
+
+def test_rclone_uploads_what_a_job_counts_and_polars_reads(
+    run, cluster, bucket, tmp_path, monkeypatch
+):
+    (tmp_path / "text").write_text("to be or\nnot to be\n")
+    run("rclone", "copy", tmp_path, f"store:{bucket}/texts")
+    monkeypatch.setenv("DYNAMO_KEY", str(cluster.folder / "ann.key"))
+    counts = Dataset.read(f"/{bucket}/texts").flat_map(str.split).count_by()
+    rows = counts.map(lambda pair: {"word": pair[0], "count": pair[1]})
+    rows.write(f"/{bucket}/counts", format="parquet", runner="cluster", cluster=cluster.config.path)
+    printed = run(sys.executable, "-c", POLARS, bucket)
+    assert printed == "[('be', 2), ('not', 1), ('or', 1), ('to', 2)]\n"

@@ -1,0 +1,69 @@
+"""The order and the cost of listings, and joins of ranges, on a store in memory."""
+
+import io
+from itertools import islice
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from dynamo import files
+from dynamo.manifest import of_small_file
+from dynamo.paths import SKIPPED_KEYS
+from dynamo.s3 import joining, keys, names
+from dynamo.store import MemoryStore
+
+TEXTS = st.lists(st.sampled_from(["a", "/", "/", "-", ".", ".s3", "é"]), max_size=5).map("".join)
+
+
+class Counting(MemoryStore):
+    listed = 0
+
+    def _list(self, *arguments):
+        for key in super()._list(*arguments):
+            self.listed += 1
+            yield key
+
+
+@given(st.sets(TEXTS, max_size=30), TEXTS.map(lambda t: t[:2]), st.sampled_from("/.-") | TEXTS)
+def test_a_listing_goes_on_from_anywhere_in_the_order_of_s3(texts, prefix, delimiter):
+    store, written = MemoryStore(), {key for key in texts if names.path_of("b", key)}
+    paths = [names.marker_of("b"), "/b/.s3-uploads/1/upload", "/b2/a"]
+    store.multi_put(dict.fromkeys([*paths, *(names.path_of("b", key) for key in written)], b""))
+    expected = set()
+    for rest in (key[len(prefix) :] for key in written if key.startswith(prefix)):
+        head, found, _ = rest.partition(delimiter) if delimiter else (rest, "", "")
+        expected.add((prefix + head + found, bool(found)))
+    for after in {"", *texts, *(name for name, _ in expected)}:
+        listed = list(keys.entries(store, "b", prefix, delimiter, after))
+        assert listed == sorted(entry for entry in expected if entry[0] > after)
+
+
+def test_a_page_reads_neither_the_rest_of_the_bucket_nor_all_of_a_folder():
+    store, many = Counting(), range(3 * SKIPPED_KEYS)
+    store.multi_put(
+        {f"/b/{folder}{n}": b"" for folder in (".s3-uploads/", "a/", "c") for n in many}
+    )
+    page = list(islice(keys.entries(store, "b", delimiter="/"), 3))
+    assert page == [("a/", True), ("c0", False), ("c1", False)]
+    assert store.listed < 2 * SKIPPED_KEYS + 10
+
+
+@given(st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=4), st.integers(0, 12))
+def test_a_joined_file_has_the_bytes_of_its_ranges(ranges, middle):
+    store, data = MemoryStore(), b"abcdefghijkl"
+    source = files.concatenate(of_small_file(data[at : at + 4]) for at in (0, 4, 8))
+
+    def contents(file, start=0, stop=100):
+        return b"".join(files.read_range(store, file, start, stop))
+
+    def store_again(piece):
+        cut = contents(joining.covering([piece]), piece.start, piece.stop)
+        return files.write(store, "/cut", io.BytesIO(cut))
+
+    def joined(spans):
+        pieces = [piece for span in spans for piece in joining.pieces_of(source, *span)]
+        return joining.joined(pieces, store_again)
+
+    assert contents(joined(ranges)) == b"".join(data[start:stop] for start, stop in ranges)
+    assert joined(ranges).is_sealed
+    assert joined([(0, middle), (middle, 12)]).version == source.version

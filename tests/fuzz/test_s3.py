@@ -1,0 +1,125 @@
+"""What a client may send to the S3 gateway is understood or refused, and nothing else happens."""
+
+import hashlib
+import io
+from contextlib import suppress
+from itertools import pairwise
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from dynamo import files
+from dynamo.errors import RequestError
+from dynamo.manifest import of_small_file
+from dynamo.s3 import bodies, conditions, documents, messages, routes, signatures
+from dynamo.s3.call import Call
+from dynamo.s3.errors import S3Error
+from dynamo.store import MemoryStore
+
+NOW = 1_767_225_600
+CREDENTIAL = "key/20260101/here/s3/aws4_request"
+SIGNER = signatures.Signer(signatures.Claim("key", "scope", "", "", "", ""), "secret")
+AUTHORIZATION = f"AWS4-HMAC-SHA256 Credential={CREDENTIAL}, SignedHeaders=host, Signature=0"
+PRESIGNED = (
+    f"X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={CREDENTIAL}&X-Amz-Expires=60"
+    "&X-Amz-Date=20260101T000000Z&X-Amz-SignedHeaders=host&X-Amz-Signature=0"
+)
+DATE, UPLOAD = "Thu, 01 Jan 2026 00:00:00 GMT", "0" * 32
+DOCUMENTS = (
+    "<Delete><Quiet>true</Quiet><Object><Key>a</Key></Object></Delete>",
+    "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber>"
+    f"<ETag>{'0' * 32}</ETag></Part></CompleteMultipartUpload>",
+    '<?xml version="1.0" encoding="utf-7"?><CreateBucketConfiguration/>',
+    '<!DOCTYPE Delete [<!ENTITY a "a">]><Delete>&a;</Delete>',
+)
+
+
+@st.composite
+def near(draw, *texts):
+    """One of `texts`, perhaps with some bytes replaced."""
+    data = draw(st.sampled_from(texts)).encode()
+    at, length = draw(st.integers(0, len(data))), draw(st.integers(0, 3))
+    new = draw(st.none() | st.binary(max_size=3) | st.sampled_from([b"9" * 30, b"-", b"%ff"]))
+    return data if new is None else data[:at] + new + data[at + length :]
+
+
+def cut(data, places):
+    return [data[start:stop] for start, stop in pairwise([0, *sorted(places), len(data)])]
+
+
+CUTS = st.lists(st.integers(0, 60), max_size=5)
+VALUES = near("", "1", "2", "a", "url", "b/a", "bytes=0-1", "REPLACE", DATE, UPLOAD)
+
+
+@given(st.lists(st.binary(min_size=1, max_size=20), max_size=4), CUTS, st.integers(0, 200))
+def test_chunks_are_decoded_however_they_arrive_and_a_cut_body_is_refused(chunks, places, end):
+    body = b"".join(b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in chunks) + b"0\r\n"
+    assert b"".join(bodies.decoded(cut(body + b"\r\n", places), None, {})) == b"".join(chunks)
+    with suppress(S3Error):
+        list(bodies.decoded(cut(body[:end], places), None, {}))
+        assert end >= len(body)
+
+
+@given(near("4\r\ntext\r\n0\r\nx-amz-checksum-crc32:O4unxw==\r\n\r\n"), CUTS)
+def test_a_changed_body_is_refused_or_has_the_same_bytes(data, places):
+    headers = {bodies.TRAILER: "x-amz-checksum-crc32"}
+    with suppress(S3Error):
+        body = bodies.Body(cut(data, places), headers, bodies.UNSIGNED_CHUNKS, SIGNER)
+        assert b"".join(body) == b"text"
+
+
+@given(
+    near("/b/a%20b"), near("", PRESIGNED), near("", AUTHORIZATION), near("20260101T000000Z", DATE)
+)
+def test_no_signature_is_right_by_chance(path, query, authorization, date):
+    headers = {b"authorization": authorization, b"date": date, b"host": b"here"}
+    headers |= {b"x-amz-content-sha256": b""} if authorization else {}
+    headers[b"authorization"] = authorization.replace(b"=host", b"=host;x-amz-content-sha256")
+    with suppress(S3Error):
+        request = messages.parse("GET", path, query, headers.items())
+        signatures.Signer(signatures.claim_of(request, NOW), "secret").check_request(request)
+        raise AssertionError("it was accepted")
+
+
+@given(near("bytes=2-4", "bytes=-3", "bytes=2-"), st.integers(0, 10))
+def test_a_range_is_within_its_file(text, size_bytes):
+    with suppress(S3Error):
+        start, stop = conditions.range_of(text.decode("latin-1"), size_bytes)
+        assert 0 <= start < stop <= size_bytes
+
+
+@given(st.text().filter(documents.can_hold))
+def test_a_text_returns_from_xml(text):
+    assert documents.parse([documents.reply("A", B=text).body], "A").findtext("B") == text
+
+
+def with_an_upload():
+    store, folder = MemoryStore(), f"/b/.s3-uploads/{UPLOAD}/"
+    files.write(store, "/b/a", io.BytesIO(b"text"))
+    for name, etag, headers in [("upload", "", ((":key", "a"),)), ("00001", "0" * 32, ())]:
+        writer = files.Writer(store)
+        writer.manifest = of_small_file(b"part")
+        writer.describe(etag, headers)
+        writer.publish(folder + name)
+    return store
+
+
+@given(st.data())
+def test_each_call_replies_or_refuses(data):
+    for route in data.draw(st.permutations(routes.ROUTES))[:5]:
+        method, kind, *needed = route.form.split()
+        path = data.draw(near({"/": "/", "bucket": "/b", "key": "/b/a"}[kind]))
+        optional = [*route.parameters, *route.headers]
+        chosen = data.draw(st.lists(st.sampled_from(optional), max_size=3)) if optional else []
+        usual = {"uploadId": UPLOAD, "list-type": "2", "x-amz-copy-source": "b/a"}
+        values = {name: data.draw(near(usual.get(name, ""))) for name in needed}
+        values |= {name: data.draw(VALUES) for name in chosen}
+        headers = {n: values.pop(n) for n in list(values) if n.startswith(routes.MEANINGFUL)}
+        query = b"&".join(name.encode() + b"=" + value for name, value in values.items())
+        content = data.draw(near(*DOCUMENTS))
+        pairs = [(name.encode(), value) for name, value in headers.items()]
+        with suppress(S3Error, RequestError):
+            request = messages.parse(method, path, query, [*pairs, (b"content-length", b"1")])
+            sha256 = hashlib.sha256(content).hexdigest()
+            body = bodies.Body([content], request.headers, sha256, SIGNER)
+            list(routes.route_of(request).run(Call(request, body, with_an_upload(), "")).body)
