@@ -216,6 +216,7 @@ for command in (
     ("mv", "store.file_commands:mv", "Move or rename files and folders."),
     ("cp", "store.file_commands:cp", "Copy files and folders within the store."),
     ("du", "store.file_commands:du", "Show the sizes of files and folders."),
+    ("folder", "store.folder_rules:folder", "Show or set the owners and quotas of folders."),
     ("check", "store.check:check", "Report damaged files, and unnamed chunks."),
 ):
     main.add_command(Later(*command))

@@ -11,6 +11,7 @@ the text.
     │   ├── IsAFolder         the path of a file is that of a folder
     │   ├── NotAFolder        the path of a folder is that of a file
     │   ├── NotPermitted      the caller's key does not permit it
+    │   ├── OverQuota         the folder has reached its quota
     │   └── ConfigError       cluster.ini is invalid
     ├── QuorumFailed      too few replicas answered in time; retry later
     ├── BatchFailed       some keys of a multi-key call failed; has the error of each
@@ -78,6 +79,10 @@ class Conflict(RequestError):
 
 class NotPermitted(RequestError):
     """The caller's key does not permit the request."""
+
+
+class OverQuota(RequestError):
+    """The top-level folder has reached its quota; nothing was written. Deletes still work."""
 
 
 class FileMissing(RequestError, FileNotFoundError):

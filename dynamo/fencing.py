@@ -67,6 +67,10 @@ class FencedStore(Store):
         self._latest_at = min(after, clock() + SKEW_LIMIT_S)
         self._lock = threading.Lock()
 
+    @property
+    def person(self) -> str:
+        return self._store.person
+
     def confirmed_time(self, after: float = 0.0) -> float:
         """The time for one write, later than `after`. Raises if the writer has lost its right."""
         with self._lock:

@@ -30,7 +30,7 @@ from uuid import uuid4
 
 import msgspec
 
-from dynamo.catalog import calls, keys, leases, naming
+from dynamo.catalog import calls, folders, keys, leases, naming
 from dynamo.catalog.naming import Changes as Changes
 from dynamo.catalog.sharing import free as free
 from dynamo.chunks import WINDOW_CHUNKS as WINDOW_CHUNKS
@@ -159,7 +159,7 @@ class Writer(AbstractContextManager["Writer"]):
 
     def _complete(self) -> None:
         if len(self._buffer) <= SMALL_BYTES and not self._has_chunks:
-            self.manifest = of_small_file(bytes(self._buffer))
+            self.manifest = of_small_file(bytes(self._buffer), self._store.person)
             if self._buffer and self._progress:
                 self._progress(len(self._buffer))
             return
@@ -177,7 +177,7 @@ class Writer(AbstractContextManager["Writer"]):
             self._extents.append(msgspec.structs.replace(self._open, ends_record=True))
         elif self._extents:
             self._extents[-1] = msgspec.structs.replace(self._extents[-1], ends_record=True)
-        self.manifest = of_extents(self._extents, bytes(self._digests))
+        self.manifest = of_extents(self._extents, bytes(self._digests), self._store.person)
 
     def _clean_up(self) -> None:
         with suppress(DynamoError):  # it would hide the error that has brought us here
@@ -280,6 +280,7 @@ def write(
     again, and `progress` goes back. For other sources that raises `Unreachable`.
     """
     check_path(path)
+    folders.check(store, [path])
     can_seek = isinstance(source, io.IOBase) and source.seekable()
     start = source.tell() if can_seek else 0
     writer = partial(Writer, store, progress=progress, keep_small=True, resume=resume)
@@ -305,6 +306,7 @@ def _write_once(writer: Writer, path: str, source: BinaryIO) -> Manifest:
 def read_target(store: Store, path: str) -> Reading:
     """What a new file at `path` would replace. Raises if no file can be written there."""
     check_path(path)
+    folders.check(store, [path])
     before = store.get(path)
     if not manifests_in(path, before):
         check_writable(store, [path])
@@ -349,6 +351,7 @@ def publish_new(store: Store, manifests: Mapping[str, Manifest]) -> None:
     """
     for path in manifests:
         check_path(path)
+    folders.protect(store, manifests)
     store.multi_put({path: msgspec.msgpack.encode(manifests[path]) for path in manifests})
     Changes.note()
     leases.release(store, set().union(*map(naming.leases_of, manifests.values())))
@@ -372,7 +375,8 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
         size_bytes += manifest.size_bytes
     extents[-1:] = [msgspec.structs.replace(last, ends_record=True) for last in extents[-1:]]
     is_sealed = all(manifest.is_sealed for manifest in manifests)
-    return of_extents(extents, b"".join(one.digests for one in manifests) if is_sealed else b"")
+    digests = b"".join(one.digests for one in manifests) if is_sealed else b""
+    return of_extents(extents, digests, manifests[0].writer if manifests else "")
 
 
 def discard(store: Store, manifest: Manifest) -> None:

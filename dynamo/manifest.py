@@ -112,10 +112,10 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
         return hashlib.sha256(" ".join(uploads).encode()).hexdigest()
 
 
-def of_extents(extents: Sequence[Extent], digests: bytes) -> Manifest:
+def of_extents(extents: Sequence[Extent], digests: bytes, writer: str = "") -> Manifest:
     """The manifest of a file that is written now."""
     size_bytes = sum(extent.size_bytes for extent in extents)
-    manifest = Manifest(size_bytes, time.time(), tuple(extents), digests)
+    manifest = Manifest(size_bytes, time.time(), tuple(extents), digests, writer)
     fits = len(msgspec.msgpack.encode(manifest)) <= SEALED_LIMIT_BYTES
     return manifest if fits else msgspec.structs.replace(manifest, digests=b"")
 
@@ -124,22 +124,22 @@ def digest_of(chunk: bytes) -> bytes:
     return hashlib.sha256(chunk).digest()
 
 
-def of_small_file(data: bytes) -> Manifest:
+def of_small_file(data: bytes, writer: str = "") -> Manifest:
     """The manifest of a file that has these contents. Nothing else is stored of the file.
 
     >>> manifest = of_small_file(b"text")
     >>> manifest.size_bytes, manifest.chunk_keys
     (4, [])
     """
-    return of_one_chunk(data, shortened(data))
+    return of_one_chunk(data, shortened(data), writer=writer)
 
 
-def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "") -> Manifest:
+def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "", writer: str = "") -> Manifest:
     """The manifest of a file with one chunk, or with none if it is empty. Without `stored`, the
     chunk has to be stored under its key, as part of `upload`."""
     chunk = Chunk(len(data), zlib.crc32(data), stored)
     extent = Extent(f"{upload or uuid4().hex}:00000", 0, len(data), True, (chunk,))
-    return of_extents([extent], digest_of(data)) if data else of_extents([], b"")
+    return of_extents([extent], digest_of(data), writer) if data else of_extents([], b"", writer)
 
 
 def shortened(data: bytes) -> bytes:

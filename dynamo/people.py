@@ -121,5 +121,22 @@ def everyone(store: Store) -> list[Person]:
     return sorted(decode(store.get(KEY).values).values(), key=lambda person: person.added_at)
 
 
+_acting_for = ""
+
+
+def act_for(name: str) -> None:
+    """Let this process's clients with the servers' key write files as the person `name`, and keep
+    to the rules of folders; "" ends that. That is against mistakes: nodes see only the key."""
+    global _acting_for
+    _acting_for = name
+
+
+def acting(key: KeyFile | None) -> str:
+    """The name in which a client with `key` writes files."""
+    if key is None:
+        return ""
+    return _acting_for if _acting_for and key.role is Role.SERVER else key.name
+
+
 def _valid(people: People, name: str) -> list[Person]:
     return [person for person in people.values() if person.name == name and not person.revoked_at]

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
-from dynamo.catalog import keys, leases, naming
+from dynamo.catalog import folders, keys, leases, naming
 from dynamo.catalog.calls import Errors, attempt, raise_failed
 from dynamo.errors import DynamoError
 from dynamo.files import CHUNK_BYTES, check_path, checked, manifests_in, read_chunks, write
@@ -92,6 +92,7 @@ def read_many(store: Store, manifests: Mapping[str, Manifest]) -> dict[str, byte
 def _write_small(store: Store, contents: Mapping[str, bytes]) -> tuple[dict[str, Manifest], Errors]:
     """Store files of less than a chunk each: the manifests of those that are, errors of others."""
     before, failed = attempt(partial(store.multi_get, contents), contents)
+    failed |= folders.refusals(store, contents)
     for path, reading in before.items():
         try:
             manifests_in(path, reading)
@@ -99,7 +100,7 @@ def _write_small(store: Store, contents: Mapping[str, bytes]) -> tuple[dict[str,
             failed[path] = error
     lease = keys.new_lease()
     manifests = {
-        path: _manifest(contents[path], keys.upload_name(lease, number))
+        path: _manifest(contents[path], keys.upload_name(lease, number), store.person)
         for number, path in enumerate(before)
         if path not in failed
     }
@@ -116,8 +117,10 @@ def _write_small(store: Store, contents: Mapping[str, bytes]) -> tuple[dict[str,
     return {path: found for path, found in manifests.items() if path not in failed}, failed
 
 
-def _manifest(data: bytes, upload: str) -> Manifest:
-    return of_small_file(data) if len(data) <= SMALL_BYTES else of_one_chunk(data, upload=upload)
+def _manifest(data: bytes, upload: str, writer: str) -> Manifest:
+    if len(data) <= SMALL_BYTES:
+        return of_small_file(data, writer)
+    return of_one_chunk(data, upload=upload, writer=writer)
 
 
 def _store_chunks(

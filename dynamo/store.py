@@ -69,6 +69,11 @@ class Store:
     Only backups need `_read_versions`.
     """
 
+    @property
+    def person(self) -> str:
+        """Who writes through this store: the name in the client's key, or "" without one."""
+        return ""
+
     def get(
         self,
         key: str,

@@ -43,6 +43,10 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     "dynamo.chunks": ("dynamo.errors", "dynamo.interrupts", "dynamo.store", "dynamo.manifest"),
     "dynamo.catalog": (
         "dynamo.errors",
+        "dynamo.sizes",
+        "dynamo.keyfiles",
+        "dynamo.update",
+        "dynamo.people",
         "dynamo.store",
         "dynamo.paths",
         "dynamo.manifest",

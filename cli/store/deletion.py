@@ -8,6 +8,7 @@ import click
 
 from dynamo import files, paths
 from dynamo.catalog import calls, moves, naming, trash
+from dynamo.catalog.folders import check as check_rules
 from dynamo.cli.options import config_option, json_option, open_store
 from dynamo.cli.store.file_counter import counting
 from dynamo.cli.store.folder_states import Restoration, Versions, is_success, restoration
@@ -35,6 +36,7 @@ def delete_files(
         older = [(key, record) for key, record in kept if recursive or record.path == path]
         if not found and not older:
             raise _nothing_to_delete(store, path)
+        check_rules(store, [*readings, *(record.path for _, record in older)], adding=False)
         size_bytes = sum(files.newest(name, one).size_bytes for name, one in readings.items())
         if recursive:
             what = f"{show.number_of(len(readings), 'file')}, {show.size(size_bytes)}"
@@ -121,6 +123,7 @@ def undelete(
             return
         plan = _restoration(store, found, path, version, replace)
         restored = [record.path for _, record in plan.restored]
+        check_rules(store, restored)
         paths.check_writable(store, restored)
         replaced = list(dict(calls.read_all(store, restored))) if replace else []
         _remove_outputs(store, plan.removed)
@@ -192,6 +195,7 @@ def _list_deleted(found: Versions, as_json: bool) -> None:
             "version": number,
             "size_bytes": record.manifest.size_bytes,
             "deleted_at": record.deleted_at,
+            "writer": record.manifest.writer or None,
         }
         for records in found.values()
         for number, (_, record) in enumerate(records, start=1)
@@ -200,6 +204,7 @@ def _list_deleted(found: Versions, as_json: bool) -> None:
         "size": lambda entry: show.size(entry["size_bytes"]),
         "deleted": lambda entry: show.moment(entry["deleted_at"]),
         "version": lambda entry: entry["version"],
+        "writer": lambda entry: entry["writer"],
         "path": lambda entry: entry["path"],
     }
     show.answer(as_json, entries, [show.table(cells, entries) if entries else "no deleted files"])

@@ -95,9 +95,10 @@ def cp(sources: tuple[str, ...], target: str, recursive: bool, config: ClusterCo
 @click.command()
 @click.argument("path", default="/")
 @click.option("-s", "--summarize", is_flag=True, help="Show only the total.")
+@click.option("--by-user", is_flag=True, help="Add up the files of each writer instead.")
 @json_option
 @config_option
-def du(path: str, summarize: bool, as_json: bool, config: ClusterConfig) -> None:
+def du(path: str, summarize: bool, by_user: bool, as_json: bool, config: ClusterConfig) -> None:
     """Show the size of each file and folder in PATH, their total, and the deleted files kept there.
 
     Sizes are those of the contents: before compression and replication, and for each copy.
@@ -106,28 +107,31 @@ def du(path: str, summarize: bool, as_json: bool, config: ClusterConfig) -> None
     \b
     Examples:
       dynamo du
+      dynamo du --by-user
       dynamo du -s /books --json
     """
     paths.check_name(path)
     folder = path.rstrip("/")
     with open_store(config) as store:
         found = calls.read_all(store, files.paths_under(store, path))
-        sizes = {name: _size_of(name, reading) for name, reading in found}
+        sizes = {name: _size_and_writer(name, reading) for name, reading in found}
         deleted = [record.manifest.size_bytes for _, record in trash.under(store, path)]
     if folder and not sizes and not deleted:
         raise FileMissing(path)
-    children: dict[str, list[int]] = {}
-    for name, size_bytes in () if summarize else sizes.items():
-        slash = name.find("/", len(folder) + 1)
-        children.setdefault(name if slash < 0 else name[: slash + 1], []).append(size_bytes)
-    entries = [{"path": name, **_total(found)} for name, found in children.items()]
-    total, kept = _total(list(sizes.values())), _total(deleted)
-    rows = [*entries, {"path": "total", **total}]
-    rows += [{"path": "deleted, still kept", **kept}] if deleted else []
+    groups: dict[str, list[int]] = {}
+    for name, (size_bytes, writer) in () if summarize else sizes.items():
+        groups.setdefault(writer if by_user else _child(folder, name), []).append(size_bytes)
+    column = "writer" if by_user else "path"
+    entries = [{column: name or None, **_total(found)} for name, found in groups.items()]
+    if by_user:
+        entries.sort(key=lambda entry: -entry["size_bytes"])
+    total, kept = _total([size_bytes for size_bytes, _ in sizes.values()]), _total(deleted)
+    rows = [*entries, {column: "total", **total}]
+    rows += [{column: "deleted, still kept", **kept}] if deleted else []
     cells: show.Cells = {
         "size": lambda row: show.size(row["size_bytes"]),
         "files": lambda row: f"{row['files']:,}",
-        "path": lambda row: row["path"],
+        column: lambda row: row[column] or "(not known)",
     }
     value = {"path": path, **total, "entries": entries, "deleted": kept}
     show.answer(as_json, value, [show.table(cells, rows)])
@@ -137,8 +141,15 @@ def _total(sizes: list[int]) -> dict[str, Any]:
     return {"size_bytes": sum(sizes), "files": len(sizes)}
 
 
-def _size_of(path: str, reading: Reading) -> int:
+def _child(folder: str, path: str) -> str:
+    """The file or the subfolder of `folder` that `path` is in."""
+    slash = path.find("/", len(folder) + 1)
+    return path if slash < 0 else path[: slash + 1]
+
+
+def _size_and_writer(path: str, reading: Reading) -> tuple[int, str]:
     try:
-        return files.newest(path, reading).size_bytes
+        manifest = files.newest(path, reading)
     except CorruptData:  # a plain value under a path
-        return len(reading.values[0])
+        return len(reading.values[0]), ""
+    return manifest.size_bytes, manifest.writer

@@ -25,13 +25,14 @@ LISTED_AT_ONCE = 200
 CELLS: show.Cells = {
     "size": lambda entry: show.size(entry["size_bytes"]),
     "modified": lambda entry: show.moment(entry["modified_at"]),
+    "writer": lambda entry: entry["writer"],
     "key": lambda entry: entry["key"],
 }
 
 
 @click.command(cls=DashedValues)
 @click.argument("prefix", default="/")
-@click.option("-l", "--long", "long", is_flag=True, help="Show sizes and times.")
+@click.option("-l", "--long", "long", is_flag=True, help="Show sizes, times and writers.")
 @click.option("--after", default="", metavar="KEY", help="List only keys after KEY.")
 @click.option("--limit", type=click.IntRange(min=1), help="List at most this many keys.")
 @request_options("n", "r", "timeout_s")
@@ -82,7 +83,7 @@ def ls(
 
 
 def entries(store: Store, keys: Iterator[str]) -> Iterator[dict[str, Any]]:
-    """Key, size and, for files, time of each key; values are read in batches."""
+    """Key, size and, for files, time and writer of each key; values are read in batches."""
     while batch := list(itertools.islice(keys, LISTED_AT_ONCE)):
         for key, reading in store.multi_get(batch).items():
             if reading.values:
@@ -93,7 +94,11 @@ def _entry(key: str, value: bytes) -> dict[str, Any]:
     if key.startswith("/"):
         try:
             manifest = msgspec.msgpack.decode(value, type=Manifest)
-            return {"size_bytes": manifest.size_bytes, "modified_at": manifest.modified_at}
+            return {
+                "size_bytes": manifest.size_bytes,
+                "modified_at": manifest.modified_at,
+                "writer": manifest.writer or None,
+            }
         except UNDECODABLE:
             pass  # a plain value under a path
-    return {"size_bytes": len(value), "modified_at": None}
+    return {"size_bytes": len(value), "modified_at": None, "writer": None}

@@ -14,6 +14,8 @@ from dynamo.backup.comparing import Found
 from dynamo.backup.format import Backup, Entry, Value
 from dynamo.backup.restoring import Plan, Restore
 from dynamo.backup.saving import SUCCESS
+from dynamo.catalog.folders import RULES, top_of
+from dynamo.catalog.folders import check as check_rules
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, json_option, open_master, open_store
 from dynamo.cli.store import backup as backups
@@ -167,6 +169,9 @@ class _Survey:
         self._unmatched = set(prefixes)
         self._writes_jobs = False
         self._prefixes = prefixes or ("",)
+        self._writes_rules = False
+        self.folders: set[str] = set()
+        """The top-level folders in which the backup and the cluster differ."""
         self.jobs: dict[str, Found] = {}
         self.other_outputs: list[str] = []
         """The folders, with a slash at the end, that have the output of another run."""
@@ -181,6 +186,9 @@ class _Survey:
             folder = key.removesuffix(SUCCESS) + "/"
             if folder != "/" and folder.startswith(self._prefixes):
                 self.other_outputs.append(folder)
+        self._writes_rules |= key == RULES and found is not Found.SAME
+        if key.startswith("/") and found is not Found.SAME:
+            self.folders.add(top_of(key))
         if name := restored_jobs.job_of(key):
             self._writes_jobs |= found is not Found.SAME
             if restored_jobs.is_record(key):
@@ -218,12 +226,18 @@ class _Survey:
                 "only the servers' key can restore jobs, so nothing was written; use "
                 "keys/server.key, or choose other keys with --prefix"
             )
+        if self._writes_rules and key and not key.role.includes(keyfiles.Role.ADMIN):
+            raise NotPermitted(
+                "only an administrator can restore the rules of folders, so nothing was written; "
+                "choose other keys with --prefix"
+            )
 
 
 def _write(
     work: Restore, plan: Plan, survey: _Survey, store: Store, config: ClusterConfig, overwrite: bool
 ) -> Counter[str]:
     """A job or an output that differs is replaced or kept as a whole, so that runs don't mix."""
+    check_rules(store, sorted(survey.folders), adding=False)
     other_jobs = {name for name, found in survey.jobs.items() if found is Found.OTHER}
     if overwrite and other_jobs and config.masters:
         restored_jobs.check_removable(store, other_jobs)

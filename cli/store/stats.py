@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from dynamo import keyfiles
+from dynamo.catalog import folders
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, json_option, open_store
 from dynamo.cli.views import node_view, show, tolerance_view
@@ -49,7 +50,8 @@ def status(as_json: bool, config: ClusterConfig) -> None:
     """
     with open_store(config, may_be_down=True) as store:
         found = node_view.statuses(store, config)
-    warnings = list(node_view.warnings(found))
+        of_folders = folders.warnings(store) if node_view.answered(found) else []
+    warnings = [*node_view.warnings(found), *of_folders]
     layout = _layout(node_view.answered(found), config)
     key = keyfiles.chosen() if node_view.answered(found) else None
     connected_as = key and {"name": key.name, "role": key.role, "key_file": key.path}

@@ -24,6 +24,7 @@ class Entry(NamedTuple):
     name: str
     size_bytes: int | None
     modified_at: float | None
+    writer: str | None = None
 
 
 class Page(NamedTuple):
@@ -39,6 +40,7 @@ class Value(NamedTuple):
     size_bytes: int
     modified_at: float | None
     preview: Preview
+    writer: str = ""
 
 
 class Item(NamedTuple):
@@ -62,7 +64,7 @@ def page(store: Store, prefix: str, after: str = "") -> Page:
     for name in shown:
         entry = described.get(name, {})
         short = name.removeprefix(prefix[: prefix.rfind("/") + 1])
-        entries.append(Entry(name, short, entry.get("size_bytes"), entry.get("modified_at")))
+        entries.append(Entry(name, short, *map(entry.get, ("size_bytes", "modified_at", "writer"))))
     has_more = len(names) > PAGE_ENTRIES
     return Page(entries, shown[-1] if has_more else "")
 
@@ -143,4 +145,5 @@ def _plain(key: str, value: bytes) -> Value:
 def _file(store: Store, path: str, manifest: files.Manifest) -> Value:
     size_bytes = manifest.size_bytes
     blocks = files.read_range(store, manifest, 0, wanted_bytes(path, size_bytes))
-    return Value(size_bytes, manifest.modified_at, preview(path, b"".join(blocks), size_bytes))
+    shown = preview(path, b"".join(blocks), size_bytes)
+    return Value(size_bytes, manifest.modified_at, shown, manifest.writer)

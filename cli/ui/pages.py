@@ -186,8 +186,8 @@ class Pages:
 
     def cluster(self, request: Request) -> Response:
         ask, config = self._ask, self._ask.config
-        nodes, board, leaders, ring, load = together(
-            ask.nodes, ask.scoreboard, ask.leaders, ask.ring, ask.load
+        nodes, board, leaders, ring, load, quotas = together(
+            ask.nodes, ask.scoreboard, ask.leaders, ask.ring, ask.load, ask.quota_warnings
         )
         found, report = nodes.value or {}, board.value
         silent = node_view.silent(found)
@@ -199,7 +199,7 @@ class Pages:
             scoreboard=board,
             ring=ring,
             summary=cluster_page.summary(found, report) if found else "",
-            warnings=cluster_page.warnings(found, report),
+            warnings=[*cluster_page.warnings(found, report), *(quotas.value or ())],
             details=cluster_page.details(found, ring.value),
             silent=silent,
             is_available=ring.value and cluster_page.is_available(ring.value, silent),
@@ -220,7 +220,10 @@ class Pages:
         prefix = request.query_params.get("at", "/")
         answer = self._ask.page(prefix, request.query_params.get("after", ""))
         above = browsing.folders_above(prefix)
-        return self._page(request, "data.html", answer=answer, prefix=prefix, above=above)
+        warnings = self._ask.quota_warnings().value or ()
+        return self._page(
+            request, "data.html", answer=answer, prefix=prefix, above=above, warnings=warnings
+        )
 
     def item(self, request: Request) -> Response:
         key = request.query_params.get("key", "")

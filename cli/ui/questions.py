@@ -13,6 +13,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 import msgspec
 
+from dynamo.catalog import folders
 from dynamo.cli.options import open_master
 from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui import browsing, cluster_page, timeline
@@ -273,6 +274,9 @@ class Questions:
         """The status of each node, or the reason why it does not answer, by name."""
         ask = partial(node_view.statuses, self.store, self.config)
         return self._answer("nodes", ask, self._nodes_every_s)
+
+    def quota_warnings(self) -> Answer[list[str]]:
+        return self._answer("quotas", partial(folders.warnings, self.store), SELDOM_S)
 
     def load(self) -> Answer[cluster_page.Load]:
 

@@ -4,8 +4,10 @@ import contextlib
 from collections.abc import Collection, Mapping
 from typing import Any
 
+import click
 import msgspec
 
+from dynamo.catalog import folders
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import open_master, open_store
 from dynamo.cli.views import gateway_view, node_view, reach_view, show
@@ -13,6 +15,7 @@ from dynamo.config import ClusterConfig, WorkerConfig
 from dynamo.errors import DynamoError
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.scheduling.resources import Resources
+from mapreduce.terminal import safe_text
 
 Row = tuple[str, str, str, str, str]
 Infos = Mapping[str, Mapping[str, Any]]
@@ -27,6 +30,10 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
     rows = _with_pids(config, [*_rows(config), *gateway_view.rows(config)])
     value = [dict(zip(SERVER_COLUMNS, row)) for row in rows]
     show.answer(as_json, value, [show.Table(SERVER_COLUMNS, rows)])
+    if any(server["kind"] == "node" and server["state"] == "up" for server in value):
+        with open_store(config, may_be_down=True) as store:
+            for line in folders.warnings(store):
+                click.echo(f"warning: {safe_text(line)}", err=True)
     if silent := [server for server in value if server["state"] != "up"]:
         names = ", ".join(f"{server['kind']} {server['name']}" for server in silent)
         may_run = all(server["pid"] or server["details"] == NO_LEADER for server in silent)

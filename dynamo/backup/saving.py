@@ -26,7 +26,7 @@ from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, Entry, Segment, Value
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.quorum import Quorum
-from dynamo.catalog import damage
+from dynamo.catalog import damage, folders
 from dynamo.catalog import keys as catalog_keys
 from dynamo.catalog.damage import Expected
 from dynamo.errors import CorruptData
@@ -46,7 +46,8 @@ SAMPLE_EACH = 128
 """Listings have no sizes, so one of this many values is read ahead to choose a batch's size."""
 
 _PASSING = re.compile(
-    rf"piece:|{catalog_keys.RECORDS}|{people.KEY}\Z|job:\.workers\Z|job:[^:]+\.backup:"
+    rf"piece:|{catalog_keys.RECORDS}|({people.KEY}|{folders.SIZES})\Z|"
+    r"job:\.workers\Z|job:[^:]+\.backup:"
 )
 """Keys that mean something only in the running cluster."""
 

@@ -3,7 +3,7 @@
     file:{UPLOAD:EXTENT}:CHUNK     a chunk
     file-meta:lease:LEASE          uploads in progress; the value says which process makes them
     file-meta:beat:LEASE           changes while that process runs
-    file-meta:shared:UPLOAD        changes whenever the upload gets another name
+    file-meta:shared:UPLOAD        changes whenever the upload gets another name, or is protected
     file-meta:deleted:PATH:ID      a deleted or replaced file; a long PATH is cut
 
 UPLOAD is 32 hex digits, of which the first 24 are its LEASE. An upload for an owner has no lease,
@@ -70,6 +70,15 @@ def uploads_in(manifests: Iterable[Manifest]) -> set[str]:
 
 def deleted_prefix(path: str) -> str:
     return DELETED + path[:PATH_CHARACTERS]
+
+
+def path_in(deleted_key: str) -> str:
+    """The path of a deleted file, as far as its key has it.
+
+    >>> path_in(deleted("/logs/12:00", b""))
+    '/logs/12:00'
+    """
+    return deleted_key.removeprefix(DELETED).rpartition(":")[0]
 
 
 def deleted(path: str, record: bytes) -> str:

@@ -9,11 +9,12 @@ failed ones. Call `paths.check_writable` first.
 
 import time
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
 
-from dynamo.catalog import calls, keys, naming, sharing, trash
+from dynamo.catalog import calls, folders, keys, naming, sharing, trash
 from dynamo.errors import CorruptData, FileMissing
 from dynamo.manifest import Manifest, manifests_in, newest
 from dynamo.store import Reading, Store
@@ -45,14 +46,15 @@ def copy(store: Store, sources: Mapping[str, str], progress: Progress = int) -> 
 
 def move(store: Store, sources: Mapping[str, str], progress: Progress = int) -> None:
     """Like `copy`, and delete exactly the versions that were copied. No target may be a source."""
+    folders.check(store, sources.values(), adding=False)
     link(store, _links(store, sources), progress, moving=True)
 
 
 def copies_of(store: Store, sources: Mapping[str, str]) -> dict[str, Link]:
     """The links that make copies of the files as they are now."""
-    now = time.time()
+    renewed = partial(msgspec.structs.replace, modified_at=time.time(), writer=store.person)
     return {
-        target: one._replace(manifest=msgspec.structs.replace(one.manifest, modified_at=now))
+        target: one._replace(manifest=renewed(one.manifest))
         for target, one in _links(store, sources).items()
     }
 

@@ -10,7 +10,7 @@ from functools import partial
 
 import msgspec
 
-from dynamo.catalog import calls, keys, leases, sharing, trash
+from dynamo.catalog import calls, folders, keys, leases, sharing, trash
 from dynamo.errors import DynamoError, QuorumFailed, ReadOnly, Unreachable
 from dynamo.manifest import Manifest, manifests_in
 from dynamo.store import Reading, Store
@@ -40,11 +40,14 @@ def put(
     The puts have no context, so the later of two writers wins: a sibling that no reader sees would
     keep its chunks for ever.
     """
+    refused = folders.refusals(store, manifests, adding=False)
     replaced = {
         path: [old for old in manifests_in(path, before[path]) if old != manifest]
         for path, manifest in manifests.items()
+        if path not in refused
     }
     records, failed = trash.keep(store, replaced)
+    failed |= refused
     values = {p: msgspec.msgpack.encode(m) for p, m in manifests.items() if p not in failed}
     written, errors = calls.attempt(partial(store.multi_put, values), values)
     Changes.note()
@@ -65,7 +68,9 @@ def publish(
         failed: calls.Errors = {
             path: LeaseEnded(str(_lost(path, why))) for path in manifests if held[path] & ended
         }
-        failed |= put(store, {p: m for p, m in manifests.items() if p not in failed}, before)
+        alive = {path: one for path, one in manifests.items() if path not in failed}
+        folders.protect(store, alive)
+        failed |= put(store, alive, before)
         ended = leases.ended(store, every - ended)
         late = {p: m for p, m in manifests.items() if held[p] & ended and p not in failed}
         failed |= {p: LeaseEnded(str(error)) for p, error in unconfirmed(store, late, why).items()}
@@ -129,9 +134,10 @@ def remove(
     """Delete the files that were read. Returns the paths that were not kept as deleted files,
     because of `purge` or of full disks, and the errors of those that failed. `deleted_at` is as
     in `trash.keep`."""
-    files = {path: manifests_in(path, reading) for path, reading in readings.items()}
+    refused = folders.refusals(store, readings, adding=False)
+    files = {p: manifests_in(p, reading) for p, reading in readings.items() if p not in refused}
     records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at)
-    failed = {path: error for path, error in unkept.items() if not _is_full(error)}
+    failed = refused | {path: error for path, error in unkept.items() if not _is_full(error)}
     written, errors = calls.delete_read(
         store, {path: one for path, one in readings.items() if path not in failed}
     )

@@ -1,4 +1,4 @@
-"""Marks on uploads that have had more than one name.
+"""Marks on uploads that have had more than one name, or a name in a guarded folder.
 
 The chunks of an upload without a mark can be deleted together with its name. Whoever adds a name
 writes the mark and then reads the old name; whoever frees chunks deletes the name and then reads
@@ -6,7 +6,7 @@ the mark. All four use majorities, so one of the two sees the other.
 """
 
 import secrets
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from dynamo.catalog import calls, keys
 from dynamo.errors import Unreachable
@@ -29,6 +29,13 @@ def mark(store: Store, manifests: Iterable[Manifest]) -> None:
             f"moving or copying a file needs {needed} of its replicas, and fewer are up; see "
             "`dynamo status`, then try again"
         )
+
+
+def protect(store: Store, uploads: Collection[str]) -> None:
+    """Give uploads a mark, so that nodes refuse users' writes to their chunks. They get no further
+    name by that, so the cluster's own quorum will do."""
+    if uploads:
+        store.multi_put({keys.SHARED + name: secrets.token_bytes(8) for name in sorted(uploads)})
 
 
 def free(store: Store, chunk_keys: Iterable[str]) -> None:

@@ -73,7 +73,9 @@ def under(store: Store, path: str = "/", r: int | None = None) -> Iterator[tuple
     for key, reading in calls.read_all(store, store.list(keys.deleted_prefix(path), r=r), r):
         with suppress(*UNDECODABLE):  # a value of somebody else
             record = msgspec.msgpack.decode(reading.values[0], type=Deleted)
-            if record.path == path or is_below(record.path, path):
+            # Nodes decide by the key who may write a record, so it counts only for that path.
+            is_genuine = keys.path_in(key) == record.path[: keys.PATH_CHARACTERS]
+            if is_genuine and (record.path == path or is_below(record.path, path)):
                 yield key, record
 
 

@@ -16,6 +16,7 @@ from fsspec.spec import AbstractBufferedFile
 
 from dynamo import addresses, files, keyfiles, paths
 from dynamo.catalog import calls, moves, naming
+from dynamo.catalog.folders import check as check_rules
 from dynamo.errors import FileMissing, IsAFolder, RequestError
 from dynamo.file_system.clients import (
     address_in,
@@ -314,6 +315,7 @@ class DynamoFileSystem(FileTree):
         for target in targets:
             self._check_not_made(target)
         folders = {pair.target for pair in pairs if pair.is_folder} - {"/"}
+        check_rules(self.store, targets)
         paths.check_writable(self.store, targets, folders)
 
     def _copy_made_folders(self, pairs: Sequence[Pair]) -> None:
@@ -334,6 +336,7 @@ class DynamoFileSystem(FileTree):
             _refuse_folders(found)
         # A folder keeps its plain values.
         names = [name for name, kind in found.items() if kind == "file" or not recursive]
+        check_rules(self.store, names, adding=False)
         try:
             readings = dict(calls.read_all(self.store, names))
             if readings and "directory" in found.values():

@@ -227,6 +227,8 @@ class ErrorReply(Reply, frozen=True):
     limit_bytes: int = 0
     """With `KEY`, if the siblings would be too large: their size would be `size_bytes`, and
     this is the limit; otherwise 0."""
+    refusal: str = ""
+    """Why the caller is refused: "NotPermitted" or "OverQuota". Earlier releases ignore it."""
 
     @property
     def concerns_one_key(self) -> bool:

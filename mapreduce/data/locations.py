@@ -110,6 +110,18 @@ def links(url: str) -> list[str]:
     return [url] if _UNCHAINED.match(url) else url.split("::")
 
 
+def paths_in_store(output: str) -> list[str]:
+    """The paths in the store that a job on a cluster writes, given its output.
+
+    >>> [paths_in_store(one) for one in ("/out", "dynamo://host:7400/out", "s3://out", "keys:a")]
+    [['/out'], ['/out'], [], []]
+    """
+    if not is_url(output):
+        return [output] if output.startswith("/") else []
+    found = (re.match(r"dynamo://[^/]*/+(.*)", link, re.DOTALL) for link in links(output))
+    return [f"/{match[1]}" for match in found if match]
+
+
 def anchored(path: str, folder: str) -> str:
     """A local path or a URL, with its relative local file, if any, located in `folder`.
 

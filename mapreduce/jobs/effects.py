@@ -73,7 +73,7 @@ def publish(store: Store, run: Run, request: Publish) -> None:
         between = store_keys.step_digests(run.id, subjob.step)
         prefix = store_keys.output_digests(run.id) if is_last else between
         provenance.save_digests(store, prefix, subjob.digests)
-    folder = outputs.open_output(run.files, run.folder(subjob.step), store, run.id)
+    folder = outputs.open_output(run.files, run.folder(subjob.step), store, run.id, run.spec.owner)
     folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
     folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
     if is_last and run.replaces_output:

@@ -22,6 +22,7 @@ from pathlib import Path
 
 import msgspec
 
+from dynamo import people
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.store import Store
 from mapreduce.data.locations import is_url
@@ -139,6 +140,7 @@ class Child:
                 match message:
                     case SubjobSpec():
                         self._subjob = within(self._config.allowance, message)
+                        people.act_for(message.spec.owner)
                     case TaskSpec():
                         assert self._subjob is not None
                         meter = Meter(owns_process=True)

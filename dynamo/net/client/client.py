@@ -17,6 +17,7 @@ from typing import Generic, TypeVar, cast
 from uuid import uuid4
 
 import dynamo.keyfiles as keyfiles
+import dynamo.people as people
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
@@ -99,6 +100,10 @@ class Client(Store):
             lambda: Router(self._id, self._addresses, prefer, self._context, relay)
         )
         self._hub.at_end = self._router.close
+
+    @property
+    def person(self) -> str:
+        return people.acting(self._context.key)
 
     def __enter__(self) -> "Client":
         return self

@@ -1,4 +1,5 @@
-"""Runs the collector of chunks in a thread of one node, the first member by name that is up."""
+"""Runs the collector of chunks and the census of folders in a thread of one node, the first member
+by name that is up."""
 
 import logging
 import threading
@@ -7,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
+from dynamo.catalog import census
 from dynamo.catalog.collector import Collector
 from dynamo.catalog.leases import SHORTEST_S
 from dynamo.config import ClusterConfig
@@ -25,6 +27,8 @@ SECOND_SCAN_S = 30.0
 """The time between the scan that finds chunks unnamed and the one that deletes them, at most."""
 REST = 4
 """After a round the collector rests at least so many times as long as the round took."""
+CENSUS_REST = 10
+"""The same for a census, which is otherwise taken every `POLL_S`."""
 
 
 def lease_s(config: ClusterConfig) -> float:
@@ -59,6 +63,8 @@ class _Service:
         self._addresses: list[str] = []
         self._parts: tuple[Client, Collector] | None = None
         self._is_failing = False
+        self._census_at = 0.0
+        self._census_fails = False
 
     def run(self) -> None:
         took_s = 0.0
@@ -88,6 +94,8 @@ class _Service:
             return
         known = view.cluster.members
         client, collector = self._connected([known[name].address for name in members])
+        if client.person and time.monotonic() >= self._census_at:
+            self._take_census(client)
         statuses = client.status().values()
         is_short = any(_is_short(status) for status in statuses if not isinstance(status, str))
         if not is_short and time.monotonic() < self._due_at:
@@ -107,6 +115,18 @@ class _Service:
                 " (space is running out)" if is_short else "",
                 *done[:3],
             )
+
+    def _take_census(self, client: Client) -> None:
+        began_at = time.monotonic()
+        try:
+            census.take(client)
+        except DynamoError as error:
+            if not self._census_fails and not self._stopped.is_set():
+                log.warning("folders with rules can't be counted or protected: %s", error)
+            self._census_fails = True
+        else:
+            self._census_fails = False
+            self._census_at = time.monotonic() + CENSUS_REST * (time.monotonic() - began_at)
 
     def _note_failure(self, error: DynamoError) -> None:
         if not self._is_failing and not self._stopped.is_set():

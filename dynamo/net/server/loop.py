@@ -18,11 +18,11 @@ import logging
 import math
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import gevent
 import gevent.event
@@ -34,6 +34,7 @@ from dynamo.disk.unreadable import Unreadable
 from dynamo.errors import DynamoError, NodeFailed, Overloaded, ReadOnly, Unreachable
 from dynamo.keyfiles import Role
 from dynamo.net import wire
+from dynamo.net.server.folder_guard import FolderGuard, concerns
 from dynamo.net.server.metrics import Metrics
 from dynamo.net.server.permissions import OPERATORS, filter_frame, refusal_for
 from dynamo.net.server.resources import Resources
@@ -48,8 +49,11 @@ from dynamo.protocol.messages import (
     Envelope,
     ErrorReason,
     ErrorReply,
+    Get,
+    GetReply,
     KeyRequest,
     Message,
+    Put,
     Request,
     RequestLost,
 )
@@ -88,10 +92,13 @@ class NodeLoop:
     """Runs one `Node` with its disk and its links to the other members, all in one hub.
 
     `make_node` loads the node from the disk, each time with a new incarnation; its argument is
-    `read_only` of `Node`.
+    `read_only` of `Node`. `timeout_s` is the cluster's.
     """
 
-    def __init__(self, make_node: Callable[[str], Node], disk: Disk) -> None:
+    def __init__(
+        self, make_node: Callable[[str], Node], disk: Disk, timeout_s: float = 10.0
+    ) -> None:
+        self._timeout_s = timeout_s
         self._make_node = make_node
         node = self.node = make_node("")
         self.handled: Counter[str] = Counter()
@@ -102,6 +109,9 @@ class NodeLoop:
         self._disk = disk
         self._inbox = EnvelopeQueue()
         self._sessions: dict[str, Session] = {}
+        self._guard = FolderGuard(self.read)
+        self._unchecked: set[int] = set()
+        """The `id` of each envelope that waits for the guard."""
         self._answers = Budget(ANSWERS_BYTES)
         self._poll_at = math.inf
         """When to check next whether the disk accepts writes again."""
@@ -129,7 +139,7 @@ class NodeLoop:
         if address in self.node.view.members:
             self._state_log.heard(address, time.monotonic())
             self._links.heard(address)
-        session = self._submit(address, envelopes)
+        session = self._submit(address, envelopes, caller)
         ready = session.collect(HOLD_S, connection) + session.take_progress()
         return wire.encode(wire.Frame(self.node.name, session.undelivered, ready + refused))
 
@@ -139,21 +149,48 @@ class NodeLoop:
         key: str,
         make: Callable[[int], Message],
         timeout_s: float,
-        caller: str = "plain-",
+        caller: Caller = ANYONE,
     ) -> Message:
         """The node's reply to one request. Raises `DynamoError` if it fails, or has none in
         time."""
-        address = f"{caller}{next(self._plain_calls)}"
-        session = self._submit(address, [Envelope(address, self.node.name, make(1))])
-        replies = session.collect(timeout_s + 1.0)
-        self._sessions.pop(address, None)
-        session.drop()
+        replies = self._replies("plain-", [make(1)], timeout_s, caller)
         if not replies:
             raise Unreachable(f"{operation} of {key!r} had no answer after {timeout_s} s")
-        reply = replies[0].message
+        reply = replies[0]
         if isinstance(reply, ErrorReply):
             raise failure(reply, operation, key)
         return reply
+
+    def read(self, keys: Collection[str], r: int, timeout_s: float) -> dict[str, tuple[bytes, ...]]:
+        """The values of `keys`, for this server itself. `r` and `timeout_s` are as in a `Get`."""
+        found: dict[str, tuple[bytes, ...]] = {}
+        wait_s = timeout_s or self._timeout_s
+        while missing := [key for key in keys if key not in found]:  # replies may be cut
+            batches: dict[int, list[str]] = {}
+            for key in missing:
+                batches.setdefault(self.node.view.partition_of(key), []).append(key)
+            gets = [Get(id, tuple(batch), 0, r, timeout_s) for id, batch in batches.items()]
+            replies = self._replies(OWN, gets, wait_s, ANYONE)
+            if not replies:
+                raise Unreachable(f"get of {missing[0]!r} had no answer after {wait_s} s")
+            for reply in replies:
+                batch = batches[reply.id]
+                if isinstance(reply, ErrorReply):
+                    raise failure(reply, "get", batch[0])
+                found.update(zip(batch, (one.values for one in cast(GetReply, reply).siblings)))
+        return found
+
+    def _replies(
+        self, sender: str, requests: Sequence[Message], timeout_s: float, caller: Caller
+    ) -> list[Message]:
+        """The replies that are there when all are, when they fill a frame, or at the timeout."""
+        address = f"{sender}{next(self._plain_calls)}"
+        envelopes = [Envelope(address, self.node.name, request) for request in requests]
+        session = self._submit(address, envelopes, caller)
+        replies = session.collect(timeout_s + 1.0)
+        self._sessions.pop(address, None)
+        session.drop()
+        return [reply.message for reply in replies]
 
     def run(self) -> None:
         """Serve until `stop` is called.
@@ -282,7 +319,8 @@ class NodeLoop:
         self._state_log.node_replaced()
         self._inbox.clear()
         for session in self._sessions.values():
-            self._inbox.force([request.repeated() for request in session.unanswered])
+            admitted = (one for one in session.unanswered if id(one) not in self._unchecked)
+            self._inbox.force([request.repeated() for request in admitted])
 
     def status(self) -> dict[str, Any]:
         """This node's state and metrics, in plain values with string keys."""
@@ -333,7 +371,7 @@ class NodeLoop:
         wake_at = min(at for at in wakes if at is not None)
         return None if wake_at == math.inf else max(wake_at - time.monotonic(), 0.0)
 
-    def _submit(self, address: str, envelopes: list[Envelope]) -> Session:
+    def _submit(self, address: str, envelopes: list[Envelope], caller: Caller = ANYONE) -> Session:
         session = self._sessions.get(address)
         if session is None:
             self._drop_idle_sessions()
@@ -351,6 +389,27 @@ class NodeLoop:
             if isinstance(envelope.message, Request) and not session.has(envelope)
         ]
         session.expect(requests)
+        if caller.role is Role.USER and (
+            puts := [one for one in requests if concerns(one.message)]
+        ):
+            self._unchecked.update(map(id, puts))
+            gevent.spawn(self._check, session, puts, caller.name)
+            requests = [one for one in requests if id(one) not in self._unchecked]
+        self._admit(session, requests)
+        return session
+
+    def _check(self, session: Session, puts: list[Envelope], user: str) -> None:
+        """Admit the puts that the guard permits. It may have to read, so the exchange goes on."""
+        try:
+            refusals = self._guard.refusals(user, [cast(Put, put.message) for put in puts])
+        finally:
+            self._unchecked.difference_update(map(id, puts))
+        self._admit(session, [put for put, refusal in zip(puts, refusals) if refusal is None])
+        for put, refusal in zip(puts, refusals):
+            if refusal is not None:
+                session.answer(put.reply(refusal))
+
+    def _admit(self, session: Session, requests: list[Envelope]) -> None:
         if requests and not self._inbox.put(requests):
             detail = f"the queue of {self.node.name} is full, {self._inbox.bytes:,} bytes"
             for request in requests:
@@ -358,7 +417,6 @@ class NodeLoop:
                     request.message.id, ErrorReason.OVERLOADED, f"{detail}; send less"
                 )
                 session.answer(request.reply(failed))
-        return session
 
     def _drop_idle_sessions(self) -> None:
         """Drop the sessions of callers that are gone and, if there are many, all idle ones."""

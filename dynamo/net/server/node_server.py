@@ -15,6 +15,7 @@ import msgspec
 from zmq.error import ZMQError
 
 import dynamo.people as people
+from dynamo.catalog import folders
 from dynamo.catalog.leases import PATIENCE
 from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, open_disk
@@ -26,7 +27,7 @@ from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
 from dynamo.net.server.collecting import collecting, lease_s
 from dynamo.net.server.disk_identity import DiskIdentity, identify
-from dynamo.net.server.loop import OWN, NodeLoop
+from dynamo.net.server.loop import NodeLoop
 from dynamo.net.server.permissions import refusal_for
 from dynamo.net.server.witness import Witness
 from dynamo.net.transport.access import access_control, caller, connection
@@ -160,14 +161,7 @@ class NodeService:
         return reply
 
     def _ask(self, operation: str, key: str, make: Callable[[int], Message]) -> Message:
-        return self._loop.ask(operation, key, make, self._timeout_s)
-
-
-def _people(loop: NodeLoop, timeout_s: float) -> tuple[bytes, ...]:
-    """The stored list of people, for this server itself."""
-    reply = loop.ask("get", people.KEY, lambda id: Get(id, (people.KEY,)), timeout_s, OWN)
-    assert isinstance(reply, GetReply)
-    return reply.siblings[0].values
+        return self._loop.ask(operation, key, make, self._timeout_s, caller.get())
 
 
 def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
@@ -191,11 +185,11 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     )
     relocation.check_address(config, name, disk)
     disk_identity = identify(disk, node.data)
-    loop = NodeLoop(lambda reason: _node_of(config, name, disk, reason), disk)
+    loop = NodeLoop(lambda reason: _node_of(config, name, disk, reason), disk, config.timeout_s)
     exporter.serve(
         f"node {name}", node.metrics, node_metrics.METRICS, lambda: node_metrics.figures(loop)
     )
-    access = access_control(shared(), lambda: _people(loop, config.timeout_s))
+    access = access_control(shared(), lambda: loop.read([people.KEY], 0, 0)[people.KEY])
     witness = Witness(PATIENCE * lease_s(config))
     service = NodeService(loop, witness, disk_identity, config.timeout_s)
     rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
@@ -287,7 +281,7 @@ def _node_of(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) 
             *layout.quorums(config),
             timeout_s=config.timeout_s,
             reap_after_s=config.reap_after_s,
-            reserved_keys=frozenset({people.KEY}),
+            reserved_keys=frozenset({people.KEY, folders.RULES, folders.SIZES}),
         ),
         disk,
         incarnation=secrets.randbits(38),

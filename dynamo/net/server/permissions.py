@@ -1,12 +1,14 @@
 """Decides which requests of a frame a node carries out, or a proxy forwards, for its caller.
 
-Members of the cluster may send everything. Others can only act as clients.
+Members of the cluster may send everything. Others can only act as clients. The writes of users to
+files must also pass `dynamo.net.server.folder_guard`.
 """
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
 
 import dynamo.people as people
+from dynamo.catalog import folders
 from dynamo.errors import NotPermitted
 from dynamo.keyfiles import Role
 from dynamo.net.transport.access import Caller
@@ -46,8 +48,12 @@ ROLES: Mapping[type, tuple[Role, str]] = {
     GiveUpPartitions: (Role.ADMIN, "give up unknown partitions"),
 }
 """The role that a request needs, and what it does. All others are for members only."""
-RESERVED: Mapping[str, Role] = {people.KEY: Role.ADMIN, "job:": Role.SERVER, "piece:": Role.SERVER}
+RESERVED: Mapping[str, Role] = {
+    **dict.fromkeys((people.KEY, folders.RULES, folders.SIZES), Role.ADMIN),
+    **dict.fromkeys(("job:", "piece:"), Role.SERVER),
+}
 """Keys with these prefixes belong to the cluster itself; writing them needs this role."""
+_PREFIXES = tuple(RESERVED)
 
 Refusal = Callable[[Message], str]
 """Returns why a request is refused; "" if it is permitted."""
@@ -64,8 +70,9 @@ def refusal_for(caller: Caller) -> Refusal:
     def refusal(message: Message) -> str:
         role, what = ROLES.get(type(message), (Role.SERVER, f"send {type(message).__name__}"))
         if isinstance(message, Put):
-            for prefix, reserved_for in RESERVED.items():
-                if any(key.startswith(prefix) for key in message.keys):
+            reserved = [item.key for item in message.items if item.key.startswith(_PREFIXES)]
+            for prefix, reserved_for in RESERVED.items() if reserved else ():
+                if any(key.startswith(prefix) for key in reserved):
                     role, what = reserved_for, f"write keys that begin with {prefix}"
         reason = caller.refusal(role, what)
         if role is Role.ADMIN and not reason:
@@ -115,7 +122,7 @@ def filter_frame(frame: Frame, refusal: Refusal) -> tuple[Frame, list[Envelope]]
         if reason:
             # A client then sends the keys of a put one by one: the others may be permitted.
             kind = ErrorReason.KEY if isinstance(envelope.message, Put) else ErrorReason.REQUEST
-            failed = ErrorReply(envelope.message.id, kind, reason)
+            failed = ErrorReply(envelope.message.id, kind, reason, refusal=NotPermitted.__name__)
             refused.append(Envelope(envelope.receiver, frame.address, failed))
         else:
             permitted.append(envelope)

@@ -39,6 +39,11 @@ _refused: Counter[str] = Counter()
 """What was refused since the last report."""
 
 
+def note_refusal(reason: str) -> None:
+    """Count a refusal for the log."""
+    _refused[reason] += 1
+
+
 class Caller(NamedTuple):
     """Who makes a call. `name` is "" for one without a key, at a server that needs none."""
 
@@ -50,7 +55,7 @@ class Caller(NamedTuple):
         if self.role.includes(role):
             return ""
         reason = f"{self.name} ({self.role}) may not {what}: that needs the role {role}"
-        _refused[reason] += 1
+        note_refusal(reason)
         return reason
 
     def require(self, role: Role, what: str) -> None:

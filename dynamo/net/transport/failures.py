@@ -4,7 +4,9 @@ from dynamo.errors import (
     Conflict,
     CorruptData,
     DynamoError,
+    NotPermitted,
     Overloaded,
+    OverQuota,
     QuorumFailed,
     ReadOnly,
     RequestError,
@@ -12,6 +14,8 @@ from dynamo.errors import (
     Unreachable,
 )
 from dynamo.protocol.messages import ErrorReason, ErrorReply
+
+_REFUSALS = {kind.__name__: kind for kind in (NotPermitted, OverQuota)}
 
 
 def failure(failed: ErrorReply, operation: str, key: str) -> DynamoError:
@@ -43,7 +47,9 @@ def failure(failed: ErrorReply, operation: str, key: str) -> DynamoError:
         case ErrorReason.KEY if failed.limit_bytes:
             return TooLarge("siblings", failed.size_bytes, failed.limit_bytes)
         case ErrorReason.REQUEST | ErrorReason.KEY:
-            return RequestError(f"{what} was refused: {failed.detail}")
+            return _REFUSALS.get(failed.refusal, RequestError)(
+                f"{what} was refused: {failed.detail}"
+            )
         case ErrorReason.BOOTSTRAPPING:
             cause = failed.detail or "the node is still copying its data from other nodes"
             return Unreachable(f"{what}: {cause}; see `dynamo status`")

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import gevent
 import msgspec
 
+from dynamo.catalog import folders
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.keyfiles import Role
 from dynamo.net.transport.access import caller
@@ -21,7 +22,7 @@ from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
-from mapreduce.data.locations import is_url
+from mapreduce.data.locations import is_url, paths_in_store
 from mapreduce.errors import JobError
 from mapreduce.jobs import checks, lifecycle, store_keys
 from mapreduce.jobs.procedures import carry_out
@@ -126,6 +127,7 @@ class ClientService:
 
     def _create(self, spec: JobSpec, code: bytes) -> JobRecord:
         self._check_paths(records.new(spec))
+        self._check_rules(spec.owner, spec.output)
         with self._new(spec.name), self._dispatcher.vault.sealed(spec) as spec:
             spec = self._blocking(records.check, self._store, spec, code)
             record = self._blocking(
@@ -136,6 +138,7 @@ class ClientService:
 
     def _replace(self, spec: JobSpec, code: bytes) -> JobRecord:
         self._check_paths(records.new(spec))
+        self._check_rules(spec.owner, spec.output)
         name = spec.name
         self._dispatcher.find(name)
         self._await_idle(name)
@@ -153,6 +156,7 @@ class ClientService:
 
     def _submit(self, spec: JobSpec, code: bytes) -> JobRecord:
         self._check_paths(records.new(spec))
+        self._check_rules(spec.owner, spec.output)
         self.await_workers([])
         self._check_workers()
         self._check_needs(spec)
@@ -187,6 +191,11 @@ class ClientService:
                 f"tasks of this cluster run in a sandbox and can't reach the URL {urls[0]!r}: use "
                 "paths in the store, and copy files with `dynamo put` and `dynamo get`"
             )
+
+    def _check_rules(self, person: str, output: str, adding: bool = True) -> None:
+        """Raise if `person` may not change `output`. The master could: it has the servers' key."""
+        if person and (paths := paths_in_store(output)):
+            self._blocking(folders.check_for, self._store, person, paths, adding)
 
     @contextlib.contextmanager
     def _writing_to(self, spec: JobSpec) -> Iterator[None]:
@@ -230,6 +239,7 @@ class ClientService:
         run_id = _run_id(name)
         self._records[name] = records.started(before, run_id, self._term, reuse_options)
         try:
+            self._check_rules(before.owner or caller.get().name, before.output)
             spec, _ = self._blocking(records.read_spec, self._store, name)
             self._check_needs(self._dispatcher.vault.opened(spec))
             run = self._blocking(
@@ -311,6 +321,8 @@ class ClientService:
         with self._dispatcher.reserving(name):
             del self._records[name]
             try:
+                if with_output:
+                    self._check_rules(caller.get().name, record.output, adding=False)
                 self._blocking(records.remove, self._store, record, with_output)
             except BaseException:
                 self._records[name] = record

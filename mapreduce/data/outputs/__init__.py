@@ -35,9 +35,9 @@ __all__ = [
 _FILE = "file://"
 
 
-def open_output(kind: Files, path: str, store: Store, run: str = "") -> Output:
+def open_output(kind: Files, path: str, store: Store, run: str = "", owner: str = "") -> Output:
     """The output folder at `path`, which is an fsspec URL, keys:PREFIX or a plain path; `kind`
-    says where plain paths are. `run` is the run that writes the output."""
+    says where plain paths are. `run` is the run that writes the output, `owner` that of its job."""
     # Imported at first use, because importing fsspec takes longer than a small task.
     if kind == "store" and path.startswith(KEYS):
         from mapreduce.data.outputs.keys import KeysOutput
@@ -46,7 +46,7 @@ def open_output(kind: Files, path: str, store: Store, run: str = "") -> Output:
     if kind == "store" and not (path.startswith(_FILE) or is_url(path)):
         from mapreduce.data.outputs.store import StoreOutput
 
-        return StoreOutput(store, path, run)
+        return StoreOutput(store, path, run, owner)
     tree = _open_tree(path)
     if isinstance(store, FencedStore):
         tree.check_leader = store.confirmed_time

@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from dynamo import people
+from dynamo.catalog import folders
 from dynamo.errors import UNDECODABLE, DynamoError, RequestError
 from dynamo.store import Store, check_key, check_value
 from mapreduce.api import Pair
@@ -27,7 +28,7 @@ from mapreduce.data.outputs.parts import Part
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import BadRecord, JobError
 
-RESERVED = (*INTERNAL, "piece:", people.KEY)
+RESERVED = (*INTERNAL, "piece:", people.KEY, folders.RULES, folders.SIZES)
 """The prefixes of the cluster's own keys. A master may write these, but not on a user's behalf."""
 _LENGTH_BYTES = 4
 

@@ -20,10 +20,12 @@ from mapreduce.errors import JobError, OutputExists
 
 
 class StoreOutput(Output):
-    """An output folder in the store. With a `run`, `sweep` can find everything that was written."""
+    """An output folder in the store. With a `run`, `sweep` can find everything that was written.
+    The commit names `owner` as the writer of the files."""
 
-    def __init__(self, store: Store, path: str, run: str = "") -> None:
+    def __init__(self, store: Store, path: str, run: str = "", owner: str = "") -> None:
         self._store = store
+        self._owner = owner
         self._run = run
         self._folder = path.rstrip("/")
         files.check_path(self._folder)
@@ -60,7 +62,9 @@ class StoreOutput(Output):
         # The folder has no older output by now. If another master has begun this commit, all files
         # are put again, so that its puts lose if they arrive later.
         visible = {
-            self._path(name): msgspec.structs.replace(manifest, modified_at=success.modified_at)
+            self._path(name): msgspec.structs.replace(
+                manifest, modified_at=success.modified_at, writer=self._owner
+            )
             for name, manifest in manifests.items()
         }
         self.mark()
@@ -82,7 +86,7 @@ class StoreOutput(Output):
             raise OutputExists(self._folder)  # since this job began, another one has ended there
         if found is not None and as_json(found) == as_json(summary):
             return files.stat(self._store, self._path(SUCCESS))
-        return files.of_small_file(as_json(summary))
+        return files.of_small_file(as_json(summary), self._owner)
 
     def retract(self, late: Iterable[str] = ()) -> None:
         """Deletes without a context make late puts lose, also of files that are not there yet."""

@@ -11,6 +11,7 @@ from typing import BinaryIO, TypeVar
 import msgspec
 
 from dynamo import files
+from dynamo.catalog import folders
 from dynamo.errors import BatchFailed, DynamoError
 from dynamo.files import Manifest, Progress
 from dynamo.paths import check_writable
@@ -105,6 +106,7 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
     batch of which no file could be stored, no more are sent: all remaining files fail with its
     error.
     """
+    folders.check(store, [one.path for one in uploads])
     check_writable(store, [one.path for one in uploads])
     total = sum(one.size_bytes for one in uploads)
     done: set[str] = set()

@@ -98,10 +98,12 @@ def _uploaded(side: SideFile, folder: str, store: Store) -> SideFile:
 
 
 def remove(store: Store, spec: JobSpec) -> None:
-    """Delete the side files of a job from the store, as far as they are there."""
+    """Delete the side files of a job from the store, as far as they are there. Those that were
+    not uploaded for it stay: the master must not delete any path that a client names."""
     for side in spec.files + spec.modules:
-        with contextlib.suppress(FileMissing):
-            files.remove(store, side.path, purge=True)
+        if side.path.startswith(f"{FOLDER}/"):
+            with contextlib.suppress(FileMissing):
+                files.remove(store, side.path, purge=True)
 
 
 # Where tasks run ---------------------------------------------------------------------------------

@@ -325,7 +325,7 @@ def test_ls_lists_by_prefix(dynamo: Dynamo, store: MemoryStore, tmp_path: Path) 
     assert done(dynamo("ls", "user:")).stdout == "user:1\n"
     assert done(dynamo("ls", "nothing")).stdout == ""
     (entry,) = json.loads(done(dynamo("ls", "user:", "--json")).stdout)
-    assert entry == {"key": "user:1", "size_bytes": 1, "modified_at": None}
+    assert entry == {"key": "user:1", "size_bytes": 1, "modified_at": None, "writer": None}
     (entry,) = json.loads(done(dynamo("ls", "/", "--json")).stdout)
     assert entry["size_bytes"] == (tmp_path / "cluster.ini").stat().st_size
     assert "/a/config" in done(dynamo("ls", "-l", "/a")).stdout
@@ -360,6 +360,7 @@ COMMANDS = [
     "mv",
     "cp",
     "du",
+    "folder",
     "check",
     "locate",
     "status",

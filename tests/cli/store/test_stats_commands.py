@@ -63,6 +63,8 @@ def status(
 class Answers:
     """A store whose nodes answer what they are told to."""
 
+    person = ""
+
     def __init__(self, config: ClusterConfig, found: dict[str, Any]) -> None:
         self._found = {config.node_addresses[name]: told for name, told in found.items()}
 

@@ -101,7 +101,7 @@ class Cluster:
     def not_known(self) -> Answer[Any]:
         return Answer(None)
 
-    nodes = scoreboard = leaders = ring = load = not_known
+    nodes = scoreboard = leaders = ring = load = quota_warnings = not_known
 
 
 def shown(cluster: Cluster, path: str, **request: str) -> Reply:
@@ -200,6 +200,16 @@ def test_the_cluster_page_says_what_may_be_lost(config: ClusterConfig) -> None:
     text = shown(cluster, "/cluster").text
     assert "No node may be lost without losing data or service." in text
     assert "replicas is 1 in the cluster, but its nodes allow 3" in text
+
+
+def test_pages_warn_of_quotas_and_name_writers(config: ClusterConfig) -> None:
+    cluster = Cluster(config, None)
+    cluster.quota_warnings = lambda: Answer(["/lab has 90% of its quota"])
+    entry = browsing.Entry("/notes", "notes", 5, 1000.0, "annabel")
+    cluster.page = lambda prefix, after: Answer(browsing.Page([entry], ""))
+    for path in ("/cluster", "/data"):
+        assert "/lab has 90% of its quota" in shown(cluster, path).text
+    assert "annabel" in shown(cluster, "/data").text
 
 
 def test_readers_have_no_buttons(config: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> None:

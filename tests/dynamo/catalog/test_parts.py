@@ -95,7 +95,8 @@ def test_a_description_outlasts_copy_move_undelete_and_backup(data, tmp_path):
     moves.undelete(store, trash.under(store, "/c"))
     back_up(store, folder)
     restore(folder, restored)
-    assert description(restored, "/b") == description(restored, "/c") == DESCRIBED
+    assert description(restored, "/c") == DESCRIBED
+    assert description(restored, "/b") == {**DESCRIBED, "writer": ""}  # that of the copy
     assert description(restored, "/tagged") == {"writer": "", "etag": "other", "headers": ()}
     change(restored, "/b", headers=())
     assert restore(folder, restored)["files"] == 1

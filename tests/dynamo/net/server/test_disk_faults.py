@@ -7,6 +7,7 @@ import shutil
 import pytest
 
 from dynamo import files, people
+from dynamo.catalog import census, folders
 from dynamo.config import load
 from dynamo.disk.engines import disk_class, engine_of
 from dynamo.errors import DynamoError, QuorumFailed, ReadOnly
@@ -149,11 +150,12 @@ def test_too_many_open_files_are_no_corruption(configure):
         assert (status(store)["damaged"]["found"], status(store)["corrupt_reads"]) == (0, 0)
 
 
-def test_a_key_is_revoked_while_all_disks_are_full(configure):
+def test_keys_and_rules_change_while_all_disks_are_full(configure):
     config = configure(nodes=2, reserve_mb=8)
     up(config)
     with client(config) as store:
         people.add(store, ANN)
+        write(store, "/lab/file", LARGE)
     down(config)
     config = without_room(config)
     up(config)
@@ -162,6 +164,11 @@ def test_a_key_is_revoked_while_all_disks_are_full(configure):
             store.put("key", b"value")
         people.revoke(store, "ann")
         assert [bool(person.revoked_at) for person in people.everyone(store)] == [True]
+        folders.change(store, "/lab", lambda _: folders.Rule(owner="bo"))
+        with pytest.raises((ReadOnly, QuorumFailed)):  # the marks must wait
+            census.take(store)
+        found = folders.read(store)
+        assert (found.rules["/lab"].owner, found.used_bytes) == ("bo", {"/lab": len(LARGE)})
 
 
 def without_room(config):

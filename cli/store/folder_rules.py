@@ -1,0 +1,139 @@
+"""`dynamo folder`: sets and lists the owners, writers and quotas of top-level folders."""
+
+import time
+from collections.abc import Iterable
+from typing import Any
+
+import click
+from msgspec.structs import replace
+
+from dynamo import keyfiles, people, sizes
+from dynamo.catalog import census, folders
+from dynamo.catalog.folders import Folders, Rule
+from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.views import show
+from dynamo.config import ClusterConfig
+from dynamo.errors import DynamoError, NotPermitted, RequestError
+from dynamo.store import Store
+
+CELLS: show.Cells = {
+    "folder": lambda entry: entry["folder"],
+    "owner": lambda entry: entry["owner"],
+    "writers": lambda entry: " ".join(entry["writers"]) or ("" if entry["owner"] else "(all)"),
+    "used": lambda entry: show.size(entry["used_bytes"]),
+    "quota": lambda entry: show.size(entry["quota_bytes"]),
+}
+
+
+@click.command()
+@click.argument("name", required=False, metavar="[/FOLDER]")
+@click.option("--owner", metavar="NAME", help="Whose folder it is; '' for nobody's.")
+@click.option("--allow", multiple=True, metavar="NAME", help="Add a writer; can be repeated.")
+@click.option("--deny", multiple=True, metavar="NAME", help="Remove a writer; can be repeated.")
+@click.option("--quota", metavar="SIZE", help="Such as 500GB or 2TiB; none for no quota.")
+@click.option("--clear", is_flag=True, help="Remove the owner, the writers and the quota first.")
+@json_option
+@config_option
+def folder(
+    name: str | None,
+    owner: str | None,
+    allow: tuple[str, ...],
+    deny: tuple[str, ...],
+    quota: str | None,
+    clear: bool,
+    as_json: bool,
+    config: ClusterConfig,
+) -> None:
+    """Show who may write in top-level folders, and how much; with options, change that for FOLDER.
+
+    In a folder with an owner or writers, only these and administrators can write, delete, move and
+    restore. Everyone can read. Other folders are shared by all users. A change needs the role
+    admin; the folder need not exist.
+
+    \b
+    Examples:
+      dynamo folder
+      dynamo folder /ann --owner ann --quota 500GB
+      dynamo folder /ann --allow bo
+      dynamo folder /scratch --quota 2TB
+      dynamo folder /ann --clear
+    """
+    is_change = bool(owner is not None or allow or deny or quota is not None or clear)
+    if is_change and name is None:
+        raise click.UsageError("name the folder, as in: dynamo folder /ann --owner ann")
+    name = name and (name.rstrip("/") or name)
+    if name is not None:
+        folders.check_folder(name)
+    fields: dict[str, Any] = {} if owner is None else {"owner": owner}
+    fields |= {} if quota is None else {"quota_bytes": _quota_bytes(quota)}
+
+    def changed(before: Rule) -> Rule:
+        rule = replace(Rule() if clear else before, **fields)
+        writers = {*rule.writers, *allow}
+        for person in set(deny) - (writers - {rule.owner}):
+            why = "its owner: use --owner" if person == rule.owner else "not one of its writers"
+            raise RequestError(f"{name} was not changed: {person} is {why}")
+        return replace(rule, writers=tuple(sorted(writers.difference(deny))))
+
+    with open_store(config) as store:
+        if name and is_change:
+            _check_admin(config)
+            _check_people(store, filter(None, (owner, *allow)))
+            folders.change(store, name, changed)
+            _take_effect(store, name)
+        found = folders.read(store)
+    entries = [_entry(found, one) for one in ([name] if name else sorted(found.rules))]
+    nothing = "no folder has a rule: all users may write everywhere"
+    show.answer(as_json, entries, [show.table(CELLS, entries) if entries else nothing])
+
+
+def _quota_bytes(text: str) -> int | None:
+    try:
+        return None if text == "none" else sizes.parse(text)
+    except ValueError as error:
+        raise click.BadParameter(f"{error}, or none", param_hint="--quota") from None
+
+
+def _check_admin(config: ClusterConfig) -> None:
+    key = keyfiles.chosen()
+    if key is None:
+        raise RequestError(
+            f"rules of folders need keys, and {config.path} has none; run `mapreduce keys init`"
+        )
+    if not key.role.includes(keyfiles.Role.ADMIN):
+        raise NotPermitted(
+            f"{key.name} ({key.role}) may not change a folder's rule: that needs the role admin"
+        )
+
+
+def _check_people(store: Store, names: Iterable[str]) -> None:
+    known = {one.name for one in people.everyone(store) if one.can_write and not one.revoked_at}
+    for name in sorted(set(names) - known):
+        raise RequestError(
+            f"{name} has no key that may write, so nothing was changed; `mapreduce keys list` "
+            f"lists all keys, and `mapreduce keys add {name}` makes one"
+        )
+
+
+def _take_effect(store: Store, name: str) -> None:
+    """Count the folder and protect its files, and wait until all nodes use the result."""
+    try:
+        census.take(store, [name])
+    except DynamoError as error:
+        click.echo(
+            f"warning: the rule is stored, but {name} could not be counted, or the chunks of its "
+            f"files be protected; a node does that as soon as it can: {error}",
+            err=True,
+        )
+    time.sleep(folders.FRESH_S)
+
+
+def _entry(found: Folders, name: str) -> dict[str, Any]:
+    rule = found.rules.get(name, Rule())
+    return {
+        "folder": name,
+        "owner": rule.owner or None,
+        "writers": list(rule.writers),
+        "used_bytes": None if rule.is_empty else found.used_bytes.get(name),
+        "quota_bytes": rule.quota_bytes,
+    }

@@ -1,0 +1,48 @@
+"""Counts the bytes in folders with rules, and marks the uploads of their files.
+
+Nodes refuse a user's write to the chunks of a marked upload, and nobody frees such chunks without
+a scan (`dynamo.catalog.sharing`). So a mark protects a file, wherever its chunks came from. Writers
+mark what they publish in a guarded folder. The census marks the rest: files that are older than
+the rule, or whose writer has failed to.
+"""
+
+from collections.abc import Collection, Iterator
+
+import msgspec
+
+from dynamo.catalog import calls, folders, keys, sharing, trash
+from dynamo.manifest import among
+from dynamo.store import Store
+
+
+def take(store: Store, only: Collection[str] | None = None) -> None:
+    """Count and mark in all folders with rules, or `only` in some. Raises `ReadOnly` or
+    `QuorumFailed` on full disks if marks are missing, but has stored the count by then."""
+    before = folders.read(store)
+    used_bytes = {name: size for name, size in before.used_bytes.items() if name in before.rules}
+    uploads: set[str] = set()
+    for folder in before.rules.keys() if only is None else before.rules.keys() & only:
+        used_bytes[folder], of_files = _count(store, folder)
+        if before.is_guarded(folder):
+            deleted = (record.manifest for _, record in trash.under(store, folder))
+            uploads |= of_files | keys.uploads_in(deleted)
+    if used_bytes != before.used_bytes:
+        store.put(folders.SIZES, msgspec.json.encode(used_bytes))
+    for batch in calls.in_batches(sorted(uploads)):
+        marked = dict(calls.read_all(store, (keys.SHARED + upload for upload in batch)))
+        sharing.protect(store, [upload for upload in batch if keys.SHARED + upload not in marked])
+
+
+def _count(store: Store, folder: str) -> tuple[int, set[str]]:
+    """The bytes of a folder as `dynamo du` shows them, and the uploads of its files."""
+    size_bytes, uploads = 0, set[str]()
+    for _, reading in calls.read_all(store, _paths(store, folder)):
+        manifests = among(reading.values)
+        size_bytes += max(manifests[0].size_bytes, 0) if manifests else len(reading.values[0])
+        uploads |= keys.uploads_in(manifests)
+    return size_bytes, uploads
+
+
+def _paths(store: Store, folder: str) -> Iterator[str]:
+    yield folder
+    yield from store.list(folder + "/")

@@ -1,0 +1,277 @@
+"""The rules of top-level folders: who may write there, and how much.
+
+    access:folders    JSON, {"/NAME": rule}; a rule that was cleared stays, as an empty one
+    access:sizes      JSON, {"/NAME": bytes}; the last count (`dynamo.catalog.census`)
+
+Nodes enforce the rules (`dynamo.net.server.folder_guard`). Clients check them too, so that nothing
+is uploaded or half moved before a refusal.
+"""
+
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from typing import NamedTuple, TypeVar
+from weakref import WeakKeyDictionary
+
+import msgspec
+
+from dynamo import people, sizes
+from dynamo.catalog import keys, sharing
+from dynamo.catalog.calls import Errors
+from dynamo.errors import (
+    UNDECODABLE,
+    CorruptData,
+    DynamoError,
+    NotPermitted,
+    OverQuota,
+    RequestError,
+)
+from dynamo.keyfiles import Role
+from dynamo.manifest import Manifest
+from dynamo.paths import is_path
+from dynamo.store import Reading, Store
+from dynamo.update import update
+
+RULES = "access:folders"
+SIZES = "access:sizes"
+"""Only administrators may write these two keys."""
+
+FRESH_S = 1.0
+"""Nodes and clients use rules that they have read for at most this long."""
+NAME_CHARACTERS = 200
+"""The keys of deleted files have only the beginning of a path, and must show its folder."""
+WARNING_SHARE = 0.8
+"""A folder that has this part of its quota is reported."""
+
+Value = TypeVar("Value")
+
+
+class Rule(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Without an owner and writers, all users may write. `changed_at` is in seconds since 1970."""
+
+    owner: str = ""
+    writers: tuple[str, ...] = ()
+    quota_bytes: int | None = None
+    changed_at: float = 0.0
+
+    @property
+    def people(self) -> list[str]:
+        """Those who may write, the owner first."""
+        return list(dict.fromkeys(filter(None, (self.owner, *self.writers))))
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.people and self.quota_bytes is None
+
+
+class Folders(NamedTuple):
+    """The rules, and the bytes at the last count, by folder.
+
+    >>> folders = Folders({"/lab": Rule(owner="ann", quota_bytes=1000)}, {"/lab": 900})
+    >>> [bool(folders.not_permitted(name, "/lab/notes")) for name in ("ann", "bo")]
+    [False, True]
+    >>> folders.over_quota("/lab/notes"), folders.warnings()
+    (None, ['/lab of ann has 900 B, 90% of its quota of 1000 B'])
+    """
+
+    rules: Mapping[str, Rule]
+    used_bytes: Mapping[str, int]
+
+    def is_guarded(self, path: str) -> bool:
+        """True if not every user may write `path`."""
+        rule = self.rules.get(top_of(path))
+        return bool(rule and rule.people)
+
+    def not_permitted(self, user: str, path: str) -> NotPermitted | None:
+        """Why `user`, who is no administrator, may not change `path`."""
+        folder = top_of(path)
+        if not self.is_guarded(path) or user in self.rules[folder].people:
+            return None
+        return NotPermitted(
+            f"{user} may not write in {folder}, only {', '.join(self.rules[folder].people)}; use "
+            f"another folder, or ask an administrator for `dynamo folder {folder} --allow {user}`"
+        )
+
+    def over_quota(self, path: str) -> OverQuota | None:
+        """Why nothing may be added at `path`."""
+        folder = top_of(path)
+        rule, used_bytes = self.rules.get(folder), self.used_bytes.get(folder, 0)
+        if not rule or rule.quota_bytes is None or used_bytes < rule.quota_bytes:
+            return None
+        return OverQuota(
+            f"{folder} has reached its quota of {_exactly(rule.quota_bytes)}: it had "
+            f"{_exactly(used_bytes)} at the last count; delete files there and wait for the next "
+            f"count, or ask an administrator for `dynamo folder {folder} --quota SIZE`"
+        )
+
+    def warnings(self) -> list[str]:
+        """A line for each folder that is near its quota, or has reached it."""
+        lines = []
+        for folder, rule in sorted(self.rules.items()):
+            used_bytes, quota_bytes = self.used_bytes.get(folder, 0), rule.quota_bytes
+            if quota_bytes and used_bytes >= WARNING_SHARE * quota_bytes:
+                whose = f" of {rule.owner}" if rule.owner else ""
+                effect = ": writes there fail" if used_bytes >= quota_bytes else ""
+                lines.append(
+                    f"{folder}{whose} has {sizes.shown(used_bytes)}, "
+                    f"{100 * used_bytes // quota_bytes}% of its quota of "
+                    f"{sizes.shown(quota_bytes)}{effect}"
+                )
+        return lines
+
+
+NO_RULES = Folders({}, {})
+
+
+def _exactly(size_bytes: int) -> str:
+    return sizes.shown(size_bytes) + (f" ({size_bytes:,} bytes)" if size_bytes >= 1024 else "")
+
+
+def top_of(path: str) -> str:
+    """The top-level folder of a path. A file at the top would take that folder's name.
+
+    >>> top_of("/lab/2024/notes"), top_of("/lab")
+    ('/lab', '/lab')
+    """
+    end = path.find("/", 1)
+    return path if end < 0 else path[:end]
+
+
+# In the store ------------------------------------------------------------------------------------
+
+
+def load(values_of: Callable[[str], Collection[bytes]]) -> Folders:
+    """The rules, from a function that reads a key. Raises its errors, and `CorruptData`."""
+    rules = {name: rule for name, rule in _merged(values_of(RULES)).items() if not rule.is_empty}
+    counts = values_of(SIZES) if rules else ()
+    return Folders(rules, next((_decoded(SIZES, one, dict[str, int]) for one in counts), {}))
+
+
+def read(store: Store) -> Folders:
+    return load(lambda key: store.get(key).values)
+
+
+def change(store: Store, folder: str, changed: Callable[[Rule], Rule]) -> None:
+    """Give `folder` the rule that `changed` makes of its present one. It holds after `FRESH_S`."""
+    check_folder(folder)
+
+    def new_value(reading: Reading) -> bytes:
+        rules = _merged(reading.values)
+        before = rules.get(folder, Rule())
+        changed_at = max(time.time(), before.changed_at + 1e-3)
+        rules[folder] = msgspec.structs.replace(changed(before), changed_at=changed_at)
+        return msgspec.json.encode(rules)
+
+    update(store, RULES, new_value)
+
+
+def check_folder(folder: str) -> None:
+    """Raise `RequestError` if `folder` can't have a rule."""
+    if not is_path(folder) or top_of(folder) != folder or len(folder) > NAME_CHARACTERS:
+        raise RequestError(
+            f"{folder!r} can't have a rule: name a top-level folder of at most {NAME_CHARACTERS} "
+            "characters, such as /lab"
+        )
+    if folder.startswith("/_"):
+        raise RequestError(
+            f"{folder!r} can't have a rule: all jobs use folders that begin with _; choose another"
+        )
+
+
+def _merged(values: Iterable[bytes]) -> dict[str, Rule]:
+    """Concurrent changes leave several values. The latest change of each folder counts."""
+    rules: dict[str, Rule] = {}
+    for value in values:
+        for folder, rule in _decoded(RULES, value, dict[str, Rule]).items():
+            if folder not in rules or rule.changed_at > rules[folder].changed_at:
+                rules[folder] = rule
+    return rules
+
+
+def _decoded(key: str, value: bytes, kind: type[Value]) -> Value:
+    try:
+        return msgspec.json.decode(value, type=kind)
+    except UNDECODABLE as error:
+        raise CorruptData(
+            f"the value of {key!r} is not what `dynamo folder` writes ({error}); delete the key, "
+            "and set the rules again"
+        ) from None
+
+
+# For clients -------------------------------------------------------------------------------------
+
+
+class _Known(NamedTuple):
+    """What a client has read at `read_at`, by the monotonic clock."""
+
+    folders: Folders
+    admins: Collection[str]
+    read_at: float
+
+    def refusals(self, person: str, paths: Iterable[str], adding: bool) -> Errors:
+        errors: Errors = {}
+        for path in paths if self.folders.rules else ():
+            refused = None if person in self.admins else self.folders.not_permitted(person, path)
+            if error := refused or (self.folders.over_quota(path) if adding else None):
+                errors[path] = error
+        return errors
+
+
+_known: WeakKeyDictionary[Store, _Known] = WeakKeyDictionary()
+
+
+def warnings(store: Store) -> list[str]:
+    """`Folders.warnings`; none if the rules can't be read in `FRESH_S`."""
+    return _recent(store).folders.warnings()
+
+
+def refusals(store: Store, paths: Iterable[str], *, adding: bool = True) -> Errors:
+    """Why the person of `store` may not change some of `paths`. Quotas count only for `adding`."""
+    return _recent(store).refusals(store.person, paths, adding)
+
+
+def check(store: Store, paths: Iterable[str], *, adding: bool = True) -> None:
+    """Raise the first of the `refusals`: `NotPermitted` or `OverQuota`."""
+    for error in refusals(store, paths, adding=adding).values():
+        raise error
+
+
+def check_for(store: Store, person: str, paths: Iterable[str], adding: bool) -> None:
+    """Like `check`, for a server that is about to act for `person`. No node would refuse it, so
+    this also raises if the rules can't be read."""
+    for error in _ask(store, None).refusals(person, paths, adding).values():
+        raise error
+
+
+def protect(store: Store, manifests: Mapping[str, Manifest]) -> None:
+    """Mark the uploads of those files that are in guarded folders. If that fails, the next census
+    does it."""
+    if chunked := {path: one for path, one in manifests.items() if keys.uploads_in([one])}:
+        is_guarded = _recent(store).folders.is_guarded
+        with suppress(DynamoError):
+            guarded = (chunked[path] for path in chunked if is_guarded(path))
+            sharing.protect(store, keys.uploads_in(guarded))
+
+
+def _recent(store: Store) -> _Known:
+    """The rules of at most `FRESH_S` ago. While they can't be read, the nodes decide alone."""
+    if not store.person:  # a cluster without keys has no rules
+        return _Known(NO_RULES, (), 0.0)
+    known = _known.get(store)
+    if known is None or time.monotonic() > known.read_at + FRESH_S:
+        try:
+            known = _ask(store, FRESH_S)
+        except DynamoError:
+            known = _Known(NO_RULES, (), time.monotonic())
+        _known[store] = known
+    return known
+
+
+def _ask(store: Store, timeout_s: float | None) -> _Known:
+    def values_of(key: str) -> tuple[bytes, ...]:
+        return store.get(key, timeout_s=timeout_s).values
+
+    began_at, found = time.monotonic(), load(values_of)
+    everyone = people.decode(values_of(people.KEY)).values() if found.rules else ()
+    admins = {one.name for one in everyone if one.role is Role.ADMIN and not one.revoked_at}
+    return _Known(found, {*admins, Role.SERVER.value}, began_at)
