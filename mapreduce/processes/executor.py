@@ -193,9 +193,9 @@ class Executor:
         """Drop and return the waiting attempts if they wait for long tasks only."""
         with self._lock:
             oldest = next(iter(self._waiting.values()), None)
-            if oldest is None or self._slots.has_room(Setup.of(oldest.subjob)):
+            if oldest is None or not self._running or self._stuck() < self._slots.taken:
                 return ()
-            if not self._running or self._stuck() < self._slots.taken:
+            if self._slots.has_room(Setup.of(oldest.subjob)):
                 return ()
             returned = tuple(self._waiting)
             self._waiting.clear()

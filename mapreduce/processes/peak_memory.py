@@ -9,7 +9,11 @@ import os
 import resource
 import subprocess
 import sys
-from pathlib import Path
+from collections.abc import Callable
+from typing import TypeVar
+
+A = TypeVar("A")
+R = TypeVar("R")
 
 _MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
 """The unit of `ru_maxrss`."""
@@ -67,9 +71,10 @@ def maxrss_bytes(usage: resource.struct_rusage) -> int:
 
 def reset(pid: int | str) -> bool:
     """Set the peak of a process back to its present size. Returns False if that is not possible."""
-    with contextlib.suppress(OSError), Path(f"/proc/{pid}/clear_refs").open("wb", 0) as file:
-        return bool(file.write(b"5"))
-    return False
+    try:
+        return bool(_with_file(f"/proc/{pid}/clear_refs", os.O_WRONLY, os.write, b"5"))
+    except OSError:
+        return False
 
 
 def _own_peak_bytes() -> int:
@@ -91,7 +96,18 @@ def _present_bytes(pid: int) -> int:
 
 def _high_water_bytes(pid: int | str) -> int:
     """The mark in /proc/PID/status, which psutil lacks; 0 if there is none."""
-    status = Path(f"/proc/{pid}/status")
-    with contextlib.suppress(OSError, ValueError), status.open("rb", buffering=0) as file:
-        return int(file.read(4096).partition(b"VmHWM:")[2].partition(b"kB")[0]) << 10
-    return 0
+    try:
+        status = _with_file(f"/proc/{pid}/status", os.O_RDONLY, os.read, 4096)
+        return int(status.partition(b"VmHWM:")[2].partition(b"kB")[0]) << 10
+    except (OSError, ValueError):
+        return 0
+
+
+def _with_file(path: str, flags: int, call: Callable[[int, A], R], argument: A) -> R:
+    """One read or write. Each task makes two, and file objects would take a tenth of an empty
+    one."""
+    descriptor = os.open(path, flags)
+    try:
+        return call(descriptor, argument)
+    finally:
+        os.close(descriptor)

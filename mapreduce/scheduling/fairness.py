@@ -9,7 +9,6 @@ near their data is passed over (Zaharia et al., "Delay Scheduling", EuroSys 2010
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from functools import partial
 
 from mapreduce.scheduling import reservations
 from mapreduce.scheduling.stages import Job, Person
@@ -45,13 +44,12 @@ def reserving(jobs: list[Job], workers: Workers, reserved: reservations.Reserved
 
 
 def _sorted(jobs: list[Job], kept: Mapping[str, int]) -> list[Job]:
-    return sorted(jobs, key=partial(_rank, kept))
+    def rank(job: Job) -> tuple[int, int, str, float, bool]:
+        person = job.person
+        slots = person.slots + kept.get(person.name, 0) if kept else person.slots
+        return slots, -1 if person.places else person.served, person.name, share(job), not job.place
 
-
-def _rank(kept: Mapping[str, int], job: Job) -> tuple[int, int, str, float, bool]:
-    person = job.person
-    served = -1 if person.places else person.served
-    return person.slots + kept.get(person.name, 0), served, person.name, share(job), not job.place
+    return sorted(jobs, key=rank)
 
 
 def not_prefetched(jobs: list[Job], slots: int) -> Collection[Job]:
@@ -64,9 +62,9 @@ def not_prefetched(jobs: list[Job], slots: int) -> Collection[Job]:
     if len(jobs) < 2 or (people := len({job.person for job in jobs})) < 2:
         return ()
     long = [job for job in jobs if not _has_short_tasks(job)]
-    held: Counter[Person] = Counter()
+    held: dict[Person, int] = {}
     for job in long:
-        held[job.person] += job.maps.slots + job.reduces.slots
+        held[job.person] = held.get(job.person, 0) + job.maps.slots + job.reduces.slots
     return {job for job in long if held[job.person] * people >= slots}
 
 

@@ -54,8 +54,13 @@ def choose(
     free: Free = partial(workers.by_freedom, (), least_idle)
     if job.excluded or job.options.request or reserved:  # there may be many: filter them only once
         free = partial(iter, reservations.with_room(job, workers, reserved, least_idle))
-    if next(free(), None) is None:
+    first = next(free(), None)
+    if first is None:
         return None
+    if not stage.waiting.at_node:  # no task has a location, so most take the first worker
+        for task in stage.waiting.for_any_worker(now):
+            if not (task.failed_on or task.unread_on):
+                return task, first
     avoids = partial(avoids_worker, workers=workers, now=now, policy=policy)
     return (
         _at_node(stage.waiting, workers, free, avoids)

@@ -88,7 +88,10 @@ class Workers:
     def strike(self, now: float, timeout_s: float, strikes: int) -> list[str]:
         """Update the strikes of silent workers: one for each `timeout_s / strikes` of silence.
         Returns the names of the workers that have reached `strikes`."""
-        names = []
+        names: list[str] = []
+        oldest = next(iter(self._by_name.values()), None)
+        if oldest is None or oldest.seen_at >= now - timeout_s / strikes:
+            return names
         limits = [now - timeout_s * number / strikes for number in range(1, strikes + 1)]
         for worker in self._by_name.values():
             counted = sum(worker.seen_at < limit for limit in limits)

@@ -10,6 +10,7 @@ import inspect
 import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from mapreduce.usercode.isolation.per_process import current_scope, per_process
@@ -29,6 +30,12 @@ one go on, until it has taken about this many times as long as they do."""
 def is_async(function: object) -> bool:
     """True for an `async def` function or method, with or without `yield`, and for an object with
     such a `__call__`."""
+    # Each task asks several times, and `inspect` would take a fifth of an empty one.
+    plain = function.__func__ if type(function) is MethodType else function
+    if type(plain) is FunctionType and not plain.__dict__:  # a mark there can make it async
+        return bool(plain.__code__.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR))
+    if type(function) is type:
+        return False
     return any(
         inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one)
         for one in (function, type(function).__call__)
