@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from mapreduce.job import Job
     from mapreduce.runners.cluster.client import Cluster
     from mapreduce.runners.cluster.local_cluster import LocalCluster
+    from mapreduce.usercode.current import context
     from mapreduce.usercode.executables.streaming import Executable
     from mapreduce.usercode.isolation.per_process import per_process
 
@@ -26,6 +27,7 @@ __all__ = [
     "PartitionReducer",
     "Reducer",
     "Step",
+    "context",
     "partition_of",
     "per_process",
 ]
@@ -39,6 +41,7 @@ _MODULES = {
     "Executable": "usercode.executables.streaming",
     "Job": "job",
     "LocalCluster": "runners.cluster.local_cluster",
+    "context": "usercode.current",
     "partition_of": "data.portable_hash",
     "per_process": "usercode.isolation.per_process",
 }

@@ -8,7 +8,7 @@ import os
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import TYPE_CHECKING, Any, Literal, get_args
 
 import msgspec
 
@@ -36,6 +36,9 @@ from mapreduce.runners.result import Progress, RunResult
 from mapreduce.usercode import async_mappers, calling, functions, method_checks
 from mapreduce.usercode.executables import streaming
 from mapreduce.usercode.shipping import items, loading, pickling, sidefiles
+
+if TYPE_CHECKING:
+    from mapreduce.runners.cluster.client import Cluster
 
 Runner = Literal["local", "inline", "cluster", "spark"]
 
@@ -86,6 +89,7 @@ class Job:
         outputs: Mapping[str, str] | None = None,
         merged: bool = _DEFAULT.merged,
         partition_by: str | Iterable[str] = _DEFAULT.partition_by,
+        overwrite: bool = _DEFAULT.overwrite,
         files: Iterable[str | Path] = (),
         modules: Iterable[str | Path] = (),
         env: variables.Declared = (),
@@ -123,6 +127,7 @@ class Job:
         self.requirements = requirements
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
+        self.overwrite = overwrite
         self.partition_by = (
             partition_by if isinstance(partition_by, str) else ",".join(partition_by)
         )
@@ -149,9 +154,9 @@ class Job:
         self,
         *inputs: Given,
         output: str | Path | None = None,
-        runner: Runner = "local",
+        runner: Runner | None = None,
         processes: int | None = None,
-        cluster: str | os.PathLike[str] = "cluster.ini",
+        cluster: "str | os.PathLike[str] | Cluster | None" = None,
         progress: Progress | bool | None = None,
         reuse: bool | None = None,
     ) -> RunResult:
@@ -160,22 +165,24 @@ class Job:
         A list is read as `Items`, unless it has texts or other inputs: these are paths.
 
         Without an `output` folder the result holds the pairs as the objects that the reducer
-        yielded; they are in a temporary place and go with the result. `processes` is for "local",
-        `cluster` names the configuration for "cluster". `progress` is a function that hears how far
-        the job is, or True for progress bars. `reuse` replaces the job's own option for this run.
+        yielded; they are in a temporary place and go with the result. `processes` is for "local".
+        `cluster` is a `Cluster` or its configuration, by default cluster.ini; with it the default
+        `runner` is "cluster", else "local". `progress` is a function that hears how far the job is,
+        or True for progress bars. `reuse` replaces the job's own option for this run.
         Raises `JobFailed`, or for "inline" what user code raises.
         """
         if reuse is not None:
             self = copy.copy(self)
             self.reuse = reuse
+        runner = runner or ("local" if cluster is None else "cluster")
         if runner not in get_args(Runner):
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
         lists, inputs = [one for one in inputs if isinstance(one, list)], inputs_in(inputs)
         if runner == "cluster":
             # Not before it is needed: it brings gevent and zerorpc.
-            from mapreduce.runners.cluster.client import Cluster
+            from mapreduce.runners.cluster.client import cluster_of
 
-            return Cluster(cluster).run(self, *inputs, output=output, progress=progress)
+            return cluster_of(cluster).run(self, *inputs, output=output, progress=progress)
         kept = Path(tempfile.mkdtemp(prefix="mapreduce-out-")) if output is None else None
         try:
             there = str(kept or output)

@@ -142,7 +142,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """In the keys of the specification and code of a job that has replaced another one. So the put
     of its record replaces all of the old job at once."""
     replaces_output: bool = False
-    """True if the job has replaced one whose output stays in the folder until this one succeeds."""
+    """True if the folder may have an earlier output, which stays until this job succeeds."""
     reuse_options: tuple[str, ...] = ()
     """The options of reuse that were added to the job's own for the latest run."""
     has_kept_work: bool = False
@@ -163,6 +163,7 @@ def new(spec: JobSpec, revision: str = "", login: str = "") -> JobRecord:
         owner=spec.owner,
         login=login,
         revision=revision,
+        replaces_output=spec.overwrite,
         steps=len(spec.steps),
     )
 
@@ -238,7 +239,7 @@ def check(store: Store, spec: JobSpec, code: bytes, old: JobRecord | None = None
 def check_output(store: Store, spec: JobSpec, old: JobRecord | None) -> None:
     """Raise if the output of a new job exists, unless it is that of the replaced job `old`."""
     if old is None or not replaces_output(store, spec, old):
-        outputs.open_output("store", spec.output, store).check_absent()
+        outputs.open_output("store", spec.output, store).check_free(spec.overwrite)
 
 
 def replaces_output(store: Store, spec: JobSpec, old: JobRecord) -> bool:
@@ -457,7 +458,9 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
         )
     recover_output(store, record)
     if with_output and (record.state is JobState.SUCCEEDED or has_output(store, record)):
-        outputs.open_output("store", record.output, store).retract()
+        output = outputs.open_output("store", record.output, store)
+        if (output.summary() or {}).get("job", record.name) == record.name:  # else a later job's
+            output.retract()
     with contextlib.suppress(CorruptData):
         sidefiles.remove(store, read_spec(store, record.name)[0])
     eviction.forget_job(store, record.name)

@@ -95,10 +95,10 @@ class Ordering(NamedTuple):
 
     def _incomparable(self, keys: Iterable[Any], error: TypeError) -> BadPair:
         one, other = _first_incomparable(keys, self.rank)
-        text = f"the keys {shown(one)} and {shown(other)} can't be compared: {error}"
-        if not isinstance(error, portable_hash.NoOrder):
-            text += "; give the job a sort_key, a function of the key with comparable results"
-        return BadPair(text).of_key(other)
+        return BadPair(
+            f"the keys {shown(one)} and {shown(other)} can't be compared: {error}; use keys that "
+            "can, or give a Job a sort_key, a function of the key with comparable results"
+        ).of_key(other)
 
 
 PLAIN = Ordering()

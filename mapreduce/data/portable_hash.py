@@ -7,7 +7,7 @@ A key is a hashable object that can be pickled and still equals itself afterward
 - the value of None, numbers, texts, bytes, dates and times, UUIDs, tuples and frozensets;
 - for the scalars of numpy and pandas, the form of Python's equal object (`mapreduce.canonical`);
 - the name of a class, and the name and value of a member of an Enum;
-- the compared fields of a dataclass;
+- the compared fields of a dataclass, and of an object of attrs or pydantic;
 - the pickled state of any other object.
 Classes are identified by name, without their module. Equal objects must have equal state. If a
 class compares objects differently, the job needs its own partitioner.
@@ -24,6 +24,8 @@ from operator import itemgetter, ne
 from typing import Any
 from uuid import UUID
 from zlib import crc32
+
+import msgspec
 
 from mapreduce.canonical import (
     CANONICAL,
@@ -179,13 +181,26 @@ def _written_object(key: Any) -> bytes:
             "(a frozen dataclass has both)"
         )
     try:
-        _, arguments, *state = key.__reduce_ex__(4)[:3]
-        return b"o" + _joined((kind.__qualname__.encode(), *map(_written_part, (arguments, state))))
+        return b"o" + _joined((kind.__qualname__.encode(), *map(_written_part, _state(key))))
     except (TypeError, ValueError, AttributeError, StopIteration) as error:
         raise TypeError(
             f"{shown(key)} of the class {kind.__qualname__} has no form that is the same in every "
             f"process ({error}): give the job its own partitioner and a sort_key"
         ) from None
+
+
+def _state(key: Any) -> tuple[Any, ...]:
+    """What equal objects share. The pickles of attrs and pydantic have more, such as cached values
+    and the names of the fields that were given."""
+    kind = type(key)
+    if hasattr(kind, "__attrs_attrs__"):
+        compared = (field for field in kind.__attrs_attrs__ if field.eq)
+        return tuple((one.eq_key or (lambda it: it))(getattr(key, one.name)) for one in compared)
+    if hasattr(kind, "__pydantic_fields_set__"):
+        values = (getattr(key, name) for name in kind.model_fields)
+        return *values, key.__pydantic_extra__ or {}, key.__pydantic_private__ or {}
+    _, arguments, *state = key.__reduce_ex__(4)[:3]
+    return arguments, state
 
 
 def _written_part(part: Any) -> bytes:
@@ -280,18 +295,14 @@ def order(key: Any) -> Order:
     return _order_of_object(key)
 
 
-class NoOrder(TypeError):
-    """A class of the user has no order. The message has a remedy for jobs and datasets alike."""
-
-
 def _order_of_object(key: Any) -> Order:
-    """Objects are sorted by class name, and within a class by its own order."""
+    """Objects are sorted by class name, and within a class by its own order or their state."""
     rounded = key.rounded if isinstance(key, ExactTime) else key
     kind = type(rounded)
     name = kind.__qualname__
     if isinstance(rounded, datetime | time) and rounded.utcoffset() is not None:
         return 6, f"{name} with time zone", key
-    if getattr(kind, "__lt__", None) is not _UNORDERED:
+    if _has_order(kind):
         rank = comparable(key)
         # A dataclass with its own `<` is its own rank, whose `==` may overlook a difference.
         return 6, name, rank, canonical(rank)
@@ -301,7 +312,21 @@ def _order_of_object(key: Any) -> Order:
         return 6, name, tuple(map(order, compared_fields(key).values()))
     if kind.__module__ == "builtins":
         raise TypeError(f"objects of the class {name}, such as {shown(key)}, have no order")
-    raise NoOrder(
-        f"objects of the class {name}, such as {shown(key)}, have no order: "
-        "give the class __lt__ (order=True in attrs and msgspec), or make it a frozen dataclass"
-    )
+    written(key)  # it refuses objects that their state does not identify
+    return 6, name, _order_of_part(_state(key))
+
+
+def _has_order(kind: type) -> bool:
+    if (config := getattr(kind, "__struct_config__", None)) and not config.order:
+        return kind.__lt__ is not msgspec.Struct.__lt__  # type: ignore[operator]  # which refuses
+    return getattr(kind, "__lt__", None) is not _UNORDERED
+
+
+def _order_of_part(part: Any) -> Order:
+    """The rank of a part of an object's state, like `_written_part`."""
+    if type(part) in (list, tuple):
+        return 4, tuple(map(_order_of_part, part))
+    if isinstance(part, dict | set):
+        entries = part.items() if isinstance(part, dict) else part
+        return 5, tuple(sorted(map(_order_of_part, entries)))
+    return (7, part.__qualname__) if isinstance(part, type) else order(part)

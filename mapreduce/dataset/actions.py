@@ -1,5 +1,6 @@
 """Runs the job of a dataset."""
 
+import contextlib
 import inspect
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -7,12 +8,13 @@ from typing import Any
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.formats import by_ending
 from mapreduce.data.locations import KEYS
-from mapreduce.dataset import compiler, records, results, sizes, writers
+from mapreduce.dataset import compiler, layout, records, results, sizes, writers
 from mapreduce.dataset.nodes import Node, Source, in_order
 from mapreduce.dataset.operations import Operation
 from mapreduce.errors import JobError
 from mapreduce.job import Job
 from mapreduce.runners.result import RunResult, report
+from mapreduce.usercode.current import REJECTED
 from mapreduce.usercode.shipping import pickling
 
 Options = Mapping[str, Any]
@@ -21,6 +23,7 @@ Rewrite = Callable[[list[Step]], list[Step]]
 """Returns the steps to run in place of the compiled ones."""
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
+_OF_WRITE = ("file_size", "rejects", "overwrite")
 _OF_JOB = inspect.signature(Job).parameters.keys() - {"steps", "output_format", "one_step"}
 
 
@@ -33,13 +36,16 @@ def job_of(
     rewrite: Rewrite = list,
 ) -> Job:
     """The job that writes the items of `last`."""
+    options = {"name": "pipeline", "input_format": "auto", **options}
+    files = layout.taken_from(options, output)
+    if options.pop("rejects", False):
+        options["outputs"] = {**(options.get("outputs") or {}), REJECTED: "jsonlines:keys=no"}
     if wrong := sorted(options.keys() - _OF_JOB):
         raise JobError(
             f"an action has no option {wrong[0]}: reducers, cpus and the like belong to an "
             f"operation, and format to write; its options are {', '.join(sorted(_OF_JOB))}, "
             f"{', '.join(_OF_RUN)}"
         )
-    options = {"name": "pipeline", "input_format": "auto", **options}
     is_partitioned = bool(options.get("partition_by"))
     if output_format is None:
         output_format = "text" if output.startswith(KEYS) else by_ending.format_for(output)
@@ -47,12 +53,16 @@ def job_of(
             output_format = "parquet"
     writer, written = writers.writer_for(output_format, output, is_partitioned)
 
-    def steps_to(end: Operation) -> list[Step]:
-        return rewrite(compiler.steps_of(last, end, options["input_format"], small_sides))
+    def steps_to(node: Node, end: Operation) -> list[Step]:
+        return rewrite(compiler.steps_of(node, end, options["input_format"], small_sides))
 
-    for_objects = None if isinstance(writer, records.Pack) else lambda: steps_to(records.Pack())
+    def for_objects() -> list[Step]:
+        return steps_to(last, records.Pack())
+
+    steps = steps_to(*files.applied(last, writer, written))
+    has_objects = isinstance(writer, records.Pack)
     return results.PipelineJob(
-        for_objects, steps=steps_to(writer), output_format=written, **options
+        None if has_objects else for_objects, steps=steps, output_format=written, **options
     )
 
 
@@ -94,6 +104,9 @@ def prepared(
     last: Node, options: Options, output: str, output_format: str | None, rewrite: Rewrite = list
 ) -> tuple[Job, dict[str, Any]]:
     """The job, and the arguments with which to run it."""
+    for name, value in options.items() if not output else ():
+        if name in _OF_WRITE or (name == "files" and layout.is_count(value)):
+            raise JobError(f"{name}={value!r} is an option of write: this action has no files")
     how = run_options(last, options)
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
     small_sides = _small_sides(last, how)
@@ -120,9 +133,10 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
 def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
     has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
     if has_choice and how.get("runner") == "cluster":
-        from mapreduce.runners.cluster.client import Cluster  # it brings gevent and zerorpc
+        from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
 
-        with Cluster(how.get("cluster", "cluster.ini")) as cluster:
+        cluster = cluster_of(given := how.get("cluster"))
+        with contextlib.nullcontext() if cluster is given else cluster:
             return sizes.by_files(last, cluster.store)
     return sizes.by_files(last, None)
 

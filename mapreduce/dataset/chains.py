@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from mapreduce.api import TaskObject
 from mapreduce.dataset.operations import Items, Operation
 from mapreduce.snapshots import IMMUTABLE, snapshot
+from mapreduce.usercode import current
 
 
 class Chain:
@@ -42,7 +43,12 @@ class _Method:
         """Items are copied only where an operation could notice that they are not its own."""
         context = self._task.context
         types, are_shared, are_reused = context.input_types, False, False
-        for operation in self.__self__.operations:
+        operations = self.__self__.operations
+        knows_input = any(first.reads_files for first in operations[:1])
+        current.set_input_known(knows_input)
+        for operation in operations:
+            if knows_input and operation.mixes_files:
+                items, knows_input = current.input_known_before(items), False
             if (are_shared and operation.may_change) or (are_reused and operation.holds):
                 items, are_shared, are_reused = _copies(items), False, False
             items, types = operation.typed(items, types, context)

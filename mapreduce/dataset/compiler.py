@@ -14,11 +14,11 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.api import Input, Step
-from mapreduce.dataset import records, sizes, sources
+from mapreduce.dataset import positions, records, sizes, sources
 from mapreduce.dataset.batches import FromFile, TablesToParquet, ToRows, ToTables
 from mapreduce.dataset.chains import Chain
-from mapreduce.dataset.joins import LookupJoin, MergeJoin, Tag
-from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, in_order
+from mapreduce.dataset.joins import LookupJoin, MergeJoin, Tag, UsesSmallSide
+from mapreduce.dataset.nodes import Apply, Join, Node, Placed, Shuffle, Source, in_order
 from mapreduce.dataset.operations import ExpectPairs, Operation
 from mapreduce.dataset.writers import Rows
 
@@ -29,6 +29,7 @@ class _Groups:
 
     inputs: Sequence["_Stream"]
     options: Mapping[str, Any]
+    keeps_tasks: bool = False
 
 
 @dataclass(frozen=True)
@@ -37,7 +38,7 @@ class _Stream:
     operations: tuple[Operation, ...]
     needs: Mapping[str, Any] = field(default_factory=dict)
     small_sides: tuple[Step, ...] = ()
-    """One for each `LookupJoin` among the operations."""
+    """One for each `UsesSmallSide` among the operations."""
 
     def then(self, *operations: Operation) -> "_Stream":
         chain = list(self.operations)
@@ -83,11 +84,16 @@ class _Compiler:
         match node:
             case Source():
                 inputs = sources.inputs_of(node, self._input_format)
-                return [_Stream(given, (reader,)) for given, reader in inputs]
+                return [_Stream(given, (reader, *node.conversions)) for given, reader in inputs]
             case Apply(operations=operations, needs=needs):
                 return [one.then(*operations) for one in self._needing(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
-                return [_Stream(_Groups(self._keyed(parents[0], before), options), (after,))]
+                groups = _Groups(self._keyed(parents[0], before), options, node.keeps_tasks)
+                return [_Stream(groups, (after,))]
+            case Placed(place=place, measure=measure):
+                numbered = Input(self.written(parents[0], positions.Number()))
+                runs = self.written([_Stream(numbered, (measure,))], records.Pack())
+                return [_Stream(numbered, (place,), small_sides=(runs,))]
             case Join():
                 return self._joined(node, parents)
             case _:
@@ -105,9 +111,12 @@ class _Compiler:
         return [replace(one, small_sides=(*one.small_sides, step)) for one in large]
 
     def _needing(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> Sequence[_Stream]:
-        """The streams in map tasks that have these needs."""
+        """The streams in tasks that have these needs."""
         if not needs:
             return streams
+        match streams:
+            case [_Stream(origin=_Groups(keeps_tasks=True)) as one] if one.needs in ({}, needs):
+                return [replace(one, needs=needs)]
         return [replace(one, needs=needs) for one in self._for_mappers(streams, needs)]
 
     def _for_mappers(self, streams: Sequence[_Stream], needs: Mapping[str, Any]) -> list[_Stream]:
@@ -136,7 +145,7 @@ class _Compiler:
             streams = self._for_mappers(streams, {}) if len(streams) > 1 else streams
         streams = [stream.then(writer) for stream in streams]
         if isinstance(groups := streams[0].origin, _Groups):
-            step = _step(groups.inputs, streams[0], groups.options)
+            step = _step(groups.inputs, streams[0], {**groups.options, **streams[0].needs})
         else:
             stable_splits = _needs_stable_splits(streams)
             step = _step(streams, None, {**streams[0].needs, "stable_splits": stable_splits})
@@ -173,7 +182,7 @@ def _numbered(stream: _Stream, small_sides: list[Step]) -> list[Operation]:
     """The operations of a stream, whose small sides are added to those of its step."""
     operations, own = list(stream.operations), iter(stream.small_sides)
     for at, operation in enumerate(operations):
-        if isinstance(operation, LookupJoin):
+        if isinstance(operation, UsesSmallSide):
             side = next(own)
             if not any(side is known for known in small_sides):
                 small_sides.append(side)

@@ -155,15 +155,29 @@ class Computable(Generic[T_co]):
         *,
         format: str | None = None,
         partition_by: str | Iterable[str] = (),
+        files: int | Iterable[str | os.PathLike[str]] = (),
+        file_size: int | str | None = None,
+        overwrite: bool = False,
+        rejects: bool = False,
         runner: Runner | None = None,
         **options: Any,
     ) -> RunResult:
         """Write the items into the folder `output`, by default in the format that its ending
         suggests, or as text; or pairs as keys of the store, to "keys:PREFIX". `partition_by` names
-        fields of the rows, for whose values there will be folders such as year=2024."""
+        fields of the rows, for whose values there will be folders such as year=2024.
+
+        `files` is the number of files; a list is that of side files, as for other actions.
+        `file_size`, such as "128MB", is about the most that a file has. `overwrite` replaces the
+        output of an earlier job once the new one is complete. `rejects` keeps the items that
+        functions give to `mapreduce.context().reject`, in the files `_rejected-*`.
+        """
+        options |= {"files": files, "file_size": file_size}
+        options |= {"overwrite": overwrite, "rejects": rejects}
         if partition_by:
             options["partition_by"] = partition_by
-        return actions.run(self._node, {"runner": runner, **options}, os.fspath(output), format)
+        if not (path := os.fspath(output)):
+            raise JobError("write needs the name of a folder")
+        return actions.run(self._node, {"runner": runner, **options}, path, format)
 
     def explain(self, *, runner: Runner | None = None, **options: Any) -> None:
         """Print the steps that an action would run."""

@@ -23,10 +23,14 @@ from mapreduce.dataset import (
     batch_formats,
     batches,
     chance,
+    field_types,
     frames,
     groups,
+    instances,
     joins,
+    layout,
     operations,
+    positions,
     sources,
 )
 from mapreduce.dataset.arguments import (
@@ -39,7 +43,7 @@ from mapreduce.dataset.arguments import (
 from mapreduce.dataset.awaited import Awaited
 from mapreduce.dataset.computable import Computable, On, T_co
 from mapreduce.dataset.fields import function_of
-from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle, Source, Union
+from mapreduce.dataset.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
 from mapreduce.dataset.operations import Call, ExpectPairs, Operation, label_of
 from mapreduce.errors import JobError
 from mapreduce.job import Runner
@@ -72,16 +76,23 @@ class Dataset(Computable[T_co]):
     # Sources -------------------------------------------------------------------------------------
 
     @staticmethod
-    def read(*paths: str | os.PathLike[str] | Result, format: str | None = None) -> Dataset[Any]:
+    def read(
+        *paths: str | os.PathLike[str] | Result,
+        format: str | None = None,
+        types: field_types.Types | None = None,
+    ) -> Dataset[Any]:
         """The lines or rows of files, folders, globs, URLs or results of jobs; without any, of the
         inputs that a job file is run on. By default the format follows each file's ending. Items
-        are pairs for the formats whose keys are data: pairs, pickle, whole, and with pairs=yes."""
+        are pairs for the formats whose keys are data: pairs, pickle, whole, and with pairs=yes.
+        `types` converts fields from texts, as in {"price": float}; an empty one becomes None."""
         if format is not None:
             formats.reading(sources.with_header(format))
         if wrong := [one for one in paths if not isinstance(one, str | os.PathLike | Result)]:
             raise JobError(f"read takes paths, not {wrong[0]!r:.80}: for a list write read(*paths)")
         origins = tuple(one if isinstance(one, Result) else os.fspath(one) for one in paths)
-        return Dataset(Source((), tuple(dict.fromkeys(origins)) or (JOB_INPUTS,), format))
+        unique = tuple(dict.fromkeys(origins)) or (JOB_INPUTS,)
+        conversions = () if types is None else (field_types.Typed(types),)
+        return Dataset(Source((), unique, format, conversions=conversions))
 
     @staticmethod
     def from_items(items: Iterable[U], *, per_task: int | None = None) -> Dataset[U]:
@@ -140,7 +151,7 @@ class Dataset(Computable[T_co]):
     @overload
     def map_batches(
         self,
-        function: Callable[[list[T_co]], Many[U]],
+        function: Callable[[list[T_co]], Many[U]] | Callable[[], Callable[[list[T_co]], Many[U]]],
         *,
         size: int = ...,
         format: Literal["list"] = ...,
@@ -150,7 +161,7 @@ class Dataset(Computable[T_co]):
     @overload
     def map_batches(
         self,
-        function: Callable[[Any], Any],
+        function: Callable[[Any], Any] | Callable[[], Callable[[Any], Any]],
         *,
         size: int = ...,
         format: batch_formats.TableFormat,
@@ -159,7 +170,7 @@ class Dataset(Computable[T_co]):
 
     def map_batches(
         self,
-        function: Callable[[Any], Any],
+        function: Callable[..., Any],
         *,
         size: int = 1024,
         format: str = "list",
@@ -167,7 +178,9 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[Any]:
         """All that `function` returns for batches of at most `size` items. By its `format` a
         batch is a list, a `pyarrow.Table`, a DataFrame of pandas, or a dict of arrays of numpy. Of
-        a returned table the rows are the items."""
+        a returned table the rows are the items. `function` may be a class, of which each process
+        makes one object to call."""
+        function = instances.function_of(function)
         check_count("size", size, 1)
         batch_formats.check("map_batches", format)
         if format == "list":
@@ -311,6 +324,15 @@ class Dataset(Computable[T_co]):
         """The items in a random order."""
         before, after = chance.RandomKeys(seed, self._node.depth), groups.AllValues()
         return self._shuffle(before, after, total_order=True, reducers=reducers)
+
+    def repartition(self, count: int) -> Dataset[T_co]:
+        """The same items in the same order, equally many in each of `count` tasks."""
+        check_count("count", count, 1)
+        return Dataset(layout.repartitioned(self._node, int(count)))
+
+    def zip_with_index(self) -> Dataset[tuple[T_co, int]]:
+        """Pairs of each item and its position, from 0."""
+        return Dataset(Placed((self._node,), positions.WithIndex()))
 
     def top(self, count: int, key: On[T_co] = None) -> Dataset[T_co]:
         """The `count` largest items, the largest first."""

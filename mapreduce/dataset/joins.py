@@ -5,7 +5,7 @@ import itertools
 import pickle
 import tempfile
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import IO, Any, Literal
 
 from mapreduce.api import Context, Pair
@@ -113,13 +113,23 @@ class _SpilledBlocks:
 
 
 @dataclass(frozen=True)
-class LookupJoin(Operation):
-    """Joins pairs with the small side, which is the step's broadcast number `index`."""
+class UsesSmallSide(Operation):
+    """An operation that looks into its step's broadcast number `index`."""
+
+    index: int = field(default=0, kw_only=True)
+
+
+@dataclass(frozen=True)
+class LookupJoin(UsesSmallSide):
+    """Joins pairs with the small side."""
 
     how: How
     small_is_left: bool
-    index: int = 0
     may_grow = shares = True
+
+    @property
+    def mixes_files(self) -> bool:
+        return True
 
     @property
     def label(self) -> str:

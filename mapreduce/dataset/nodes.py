@@ -8,6 +8,7 @@ from typing import Any
 from mapreduce.api import Origin
 from mapreduce.dataset.joins import How
 from mapreduce.dataset.operations import Operation
+from mapreduce.dataset.positions import Measure, Place
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -32,6 +33,8 @@ class Source(Node):
     """For a persisted dataset, the user's modules whose classes its items may have."""
     earlier_depth: int = 0
     """For a persisted dataset, the depth of what it stands for."""
+    conversions: tuple[Operation, ...] = ()
+    """Part of the reading: unlike an `Apply`, they are repeated for each node that reads this."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "depth", self.earlier_depth)
@@ -58,6 +61,16 @@ class Shuffle(Node):
     after: Operation
     options: Mapping[str, Any]
     """Those of its `Step`."""
+    keeps_tasks: bool = False
+    """True if the user has chosen its reduce tasks for the operations that follow."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Placed(Node):
+    """What `place` makes of the parent's items and their positions."""
+
+    place: Place
+    measure: Measure = field(default_factory=Measure)
 
 
 @dataclass(frozen=True, eq=False, repr=False)

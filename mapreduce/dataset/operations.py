@@ -40,6 +40,13 @@ class Operation(ABC):
     """True if a result may change when it computes the next one."""
     holds: ClassVar[bool] = False
     """True if it keeps an item while it takes the next one."""
+    reads_files: ClassVar[bool] = False
+    """True if it begins a chain, and makes items of the records in the user's files."""
+
+    @property
+    def mixes_files(self) -> bool:
+        """True if its results need not be from the file that the task is reading."""
+        return self.holds or self.reads_ahead > 0
 
     @property
     def may_change(self) -> bool:
@@ -380,4 +387,11 @@ class ExpectPairs(Operation):
             if not is_pair(first):
                 raise not_a_pair(self.call, first)
             return itertools.chain([first], items)
+        return items
+
+
+class Unchanged(Operation):
+    """For items that are already what a shuffle takes or gives."""
+
+    def apply(self, items: Items, context: Context) -> Items:
         return items

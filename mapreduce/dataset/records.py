@@ -14,6 +14,7 @@ __all__ = [
     "Pack",
     "Pairs",
     "Unpack",
+    "UnpackFiles",
     "UnpackStored",
     "Values",
     "as_row",
@@ -32,6 +33,7 @@ class Values(Operation):
 
     table_format: str = ""
     """The format of the input, if it can be read as tables too."""
+    reads_files = True
 
     def apply(self, items: Items, context: Context) -> Items:
         return map(operator.itemgetter(1), items)
@@ -45,6 +47,8 @@ class Listed(Values):
 
 class Pairs(Operation):
     """Records whose keys are data."""
+
+    reads_files = True
 
     def apply(self, items: Items, context: Context) -> Items:
         return items
@@ -64,6 +68,12 @@ class UnpackStored(Unpack):
     modules: tuple[str, ...]
     """Those whose classes the items may have. A job is sent with the classes of the user's modules
     that its code names."""
+
+
+class UnpackFiles(UnpackStored):
+    """The items in pickled files of the user."""
+
+    reads_files = True
 
 
 # Writing -----------------------------------------------------------------------------------------

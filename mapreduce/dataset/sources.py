@@ -14,7 +14,7 @@ from mapreduce.data.inputs.numbers import parsed
 from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
 from mapreduce.dataset.nodes import Source
 from mapreduce.dataset.operations import Operation
-from mapreduce.dataset.records import Listed, Pairs, UnpackStored, Values
+from mapreduce.dataset.records import Listed, Pairs, UnpackFiles, UnpackStored, Values
 
 ITEM_BYTES = 100
 """What an item is taken to need where only the number of items is known."""
@@ -58,7 +58,8 @@ def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Oper
         name += ":split=yes"
     read_format = formats.reading(name)
     if name.startswith("pickle"):
-        return Input(origin, name), UnpackStored(("__main__", *source.modules))
+        unpack = UnpackStored if source.runs_with else UnpackFiles
+        return Input(origin, name), unpack(("__main__", *source.modules))
     if name.startswith(("pairs", "whole")) or getattr(read_format, "pairs", False):
         return Input(origin, name), Pairs()
     has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)

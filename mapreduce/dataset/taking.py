@@ -57,9 +57,9 @@ def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> Ru
     )
     if how.get("runner") != "cluster":
         return job.run(**how)
-    from mapreduce.runners.cluster.client import Cluster  # it brings gevent and zerorpc
+    from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
 
-    cluster = Cluster(how.get("cluster", "cluster.ini"))
+    cluster = cluster_of(how.get("cluster"))
     return cluster.run(job, progress=how.get("progress"), first_bytes=limits.first_bytes)
 
 

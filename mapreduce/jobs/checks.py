@@ -95,7 +95,7 @@ def _check_numbers(spec: JobSpec) -> None:
 
 def _check_keys(spec: JobSpec) -> None:
     plain = options.JobOptions()
-    for name in ("output_format", "outputs", "merged", "partition_by"):
+    for name in ("output_format", "outputs", "merged", "partition_by", "overwrite"):
         if getattr(spec, name) != getattr(plain, name):
             raise JobError(f"{name} is for files, but the output is {spec.output}: leave it out")
 

@@ -77,7 +77,8 @@ def publish(store: Store, run: Run, request: Publish) -> None:
     folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
     folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
     if is_last and run.replaces_output:
-        folder.replace(run.id, request.parts, request.summary, request.merged)
+        parts, summary, merged = request.parts, request.summary, request.merged
+        folder.replace(run.unique_id, parts, summary, merged, of_any_job=run.spec.overwrite)
     else:
         folder.commit(request.parts, request.summary, request.merged)
 

@@ -269,7 +269,8 @@ class Lifecycle:
 
     def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
         """Bring the run to the stored state. Returns the subjobs that have to continue."""
-        self.run.replaces_output, self._decided = stored.replaces_output, stored.decisions
+        self.run.replaces_output |= stored.replaces_output
+        self._decided = stored.decisions
         journals = {}
         for name, subjob in self.run.subjobs.items():
             subjob.result = stored.results.get(name)

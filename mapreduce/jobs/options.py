@@ -71,6 +71,9 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     merged: Annotated[bool, Option(
         FILES, "Write one output file instead of one per reducer.",
     )] = False
+    overwrite: Annotated[bool, Option(
+        FILES, "Replace the output of an earlier job, once the new one is complete.",
+    )] = False
     partition_by: Annotated[str, Option(
         FILES, "Write rows into folders such as year=2024, by these fields of the values.",
         metavar="NAME,...",

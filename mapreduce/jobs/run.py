@@ -76,8 +76,10 @@ class Run:
         self.last = self._steps[-1]
         """The subjob that writes the job's output. It needs all others."""
 
-        self.replaces_output = False
-        """True if the output folder has the output of an earlier job of the same name."""
+        self.unique_id = id
+        """Marks the output that replaces another. Without a cluster, `id` is the job's name."""
+        self.replaces_output = spec.overwrite
+        """True if the output folder may have the output of an earlier job."""
         self.driver_notes: list[Note] = []
         """What its driver has to tell the user."""
         self.person = ""

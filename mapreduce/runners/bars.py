@@ -1,4 +1,4 @@
-"""Progress bars on stderr. They are shown only on a terminal, to keep pipes and logs clean."""
+"""Progress bars. On stderr they are shown only on a terminal, to keep pipes and logs clean."""
 
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from mapreduce.runners import notebook_bar
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:  # keeps the start of commands fast, which import this module
@@ -74,6 +75,17 @@ def label(stage: str, record: Mapping[str, Any]) -> str:
     return f"{record['step']}/{record['steps']} {stage}" if record["steps"] > 1 else stage
 
 
+def in_one_bar(status: "JobStatus") -> tuple[str, float]:
+    """The first stage that is not done, and the share of the job that is: all steps count alike,
+    and so do the stages of a step."""
+    shown = verify_stage(status) | stages(status) | keys_stage(status)
+    left = (f"{name} {one['done']:,} of {one['total']:,}" for name, one in shown.items()
+            if one["done"] < one["total"])  # fmt: skip
+    own = [] if status.sampling else [one for one in (status.map, status.reduce) if one.total]
+    of_step = sum((one.done + one.underway) / one.total / len(own) for one in own)
+    return next(left, "running"), (status.step - 1 + of_step) / status.steps
+
+
 @contextmanager
 def job_bars() -> "Iterator[Callable[[JobStatus | Mapping[str, Any]], None]]":
     """Show a bar for each stage. Yields a function that updates them from the job's status or
@@ -137,9 +149,12 @@ def copy_bar(
 @contextmanager
 def progress_callback(progress: "Progress | bool | None") -> "Iterator[Progress]":
     """Yields the function to call with the job's status: `progress` itself if it is a function, or
-    for True one that updates progress bars."""
+    for True one that updates progress bars. A notebook has its bar by default."""
     if callable(progress):
         yield progress
+    elif progress is not False and notebook_bar.is_here():
+        with notebook_bar.shown() as update:
+            yield lambda status: update(*in_one_bar(status))
     elif progress:
         with job_bars() as show:
             yield show

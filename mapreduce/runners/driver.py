@@ -4,6 +4,7 @@ and for Spark. It carries out the run's requests; the runner runs its tasks."""
 import contextlib
 import sys
 import time
+import uuid
 from collections import deque
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -74,16 +75,18 @@ class Driver:
         self.spec = modules.zipped(spec, scratch)
         work = between or str(scratch)
         self.run = Run(spec.name, self.spec, scheduler, "local", work, limit=limit)
+        self.run.unique_id = uuid.uuid4().hex
         self.run.driver_notes += notes
         self._store = store
         self._has_begun = False
+        self._has_published = False
         self._reuser = Reuser(self.run)
         self._tracker = Tracker(scheduler, hooks=lambda run: self._reuser)
         self._progress = progress
         self._summary: dict[str, Any] = {}
         effects.plan_first(store, self.run)
         self._output = outputs.open_output("local", spec.output, store)
-        self._output.check_absent()
+        self._output.check_free(spec.overwrite)
         store.put(store_keys.code(spec.name), code)
 
     def __enter__(self) -> Self:
@@ -91,8 +94,10 @@ class Driver:
 
     def __exit__(self, kind: type[BaseException] | None, *error: object) -> None:
         """Delete leftovers of attempts; none may be running. If the job was interrupted during the
-        commit, also retract its output."""
-        if kind is not None and self._summary:
+        commit, also retract its output, or put back the one that it was to replace."""
+        if self._has_published and self.run.replaces_output:
+            self._output.recover(self.run.unique_id)
+        elif kind is not None and self._summary:
             self._output.retract()
         self._output.abandon()
         if self._cache_folder and self._cache_folder.is_used:
@@ -190,6 +195,7 @@ class Driver:
                 return msgspec.msgpack.decode(rewritten, type=dict[str, Part])
             case requests.Publish(subjob, _, summary):
                 self._summary = dict(summary) if subjob is self.run.last else {}
+                self._has_published |= subjob is self.run.last
                 effects.publish(self._store, self.run, request)
             case requests.Delete(results):
                 effects.delete(self._store, self.run, results)

@@ -19,6 +19,7 @@ from mapreduce.jobs.profiles import HotLine
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.terminal import safe_name
+from mapreduce.usercode.current import REJECTED_COUNTER
 
 ROWS_SHOWN = 10
 ROW_CHARACTERS = 200
@@ -67,6 +68,13 @@ class RunResult:
         """The total of all tasks' counters, including those of the user."""
         counters: dict[str, int] = self.summary["counters"]
         return counters
+
+    @property
+    def rejected(self) -> dict[str, int]:
+        """How many items were given to `mapreduce.context().reject`, by reason."""
+        counters = sorted(self.counters.items())
+        start = REJECTED_COUNTER
+        return {name.removeprefix(start): n for name, n in counters if name.startswith(start)}
 
     @property
     def notes(self) -> list[Note]:
@@ -133,12 +141,14 @@ class RunResult:
 
 
 def report(result: RunResult) -> None:
-    """Print the warnings, the skipped records and the profile, for a caller that hands on only the
-    items of a result."""
+    """Print the warnings, what was skipped or rejected, and the profile, for a caller that hands on
+    only the items of a result."""
     lines = [str(note) for note in result.notes if note.topic == "warning"]
     if count := result.counters.get("skipped_records"):
         errors = (f"; the first error: {one['error']}" for one in result.summary.get("skipped", ()))
         lines.append(f"warning: skipped records: {count:,}{next(errors, '')}")
+    if rejected := result.rejected:
+        lines.append("rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items()))
     lines += (f"profile: {line}" for line in result.profile[:ROWS_SHOWN])
     for line in lines:
         print(safe_name(line), file=sys.stderr)

@@ -16,12 +16,14 @@ from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import StepEncoder, WritePickle
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Output, Part, PartWriter, partitions
-from mapreduce.data.shuffle import Copies, LinePairs, Lines, Results, TextLines
+from mapreduce.data.shuffle import Copies, Files, LinePairs, Lines, Results, TextLines
 from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.snapshots import snapshot, taken
 from mapreduce.usercode import calling
+
+_MakeEncoder = Callable[[], formats.Encoder]
 
 
 class AttemptOutput:
@@ -46,11 +48,9 @@ class AttemptOutput:
         self._streams: dict[str, _PartStream] = {}
         self._scratch = scratch
         self._closed: list[Part] = []
-        """The finished parts of a partitioned output."""
+        """The finished parts of the main output, if the attempt writes several."""
 
-    def write(
-        self, pairs: Iterable[Pair], make_encoder: Callable[[], formats.Encoder] | None = None
-    ) -> None:
+    def write(self, pairs: Iterable[Pair], make_encoder: _MakeEncoder | None = None) -> None:
         """Store all of `pairs` as this task's part of the main output. `make_encoder` replaces the
         format's own."""
         written = formats.writing(self._subjob.output_format)
@@ -65,11 +65,32 @@ class AttemptOutput:
             make_encoder = functools.partial(keys.encoder, self._subjob.output)
         elif columns := self._subjob.spec.partition_by:
             for folder, rows in partitions.divided(pairs, columns, written, self._scratch):
-                stream = self._open(self._folder, "", f"{folder}/{name}", written, make_encoder)
-                stream.add_all(rows)
-                self._closed.append(stream.close())
-                del self._streams[""]
+                self._write_part(f"{folder}/{name}", rows, make_encoder)
+                self._close_part()
             return
+        elif isinstance(pairs, Files):
+            self._write_files(pairs, make_encoder)
+            return
+        self._write_part(name, pairs, make_encoder)
+
+    def _write_files(self, files: Files, make_encoder: _MakeEncoder | None) -> None:
+        index = self._attempt.task.index
+        extension = formats.writing(self._subjob.output_format).extension
+        for number, pairs in enumerate(files.results):
+            name = outputs.part_name(index, f".{number:04d}{extension}")
+            self._write_part(name, pairs, make_encoder)
+            self._close_part()
+        if index == 0 and not self._closed:  # an empty output has one file too
+            self._write_part(outputs.part_name(index, extension), (), make_encoder)
+
+    def _close_part(self) -> None:
+        self._closed.append(self._streams[""].close())
+        del self._streams[""]
+
+    def _write_part(
+        self, name: str, pairs: Iterable[Pair], make_encoder: _MakeEncoder | None
+    ) -> None:
+        written = formats.writing(self._subjob.output_format)
         stream = self._open(self._folder, "", name, written, make_encoder)
         if isinstance(pairs, LinePairs) and pairs.form.separator == written.line_separator:
             for lines in pairs.lines():
@@ -128,7 +149,7 @@ class AttemptOutput:
         key: str,
         name: str,
         written: formats.WriteFormat,
-        make_encoder: Callable[[], formats.Encoder] | None = None,
+        make_encoder: _MakeEncoder | None = None,
     ) -> "_PartStream":
         is_first = self._attempt.task.index == 0 or not self._subjob.spec.merged
         writer = folder.open(name, str(self._attempt))
@@ -170,9 +191,7 @@ class _HashingWriter:
 class _PartStream:
     """Encodes pairs and writes them to one part. `output` is its named output, or ""."""
 
-    def __init__(
-        self, output: str, writer: PartWriter, make_encoder: Callable[[], formats.Encoder]
-    ) -> None:
+    def __init__(self, output: str, writer: PartWriter, make_encoder: _MakeEncoder) -> None:
         self._output = output
         self._writer = writer
         self._make_encoder = make_encoder

@@ -38,7 +38,7 @@ from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.tasks.metering import Meter
 from mapreduce.tasks.record_selection import Selection
-from mapreduce.usercode import calling, error_context, functions
+from mapreduce.usercode import calling, current, error_context, functions
 from mapreduce.usercode.executables.streaming import ExecutableTask
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.task_context import RunningContext
@@ -137,8 +137,10 @@ def opened(
 
 @contextlib.contextmanager
 def explained(task: AttemptContext) -> Iterator[None]:
-    """Add the user's method and record to errors. Closes the task's resources at the end."""
+    """The block in which user code runs. Adds the user's method and record to errors, and closes
+    the task's resources at the end."""
     with (
+        current.running(task.context, task.subjob.spec.outputs),
         task.context.ending,
         error_context.with_error_context(task.context, functools.partial(_locate_record, task)),
     ):

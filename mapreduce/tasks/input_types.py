@@ -7,15 +7,13 @@ reads the schema of the job's first input file, unless its code keeps track of t
 
 import functools
 from collections.abc import Callable
-from typing import Any
 
 import msgspec
 
 from mapreduce.api import Mapper, Reducer
-from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
-from mapreduce.data.formats.pickled import TypedEncoder, WritePickle
+from mapreduce.data.formats import typed_output
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Slice
 from mapreduce.tasks.attempt_context import AttemptContext
@@ -25,7 +23,7 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
     """Creates encoders for the main output that keep the input's types; None if it keeps none."""
     subjob, first = task.subjob, task.subjob.first_slice
     if task.context.output_types is not None:
-        return _with_known_types(subjob.output_format, task.context.output_types)
+        return typed_output.encoder_factory(subjob.output_format, task.context.output_types)
     if first is None or subjob.step or not subjob.output_format.startswith("parquet"):
         return None
     from mapreduce.data.formats.parquet import WriteParquet
@@ -47,17 +45,6 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
         row_type = read.row_type(file, its_reader)
         return functools.partial(written.encoder_like, row_type, by_position=read.pairs)
     return None
-
-
-def _with_known_types(name: str, known: KnownTypes) -> Callable[[], formats.Encoder] | None:
-    written: Any = formats.writing(name)
-    if isinstance(written, WritePickle):
-        return functools.partial(TypedEncoder, written, known)
-    if not name.startswith("parquet"):
-        return None
-    from mapreduce.data.formats.parquet_writing import ParquetEncoder
-
-    return functools.partial(ParquetEncoder, written, known)
 
 
 def _only_copies(task: AttemptContext) -> bool:

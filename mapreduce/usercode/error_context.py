@@ -59,9 +59,8 @@ def with_error_context(
             error.add_note(NO_MODULE)
         if isinstance(error, FileNotFoundError) and str(error.filename) in context.file_names:
             error.add_note(
-                f"{str(error.filename)!r} is a side file, which is not in the task's folder: a "
-                "Mapper or Reducer finds it with self.context.file(name); a function of a Dataset "
-                "needs an absolute path that all workers have"
+                f"{str(error.filename)!r} is a side file, which is not in the task's folder: "
+                "mapreduce.context().file(name) is its path"
             )
         raise error
 

@@ -442,7 +442,7 @@ class ClientService:
         """The path and files of a job's output."""
         record = self._known(name)
         if record.state is not JobState.SUCCEEDED:
-            kept = f"; that of the job that it has replaced stays in {record.output!r}"
+            kept = f"; what it was to replace stays in {record.output!r}"
             raise JobError(
                 f"job {name!r} has no output, it is {record.state.value}"
                 + (kept if record.replaces_output else "")

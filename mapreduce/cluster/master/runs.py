@@ -74,7 +74,7 @@ def plan(
     spec, code = records.read_spec(store, before.name)
     run = new_run(run_id, records.with_reuse(spec, reuse_options), code, tables)
     records.recover_output(store, before)
-    run.replaces_output = records.has_output(store, before)
+    run.replaces_output |= records.has_output(store, before)
     _plan(store, run)
     store.multi_put(_first_items(run, code, term))
     records.forget_run(store, before.run)
@@ -85,9 +85,10 @@ def _plan(store: Store, run: Run, *checks: Callable[[], None]) -> None:
     """Plan the first subjobs of a run, check that the run's output can be written, and run further
     `checks`, all in parallel."""
     output = outputs.open_output("store", run.spec.output, store)
+    is_own = run.replaces_output and not run.spec.overwrite
     in_parallel(
         lambda: effects.plan_first(store, run),
-        output.check_writable if run.replaces_output else output.check_absent,
+        output.check_writable if is_own else lambda: output.check_free(run.spec.overwrite),
         *checks,
     )
 

@@ -19,8 +19,8 @@ from typing import Any, Protocol
 
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import SUCCESS
-from mapreduce.data.outputs.parts import Part
-from mapreduce.errors import OutputExists
+from mapreduce.data.outputs.parts import Part, is_part
+from mapreduce.errors import JobError, OutputExists
 
 
 class PartWriter(Protocol):
@@ -52,6 +52,23 @@ class Output(ABC):
     def check_writable(self) -> None:
         """Raise `JobError` if the folder is not writable."""
 
+    def check_free(self, overwrite: bool) -> None:
+        """`check_absent`, or with `overwrite`: raise `JobError` unless all that the folder has is
+        the output of a job."""
+        if not overwrite:
+            self.check_absent()
+            return
+        if other := next((name for name in self.entries() if not _is_of_a_job(name)), None):
+            raise JobError(
+                f"overwrite replaces only what a job has written, and the output {self} has "
+                f"{other!r}: remove that yourself, or name another output"
+            )
+        self.check_writable()
+
+    @abstractmethod
+    def entries(self) -> list[str]:
+        """`names`, and what else is there: folders, or the output itself if it is a file."""
+
     @abstractmethod
     def open(self, name: str, attempt: str) -> PartWriter:
         """Start writing a part whose final name is `name`."""
@@ -81,15 +98,21 @@ class Output(ABC):
         """
 
     def replace(
-        self, run: str, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = ""
+        self,
+        run: str,
+        parts: Sequence[Part],
+        summary: Mapping[str, Any],
+        merged: str = "",
+        *,
+        of_any_job: bool = False,
     ) -> None:
-        """Commit in the place of an older output of the same job: move that to a backup, commit,
-        and delete the backup. Raises `OutputExists` if the output is another job's.
+        """Commit in the place of an older output: move that to a backup, commit, and delete the
+        backup. Raises `OutputExists` if the output is another job's, unless `of_any_job`.
 
         After a failure any process can repeat this, or call `recover` to get the old output back.
         """
         found = self.summary()
-        if found is not None and found.get("job") != summary.get("job"):
+        if not of_any_job and found is not None and found.get("job") != summary.get("job"):
             raise OutputExists(str(self))
         if not self.is_replaced_by(run):
             self.mark()
@@ -182,6 +205,11 @@ class Output(ABC):
         except ValueError:
             return {}
         return summary if isinstance(summary, dict) else {}
+
+
+def _is_of_a_job(name: str) -> bool:
+    """True for parts, and for what is hidden, such as `_SUCCESS`, `_temporary` and .DS_Store."""
+    return is_part(name) or name.startswith((".", "_"))
 
 
 def as_json(summary: Mapping[str, Any]) -> bytes:

@@ -28,6 +28,12 @@ class FolderOutput(TreeOutput):
             return any(self._folder.iterdir())
         return self._folder.exists()
 
+    def entries(self) -> list[str]:
+        if not self._folder.is_dir():
+            return [str(self._folder.absolute())] if self._folder.exists() else []
+        others = (one.name for one in self._folder.iterdir() if not one.is_file())
+        return [*self.names(), *(name for name in others if "=" not in name)]
+
     def check_writable(self) -> None:
         above = self._folder.absolute()
         while not above.exists():

@@ -65,6 +65,9 @@ class KeysOutput(StoreOutput):
     def check_absent(self) -> None:
         """Keys may exist."""
 
+    def entries(self) -> list[str]:
+        return self.names()
+
     def check_writable(self) -> None:
         """Everyone who may create a job may write all keys that are not reserved."""
 

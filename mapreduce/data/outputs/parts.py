@@ -1,6 +1,7 @@
 """Parts of an output, and the names of files in an output folder.
 
     part-00003.csv          output of task 3
+    part-00003.0002.csv     its third file, if it writes several
     y=2024/part-00003.csv   the same for one folder of an output with `partition_by`
     errors-m-00003.jsonl    output of map task 3 to the named output "errors"; r for a reduce task
     errors-2-m-00003.jsonl  the same in the job's second step
@@ -8,7 +9,8 @@
     _SUCCESS                the summary as JSON; it marks the output as complete
     _PUBLISHING             empty; it exists while a commit changes the folder
 
-Names end with the extension of the format.
+Names end with the extension of the format. Readers of the folder skip a named output whose name
+begins with _.
 """
 
 import re
@@ -21,9 +23,9 @@ from mapreduce.data.locations import SUCCESS
 from mapreduce.errors import JobError
 
 _MAIN = re.compile(r"([^/=]+=[^/]*/)*part-\d{5,}(\.\S+)?")
-_NAMED = re.compile(r"([A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}(\.\S+)?")
+_NAMED = re.compile(r"(_?[A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}(\.\S+)?")
 _MERGED = re.compile(r"merged(\.\S+)?")
-_OUTPUT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_]{0,99}")
+_OUTPUT_NAME = re.compile(r"_?[A-Za-z0-9][A-Za-z0-9_]{0,99}")
 
 
 class Part(msgspec.Struct, frozen=True, array_like=True):
@@ -71,8 +73,8 @@ def check_output_name(name: str) -> None:
     """Raise `JobError` if the name of a named output is not valid."""
     if not _OUTPUT_NAME.fullmatch(name):
         raise JobError(
-            f"{name!r} can't name an output: a name has 1 to 100 letters, digits or '_', the "
-            "first a letter or digit"
+            f"{name!r} can't name an output: a name has 1 to 100 letters, digits or '_', and "
+            "begins with at most one '_'"
         )
 
 

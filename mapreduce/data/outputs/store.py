@@ -49,6 +49,10 @@ class StoreOutput(Output):
         except NotAFolder as error:
             raise JobError(f"the output {self} can't be written: {error}") from None
 
+    def entries(self) -> list[str]:
+        is_file = bool(self._store.get(self._folder).values)
+        return [self._folder] if is_file else self.names()
+
     def open(self, name: str, attempt: str) -> "StorePartWriter":
         return StorePartWriter(self._store, name, self._run)
 

@@ -36,11 +36,22 @@ class UrlOutput(TreeOutput):
         return self._url
 
     def occupied(self) -> bool:
+        self._check_name()
+        with remote.job_errors(self._url, "looked up", "the output "):
+            return bool(self._list()) or bool(self._fs.isfile(self._root))
+
+    def entries(self) -> list[str]:
+        self._check_name()
+        with remote.job_errors(self._url, "looked up", "the output "):
+            if not (found := self._list()):
+                return [self._url] if self._fs.isfile(self._root) else []
+        names = (one["name"].rstrip("/").rpartition("/")[2] for one in found)
+        return [*self.names(), *(name for name in names if "=" not in name)]
+
+    def _check_name(self) -> None:
         if _WILDCARD.search(self._root):
             # fsspec treats paths as globs when it deletes, so it could delete other folders too.
             raise JobError(f"the output {self._url!r} has a wildcard, * ? or [: name one folder")
-        with remote.job_errors(self._url, "looked up", "the output "):
-            return bool(self._list()) or bool(self._fs.isfile(self._root))
 
     def check_writable(self) -> None:
         trial = f"{TEMPORARY}/{uuid.uuid4().hex}"

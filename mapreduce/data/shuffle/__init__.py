@@ -7,7 +7,14 @@ explains the whole path of a pair.
 """
 
 from mapreduce.data.pieces import Fetch, Group, LineForm, Piece
-from mapreduce.data.shuffle.columns import Copies, ReducedGroups, Repeated, Results, TextLines
+from mapreduce.data.shuffle.columns import (
+    Copies,
+    Files,
+    ReducedGroups,
+    Repeated,
+    Results,
+    TextLines,
+)
 from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold
 from mapreduce.data.shuffle.contract import Gather
 from mapreduce.data.shuffle.gathering import by_map, grouped, reduced_or_grouped
@@ -31,6 +38,7 @@ __all__ = [
     "Combiner",
     "Copies",
     "Fetch",
+    "Files",
     "Fold",
     "Gather",
     "Group",

@@ -75,6 +75,10 @@ class Copies(Results):
         super().__init__(iter([pairs]))
 
 
+class Files(Results):
+    """Pairs of which each of the `results` becomes a file of its own."""
+
+
 class Columns(NamedTuple):
     """Pairs as two columns of the same length."""
 

@@ -8,6 +8,7 @@ import fnmatch
 import os
 import secrets
 import weakref
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -22,6 +23,7 @@ from mapreduce.data.locations import is_uploaded
 from mapreduce.errors import JobFailed
 from mapreduce.jobs import checks
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook, outages, submission
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
@@ -100,10 +102,11 @@ class Cluster:
         spec = msgspec.structs.replace(spec, name=name, series=series)
         workers = self._master.workers([worker.name for worker in self.config.workers])
         checks.check_python(spec, {worker["python"] for worker in workers})
-        if any(is_uploaded(one.path) for one in spec.inputs):
-            self._create_with_copies(spec, code, progress, first_bytes)
-        else:
-            self._create(spec, code)
+        with _noting_local_inputs(spec):
+            if any(is_uploaded(one.path) for one in spec.inputs):
+                self._create_with_copies(spec, code, progress, first_bytes)
+            else:
+                self._create(spec, code)
         return self._handle(name)
 
     def _create_with_copies(
@@ -145,8 +148,9 @@ class Cluster:
             job, *inputs, output=output, progress=progress is True, first_bytes=first_bytes
         )
         try:
-            running.wait(progress=progress, printed=True)
-            result = running.results()
+            with bars.progress_callback(progress) as tell:
+                running.wait(progress=tell, printed=True)
+                result = running.results()
         except (JobFailed, RequestError):
             self._interrupt(running)
             raise
@@ -216,6 +220,30 @@ class Cluster:
 
     def _repr_html_(self) -> str:
         return notebook.jobs(reversed(self._records()))
+
+
+def cluster_of(given: Cluster | str | os.PathLike[str] | None) -> Cluster:
+    """The cluster that the option `cluster` stands for."""
+    return given if isinstance(given, Cluster) else Cluster(given or "cluster.ini")
+
+
+@contextlib.contextmanager
+def _noting_local_inputs(spec: JobSpec) -> Iterator[None]:
+    """Explain an input that the store lacks and this machine has."""
+    try:
+        yield
+    except DynamoError as error:
+        for path in (one.path for one in spec.inputs if one.path.startswith("/")):
+            if f"no input {path!r}" in str(error) and _is_local(path):
+                error.add_note(
+                    "on a cluster, paths that begin with / are in the store; to upload the local "
+                    f"one, give its relative path, {os.path.relpath(path)!r}"
+                )
+        raise
+
+
+def _is_local(path: str) -> bool:
+    return Path(path).exists() or any(Path("/").glob(path.lstrip("/")))
 
 
 def _forget_files(ended: JobHandle) -> None:

@@ -20,7 +20,7 @@ from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.errors import JobFailed
 from mapreduce.jobs.summary import summarise
-from mapreduce.runners import bars
+from mapreduce.runners import bars, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
@@ -111,7 +111,7 @@ class JobHandle:
     @contextlib.contextmanager
     def _shown(self, progress: Progress | bool | None) -> Iterator[Callable[[Record], object]]:
         """Yields the function that shows the progress of the job."""
-        if notebook.is_here() and not callable(progress) and progress is not False:
+        if notebook_bar.is_here() and not callable(progress) and progress is not False:
             with notebook.live(self.record()) as show:
                 yield show
         else:

@@ -3,7 +3,6 @@
 A record is the master's answer to `job_status`: see `mapreduce.cluster.records.JobRecord`.
 """
 
-import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -27,20 +26,23 @@ class View:
         return job(self._record)
 
 
-def is_here() -> bool:
-    """True if this process is the kernel of a notebook."""
-    if "IPython" not in sys.modules:
-        return False
-    return type(sys.modules["IPython"].get_ipython()).__name__ == "ZMQInteractiveShell"
-
-
 @contextmanager
 def live(record: Record) -> Iterator[Callable[[Record], object]]:
     """Show a job below the cell. Yields a function that updates the view from a newer record."""
     from IPython.display import display
 
     shown = display(View(record), display_id=True)
-    yield lambda newer: shown.update(View(newer))
+
+    def update(newer: Record) -> None:
+        nonlocal record
+        record = newer
+        shown.update(View(record))
+
+    try:
+        yield update
+    finally:
+        if record["state"] == "running":
+            shown.update(View({**record, "state": "no longer followed, and may still run"}))
 
 
 def job(record: Record) -> str:

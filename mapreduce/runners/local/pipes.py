@@ -33,7 +33,8 @@ def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
     if not pipes:
         yield spec
         return
-    outputs.open_output("local", spec.output, MemoryStore()).check_absent()  # before a long copy
+    output = outputs.open_output("local", spec.output, MemoryStore())
+    output.check_free(spec.overwrite)  # before a long copy
     with tempfile.TemporaryDirectory(prefix="mapreduce-input-") as folder:
         files = {}
         for number, path in enumerate(pipes):

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+import mapreduce
 from mapreduce import Dataset
 
 _draw = random.Random(7)
@@ -78,3 +79,32 @@ def check_actions(path: str, **options: Any) -> None:
     assert batches.take(6, **options) == batches.collect(**options)[:6]
     sample = Dataset.range(100, per_task=50).sample(0.2)
     assert sample.collect(**options) == sample.collect(runner="inline")
+
+
+class Lengths:
+    def __call__(self, rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        return [row | {"length": len(row["text"])} for row in rows]
+
+
+def without_w7(line: str) -> Any:
+    if "w7" in line.split():
+        mapreduce.context().reject(line, "has w7")
+    else:
+        yield {"text": line, "file": mapreduce.context().input}
+
+
+def check_cleaning(path: str, output: str, **options: Any) -> None:
+    """The context, a class for batches, positions, and the options of `write`."""
+    options["split_bytes"] = SPLIT_BYTES
+    kept = [line for line in LINES if "w7" not in line.split()]
+    rows = Dataset.read(path).flat_map(without_w7).map_batches(Lengths)
+    expected = [{"text": line, "file": path, "length": len(line)} for line in kept]
+    first = rows.write(output, format="parquet", files=3, rejects=True, **options)
+    assert (list(first), len(first.parts)) == (expected, 3)
+    assert first.rejected == {"has w7": len(LINES) - len(kept)}
+    rejected = Dataset.read(f"{output}/_rejected-*").collect(**options)
+    assert [row["item"] for row in rejected] == [line for line in LINES if line not in kept]
+    texts = Dataset.read(output).map(lambda row: row["text"]).zip_with_index()
+    second = texts.write(output, file_size="1KiB", overwrite=True, **options)
+    assert list(second) == [f"{line}\t{index}" for index, line in enumerate(kept)]
+    assert len(second.parts) == -(-sum(len(line) + 1 for line in second) // 1024)

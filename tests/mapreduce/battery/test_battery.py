@@ -18,6 +18,7 @@ from mapreduce.api import Pair
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.data import formats
 from mapreduce.data.outputs import open_output
+from mapreduce.errors import JobError, JobFailed
 from mapreduce.job import Runner
 from mapreduce.runners.result import RunResult
 from tests.mapreduce.battery import pipelines, sequential, traces
@@ -219,9 +220,29 @@ def test_pipelines_run_on_a_cluster(ini: Path, store: Client) -> None:
     for pipeline in pipelines.PIPELINES:
         pipelines.check(pipeline, "/lines", f"/{pipeline.name}", runner="cluster", cluster=ini)
     pipelines.check_actions("/lines", runner="cluster", cluster=ini)
+    pipelines.check_cleaning("/lines", "/cleaned", cluster=ini)
     counts = Dataset.read("/lines").flat_map(str.split).count_by()
     counts.persist(runner="cluster", cluster=ini).write("keys:count-")
     assert store.get("count-w7").value == b"%d" % pipelines.COUNTS["w7"]
+
+
+@pytest.mark.slow
+def test_overwriting_on_a_cluster(ini: Path, tmp_path: Path) -> None:
+    with Cluster(ini) as cluster:
+        first = cluster.submit(Dataset.range(2).to_job("first"), output="/again")
+        first.results()
+        with pytest.raises(JobFailed):
+            Dataset.range(1).map(len).write("/again", overwrite=True, cluster=cluster)
+        assert Dataset.read("/again").collect(cluster=cluster) == ["0", "1"]
+        Dataset.range(1).write("/again", overwrite=True, cluster=cluster)
+        first.remove(output=True)
+        assert Dataset.read("/again").take(5, cluster=cluster) == ["0"]
+        store_files.write(cluster.store, "/again/notes.txt", io.BytesIO(b"mine"))
+        with pytest.raises(JobError, match=r"notes\.txt"):
+            Dataset.range(1).write("/again", overwrite=True, cluster=cluster)
+        with pytest.raises(JobError) as missing:
+            Dataset.read(tmp_path).count(cluster=cluster)
+        assert "relative path" in missing.value.__notes__[-1]
 
 
 @pytest.mark.slow

@@ -47,6 +47,7 @@ def test_pipelines_run_on_spark(tmp_path: Path) -> None:
         # The shared context speculates, which async functions must allow.
         pipelines.check(pipeline, f"{tmp_path}/given", output, runner="spark", backups=True)
     pipelines.check_actions(f"{tmp_path}/given", runner="spark")
+    pipelines.check_cleaning(f"{tmp_path}/given", f"{tmp_path}/cleaned", runner="spark")
 
 
 TEXT = b"to be or not to be\nthat is the question\n" * 50

@@ -168,11 +168,12 @@ def test_objects_are_ordered_by_their_fields_or_a_sort_key(tmp_path: Path) -> No
     strange = [Incomparable(2), Incomparable(10), Incomparable(1)]
     by_number = Ordering(sort_key=lambda key: key.number)
     assert [key.number for key in by_number.sorted(strange)] == [1, 2, 10]
+    assert Ordering().sorted(strange) == by_number.sorted(strange)
 
 
 def test_what_has_no_order_is_named_with_the_remedy() -> None:
-    with pytest.raises(BadPair, match=r"Incomparable\(2\).*__lt__"):
-        Ordering().sorted([Incomparable(2), Incomparable(1)])
+    with pytest.raises(BadPair, match="complex"):
+        Ordering().sorted([2j, 1j])
     with pytest.raises(BadPair, match=r"the keys 1 and 'a' can't be compared: .*sort_key"):
         Ordering(sort_key=lambda key: key).sorted([1, "a"])
     with pytest.raises(BadPair, match=r"values can't be sorted: .*sort_values"):

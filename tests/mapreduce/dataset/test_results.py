@@ -1,15 +1,14 @@
 """Actions return items, however their job was run, and hide nothing that it has said."""
 
+import functools
 import subprocess
 import sys
 import time
 
-import attrs
 import pandas
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.errors import JobError
 
 INLINE = {"runner": "inline"}
 ROWS = [{"word": "be", "count": "2"}, {"word": "or", "count": "1"}]
@@ -72,24 +71,34 @@ def test_opening_a_side_file_by_its_name_says_how_to_find_it(tmp_path):
     assert "'rate.txt' is a side file" in failure.value.__notes__[-1]
 
 
-def test_the_advice_for_keys_without_an_order_is_one_that_a_dataset_can_follow():
-    def counted(kind):
-        return Dataset.from_items(list("aba"), per_task=3).count_by(kind).collect(**INLINE)
+class Model:
+    def __init__(self, log):
+        with log.open("a") as file:
+            file.write("made\n")
 
-    with pytest.raises(JobError, match=r"have no order: .*order=True") as failure:
-        counted(Route)
-    assert "sort_key" not in str(failure.value)
-    assert counted(OrderedRoute) == [(OrderedRoute("a"), 2), (OrderedRoute("b"), 1)]
-
-
-@attrs.frozen
-class Route:
-    start: str
+    def __call__(self, batch):
+        return [-n for n in batch]
 
 
-@attrs.frozen(order=True)
-class OrderedRoute:
-    start: str
+class AsyncModel(Model):
+    async def __call__(self, batch):
+        return [-n for n in batch]
+
+
+class YieldingModel(Model):
+    async def __call__(self, batch):
+        for n in batch:
+            yield -n
+
+
+@pytest.mark.parametrize(
+    ("kind", "runner"),
+    [(Model, "local"), *((kind, "inline") for kind in (Model, AsyncModel, YieldingModel))],
+)
+def test_each_process_makes_one_object_of_a_class_for_batches(kind, runner, tmp_path):
+    negated = Dataset.range(9, per_task=3).map_batches(functools.partial(kind, tmp_path / "log"))
+    assert negated.collect(runner=runner, processes=1) == [-n for n in range(9)]
+    assert (tmp_path / "log").read_text() == "made\n"
 
 
 PROGRAM = """

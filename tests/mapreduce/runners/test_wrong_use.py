@@ -58,25 +58,6 @@ class NotRun(Mapper):
         yield value, 1
 
 
-class Unordered:
-    def __init__(self, text):
-        self.text = text
-
-    def __eq__(self, other):
-        return self.text == other.text
-
-    def __hash__(self):
-        return hash(self.text)
-
-    def __repr__(self):
-        return f"Unordered {self.text}"
-
-
-class UnorderedKeys(Mapper):
-    def map(self, key, value):
-        yield Unordered(value), 1
-
-
 class ListKeys(Mapper):
     def map(self, key, value):
         yield [value], 1
@@ -236,10 +217,6 @@ WRONG: dict[str, tuple[dict[str, Any], list[str]]] = {
     "a generator nobody ran": (
         {"mapper": NotRun, "reducer": Sum},
         ["generator object NotRun.words", "yield from", lines_of(NotRun.map), FIRST],
-    ),
-    "keys that can't be compared": (
-        {"mapper": UnorderedKeys, "reducer": Sum},
-        ["Unordered to be", "no order", "__lt__", "dataclass", lines_of(UnorderedKeys.map), FIRST],
     ),
     "a sort_key that can't be compared": (
         {"mapper": Words, "reducer": Sum, "sort_key": by_length, "reducers": 1},

@@ -84,16 +84,5 @@ def test_a_running_job_is_followed_in_one_place(monkeypatch):
     monkeypatch.setitem(sys.modules, "IPython", types.SimpleNamespace(display=module))
     with notebook.live(plain(RECORD)) as show:
         show(plain(msgspec.structs.replace(RECORD, map=StageRecord(total=4, done=4))))
-    assert [Reader(page).bars[0]["value"] for page in shown] == ["3", "4"]
-
-
-def test_only_a_notebooks_kernel_is_a_notebook(monkeypatch):
-    class ZMQInteractiveShell: ...
-
-    class TerminalInteractiveShell: ...
-
-    for shell, answer in ((ZMQInteractiveShell, True), (TerminalInteractiveShell, False)):
-        monkeypatch.setitem(sys.modules, "IPython", types.SimpleNamespace(get_ipython=shell))
-        assert notebook.is_here() is answer
-    monkeypatch.delitem(sys.modules, "IPython")
-    assert not notebook.is_here()
+    assert [Reader(page).bars[0]["value"] for page in shown] == ["3", "4", "4"]
+    assert "no longer followed" in shown[-1]

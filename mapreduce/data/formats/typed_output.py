@@ -1,0 +1,21 @@
+"""Encoders that keep the column types that a task knows: see `mapreduce.api.known_types`."""
+
+import functools
+from collections.abc import Callable
+from typing import Any
+
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import formats
+from mapreduce.data.formats.pickled import TypedEncoder, WritePickle
+
+
+def encoder_factory(name: str, known: KnownTypes) -> Callable[[], formats.Encoder] | None:
+    """Creates encoders for the output format `name`; None if it stores no types."""
+    written: Any = formats.writing(name)
+    if isinstance(written, WritePickle):
+        return functools.partial(TypedEncoder, written, known)
+    if not name.startswith("parquet"):
+        return None
+    from mapreduce.data.formats.parquet_writing import ParquetEncoder  # it needs pyarrow
+
+    return functools.partial(ParquetEncoder, written, known)

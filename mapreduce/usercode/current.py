@@ -1,0 +1,123 @@
+"""`mapreduce.context()`: how a plain function reaches the task that calls it."""
+
+import contextlib
+import threading
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.data.locations import ITEMS, RANGE
+from mapreduce.errors import JobError
+
+REJECTED = "_rejected"
+"""The named output for rejected items. Readers of the folder skip names that begin with _."""
+REJECTED_COUNTER = "rejected: "
+"""How the counter for each reason begins."""
+
+
+class FunctionContext:
+    """What a function may use of its task."""
+
+    def __init__(self, task: Context, *, keeps_rejected: bool) -> None:
+        self._task = task
+        self._keeps_rejected = keeps_rejected
+        self._reader: int | None = threading.get_ident()
+        """The thread whose item is from the file that is being read; None if there is none."""
+
+    @property
+    def params(self) -> Mapping[str, str]:
+        """The job's parameters, as texts."""
+        return self._task.params
+
+    @property
+    def scratch(self) -> Path | None:
+        """A local folder for temporary files, deleted when the task ends."""
+        return self._task.scratch
+
+    @property
+    def input(self) -> str:
+        """The path of the file that the item is from. Raises `JobError` where that is not known."""
+        if (path := self._known_input) is None:
+            raise JobError(
+                "the item's file is not known here. It is known in the plain functions that follow "
+                "Dataset.read, up to the first batch, async function, join, shuffle or dataset "
+                "that is used twice: put context().input into the item there"
+            )
+        return path
+
+    @property
+    def _known_input(self) -> str | None:
+        path = self._task.input
+        is_file = path and not path.startswith((ITEMS, RANGE))
+        return path if is_file and self._reader == threading.get_ident() else None
+
+    def file(self, name: str) -> Path:
+        """The local path of a side file, one of the option `files`, by its name."""
+        return self._task.file(name)
+
+    def count(self, name: str, by: int = 1) -> None:
+        """Add to one of the job's counters. Only the attempt that wins its task is counted."""
+        self._task.count(name, by)
+
+    def reject(self, item: Any, reason: str) -> None:
+        """Count an item that the function drops, under "rejected: REASON". With the option
+        `rejects`, also write it to the files `_rejected-*` of the output."""
+        if not isinstance(reason, str) or not reason:
+            raise JobError(f"reject takes an item and then a short text, not {reason!r:.80}")
+        self._task.count(REJECTED_COUNTER + reason)
+        if self._keeps_rejected:
+            self._task.emit(None, {"reason": reason, "item": _for_json(item)}, to=REJECTED)
+
+
+def _for_json(item: Any) -> Any:
+    """The item, or its `repr`: what is rejected is often broken, and must not fail the job."""
+    from mapreduce.data.formats import json_lines, tabular  # few tasks need them
+
+    try:
+        json_lines.ENCODER.encode(plain := tabular.plain(item))
+    except Exception:  # an object's own methods may raise anything
+        return ascii(item)
+    return plain
+
+
+_running: list[FunctionContext] = []
+"""The last is the current one, in all threads. A task may run a job of its own inline."""
+
+
+def context() -> FunctionContext:
+    """The context of the task that is calling this function: counters, the item's file, side files
+    and rejected items. Raises `JobError` outside of a task."""
+    if not _running:
+        raise JobError(
+            "mapreduce.context() works only inside a function that a task calls; to try the "
+            'function, run Dataset.from_items([...]) through it with runner="inline"'
+        )
+    return _running[-1]
+
+
+@contextlib.contextmanager
+def running(task: Context, outputs: Mapping[str, str]) -> Iterator[None]:
+    """Inside the block, `context` is that of `task`, whose job has the named `outputs`."""
+    _running.append(own := FunctionContext(task, keeps_rejected=REJECTED in outputs))
+    try:
+        yield
+    finally:
+        _running.remove(own)
+
+
+def set_input_known(is_known: bool) -> None:
+    """Say whether the items of this thread are from the file that the task is reading."""
+    context()._reader = threading.get_ident() if is_known else None
+
+
+def input_known_before(items: Iterator[Any]) -> Iterator[Any]:
+    """The same items. Their file is known only while they are computed, as whatever takes them may
+    keep some until the task is in another file."""
+    own, reader = context(), threading.get_ident()
+    own._reader = reader
+    for item in items:
+        own._reader = None
+        yield item
+        own._reader = reader
+    own._reader = None

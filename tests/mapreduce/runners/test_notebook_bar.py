@@ -1,0 +1,86 @@
+"""The bar of a running job, in a real kernel of Jupyter."""
+
+import pytest
+from jupyter_client.manager import KernelManager
+
+from tests.waiting import DEADLINE_S
+
+pytestmark = pytest.mark.slow
+
+PREPARATION = """
+import threading
+from mapreduce import Dataset, LocalCluster
+from mapreduce.runners import notebook_bar
+
+notebook_bar.QUICK_S, notebook_bar.UPDATE_S = 1000, 0
+cluster = LocalCluster(nodes=1, workers=1)
+RUNNERS = {"inline": {"runner": "inline"}, "local": {}, "cluster": {"cluster": cluster}}
+"""
+
+
+class Notebook:
+    def __init__(self, manager):
+        self.manager = manager
+        self.client = manager.client()
+        self.client.start_channels()
+        self.client.wait_for_ready(DEADLINE_S)
+
+    def run(self, cell, interrupt_at=None):
+        """The status of the cell, and for each of its displays all that it has shown."""
+        displays = {}
+
+        def note(message):
+            nonlocal interrupt_at
+            if message["msg_type"] in ("display_data", "update_display_data"):
+                content = message["content"]
+                displays.setdefault(content["transient"]["display_id"], []).append(content["data"])
+                if interrupt_at and interrupt_at in content["data"]["text/plain"]:
+                    interrupt_at = None
+                    self.manager.interrupt_kernel()
+
+        reply = self.client.execute_interactive(
+            cell, output_hook=note, timeout=DEADLINE_S, stop_on_error=False
+        )
+        return reply["content"].get("ename", "ok"), list(displays.values())
+
+
+@pytest.fixture(scope="module")
+def notebook(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("notebook")
+    manager = KernelManager(ip="127.0.0.1", connection_file=str(folder / "kernel.json"))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("IPYTHONDIR", str(folder))
+        manager.start_kernel(cwd=folder)
+    try:
+        notebook = Notebook(manager)
+        assert notebook.run(PREPARATION)[0] == "ok"
+        yield notebook
+        notebook.run("cluster.close()")
+        notebook.client.stop_channels()
+    finally:
+        manager.shutdown_kernel()
+
+
+each_runner = pytest.mark.parametrize("runner", ["inline", "local", "cluster"])
+
+
+@each_runner
+def test_a_quick_action_has_one_bar_that_goes_away(notebook, runner):
+    end, [shown] = notebook.run(f"Dataset.range(9).sort().count(**RUNNERS[{runner!r}])")
+    assert end == "ok"
+    assert all(one["text/html"].count("<progress") == 1 for one in shown[:-1])
+    assert shown[-1] == {"text/plain": ""}
+
+
+@each_runner
+def test_an_interrupted_action_says_so(notebook, runner):
+    endless = "Dataset.range(2).map(lambda n: n and threading.Event().wait())"
+    end, [shown] = notebook.run(f"{endless}.count(**RUNNERS[{runner!r}])", interrupt_at="map ")
+    assert end == "KeyboardInterrupt"
+    assert shown[-1]["text/plain"].startswith("interrupted")
+
+
+def test_a_failure_stays_and_a_bar_can_be_refused(notebook):
+    end, [shown] = notebook.run("Dataset.range(1).map(len).count(runner='inline')")
+    assert (end, shown[-1]["text/plain"].split()[0]) == ("TypeError", "failed")
+    assert notebook.run("Dataset.range(1).count(runner='inline', progress=False)") == ("ok", [])
