@@ -24,6 +24,7 @@ FILES = {
     "orders.jsonl": '{"user": 17, "item": "lamp", "price": 19.5}\n',
     "clicks/1.tsv": "ann\t100\t/\nann\t160\t/lamps\n",
     "countries.tsv": "ann\tNorway\n",
+    "crawl/1.jsonl": '{"id": 1, "text": "To be or not to be"}\n{\n',
     "a.tsv": "0\t0\t2\n0\t1\t1.5\n",
     "b.tsv": "0\t3\t4\n1\t3\t2\n",
     "links.tsv": "a\tb\tc\nb\tc\n",
@@ -65,7 +66,7 @@ def test_a_command_works(here: Path, source: str, command: str) -> None:
 def test_every_example_is_in_the_table_and_has_a_command() -> None:
     programs = {"demo.py", "near_duplicates.py"}
     examples = {path.name for path in EXAMPLES.glob("*.py")} - {"__init__.py", *programs}
-    assert len(examples) == 17
+    assert len(examples) == 18
     taught = {(source, Path(command.split()[0]).name) for source, command in COMMANDS}
     assert taught >= {("README.md", name) for name in examples}
     assert taught >= {(name, name) for name in examples}

@@ -82,3 +82,17 @@ def test_the_model_may_be_a_folder(table: pyarrow.Table, folder: Path, tmp_path:
         (tmp_path / name).symlink_to(folder / name)
     assert run(tmp_path, "--set", f"model={model}") == table
     assert not (tmp_path / "hub").exists()
+
+
+def test_the_vectors_feed_a_training_loop(
+    folder: Path, table: pyarrow.Table, tmp_path: Path
+) -> None:
+    (tmp_path / "examples").symlink_to(EXAMPLES)
+    (tmp_path / "hub").symlink_to(folder / "hub")
+    (tmp_path / "books").mkdir()
+    for name, text in ("cats", "The cat caught {} mice."), ("banks", "The bank lent {} euros."):
+        (tmp_path / "books" / f"{name}.txt").write_text("\n\n".join(map(text.format, range(30))))
+    run(tmp_path)
+    command = [sys.executable, "examples/embeddings/train.py", "vectors/"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert done.stdout.startswith("float32 weights find the file of 100%"), done.stderr

@@ -1,17 +1,19 @@
 """The examples that are pipelines, against DuckDB and against exact similarities."""
 
 import itertools
+import json
 import random
 import subprocess
 import sys
 from pathlib import Path
 
 import duckdb
+import pyarrow.parquet
 import pytest
 
 from benchmarks import examples as benchmark
 from benchmarks.contest import any_order, python
-from examples import near_duplicates
+from examples import clean_corpus, near_duplicates
 from mapreduce import Dataset
 from tests.examples.running import EXAMPLES, run
 
@@ -86,3 +88,23 @@ def test_dask_writes_the_same_and_needs_no_fewer_lines(name: str, tmp_path: Path
     assert any_order(tmp_path / "ours") == any_order(tmp_path / "dask") != (0, 0)
     dask_program = EXAMPLES.parent / "benchmarks" / "programs" / f"dask_{name}.py"
     assert benchmark.lines_of_code(EXAMPLES / f"{name}.py") <= benchmark.lines_of_code(dask_program)
+
+
+def test_a_corpus_is_cleaned_into_four_files(tmp_path: Path) -> None:
+    good = [{"id": n, "text": f"This is the  text of page {n}."} for n in range(10)]
+    bad = {
+        "too short": "Hi",
+        "few letters": "1 2 3 4 5 ++++++",
+        "repeated": good[3]["text"].upper(),
+    }
+    lines = [*map(json.dumps, good), *(json.dumps({"id": 0, "text": one}) for one in bad.values())]
+    broken = [b"{", b"[]", b'{"id": 1, "text": null}', b'{"id": 1, "text": "\xff"}']
+    (tmp_path / "a.jsonl").write_bytes(b"\n".join([*map(str.encode, lines), *broken]))
+    result = clean_corpus.job().run(tmp_path / "a.jsonl", output=tmp_path / "out", runner="inline")
+    assert (len(result.parts), result.rejected) == (4, dict.fromkeys(bad, 1) | {"broken": 4})
+    rows = pyarrow.parquet.read_table(tmp_path / "out").sort_by("id").to_pylist()
+    same = {"words": 7, "file": str(tmp_path / "a.jsonl")}
+    assert rows == [
+        {"id": str(n), "text": f"This is the text of page {n}."} | same for n in range(10)
+    ]
+    assert Dataset.read(tmp_path / "out/_rejected-*").count(runner="inline") == 7
