@@ -372,6 +372,7 @@ COMMANDS = [
     "convert",
     "backup",
     "restore",
+    "s3",
     "detach",
 ]
 
