@@ -53,8 +53,6 @@ class Body:
             )
         elif not self._sha256 and payload != UNSIGNED:
             raise S3Error("InvalidArgument", f"{PAYLOAD} must be a SHA-256, or {UNSIGNED}")
-        elif "aws-chunked" in headers.get("content-encoding", ""):
-            raise S3Error("InvalidRequest", f"with aws-chunked, {PAYLOAD} must be STREAMING-...")
 
     def __iter__(self) -> Iterator[bytes]:
         hashes = {name: checksums.BY_HEADER[name]() for name in {*self.checksums, *self._trailing}}

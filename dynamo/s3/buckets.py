@@ -57,7 +57,7 @@ def list_all(call: Call) -> Reply:
     ]
     return documents.reply(
         "ListAllMyBucketsResult",
-        Owner=elements(ID=call.person, DisplayName=call.person),
+        Owner=elements(ID=call.store.person, DisplayName=call.store.person),
         Buckets=elements(Bucket=buckets),
         Prefix=query.get("prefix"),
         ContinuationToken=found[most - 1] if 0 < most < len(found) else None,

@@ -8,9 +8,8 @@ from dynamo.store import Store
 
 
 class Call(NamedTuple):
-    """A request whose signature is right. `store` has the rights of `person`."""
+    """A request whose signature is right. `store` has the rights of its person."""
 
     request: Request
     body: Body
     store: Store
-    person: str

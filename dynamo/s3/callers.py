@@ -22,7 +22,6 @@ Connect = Callable[[KeyFile | str], Client]
 
 
 class Caller(NamedTuple):
-    name: str
     may_write: bool
     store: Store
 
@@ -60,12 +59,12 @@ class Callers:
     def caller(self, access_key: str) -> Caller:
         """Call it when the signature is checked: it connects."""
         if self._path is None:
-            return Caller("", True, self._own)
+            return Caller(True, self._own)
         with self._lock:
             key = self._key_of(access_key)
             if access_key not in self._clients:
                 self._clients[access_key] = self._connect(key)
-            return Caller(key.name, key.role.includes(Role.USER), self._clients[access_key])
+            return Caller(key.role.includes(Role.USER), self._clients[access_key])
 
     def _key_of(self, access_key: str) -> KeyFile:
         if key := self._keys.get(access_key):

@@ -49,6 +49,7 @@ STATUS = {
 
 _CODES: tuple[tuple[type[errors.DynamoError], str], ...] = (
     (errors.NotPermitted, "AccessDenied"),
+    (errors.OverQuota, "QuotaExceeded"),
     (errors.FileMissing, "NoSuchKey"),
     (errors.TooLarge, "EntityTooLarge"),
     (errors.RequestError, "InvalidArgument"),

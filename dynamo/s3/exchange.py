@@ -1,6 +1,7 @@
 """One request and its reply, between the event loop of ASGI and the thread that does the work."""
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from itertools import chain
 from typing import Any, TypeVar
@@ -12,11 +13,16 @@ BLOCK_BYTES = 1 << 20
 """The thread takes the body in such blocks: a turn for each packet would cost too much."""
 SILENCE_S = 60.0
 """A client that neither sends nor reads for so long loses its thread."""
+POLL_S = 0.5
 
 Message = Mapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
 Result = TypeVar("Result")
+
+
+class Stopped(BaseException):
+    """The server has ended during the request, so there is nobody to reply to."""
 
 
 class Exchange:
@@ -71,8 +77,20 @@ class Exchange:
             gone.cancel()
 
     def _in_loop(self, work: Coroutine[Any, Any, Result]) -> Result:
+        """Raises `Stopped` if the server ends first. It may drop the work without a word."""
         try:
-            return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+            future = asyncio.run_coroutine_threadsafe(work, self._loop)
+        except RuntimeError:
+            work.close()
+            raise Stopped from None
+        is_done = threading.Event()
+        future.add_done_callback(lambda _: is_done.set())
+        while not is_done.wait(POLL_S) and not self._loop.is_closed():
+            pass
+        if future.cancelled() or not future.done():
+            raise Stopped
+        try:
+            return future.result()
         except TimeoutError:
             raise S3Error("RequestTimeout", f"the client was silent for {SILENCE_S:g} s") from None
 

@@ -32,12 +32,13 @@ class Gateway:
         request = _without_signature(signed)
         route, caller = routes.route_of(request), self._callers.caller(claim.access_key)
         if request.method not in ("GET", "HEAD") and not caller.may_write:
-            raise S3Error("AccessDenied", f"{caller.name} may not write: that needs the role user")
+            name = caller.store.person
+            raise S3Error("AccessDenied", f"{name} may not write: that needs the role user")
         # The checksums in a request that completes an upload are those of the file.
         of_file = checksums.BY_HEADER if route.run is multipart.complete else ()
         headers = {name: value for name, value in request.headers.items() if name not in of_file}
         body = Body(request.body, headers, claim.payload, signer)
-        return route, Call(request, body, caller.store, caller.name)
+        return route, Call(request, body, caller.store)
 
     def _check_host(self, header: str) -> None:
         try:

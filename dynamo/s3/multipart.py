@@ -259,7 +259,7 @@ def _tag_of(header: str) -> str:
 
 
 def _described(call: Call, file: Manifest, etag: str, headers: Headers) -> Manifest:
-    return msgspec.structs.replace(file, writer=call.person, etag=etag, headers=headers)
+    return msgspec.structs.replace(file, writer=call.store.person, etag=etag, headers=headers)
 
 
 def _chosen(call: Call) -> list[Chosen]:

@@ -97,7 +97,7 @@ def copy(call: Call) -> Reply:
     names.check_contents(request.key, source.manifest.size_bytes)
     headers = source.manifest.headers if directive == "COPY" else descriptions.kept(request.headers)
     new = msgspec.structs.replace(
-        source.manifest, modified_at=time.time(), writer=call.person, headers=headers
+        source.manifest, modified_at=time.time(), writer=call.store.person, headers=headers
     )
     files.read_target(store, path)
     moves.link(store, {path: source._replace(manifest=new)})

@@ -45,7 +45,8 @@ class Application:
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         exchange = Exchange(scope, receive, send)
-        await asyncio.get_running_loop().run_in_executor(self._threads, self._answer, exchange)
+        with contextlib.suppress(asyncio.CancelledError):  # the server stops
+            await asyncio.get_running_loop().run_in_executor(self._threads, self._answer, exchange)
 
     def _answer(self, exchange: Exchange) -> None:
         scope, name, status = exchange.scope, "other", 500

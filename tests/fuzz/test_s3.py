@@ -122,4 +122,4 @@ def test_each_call_replies_or_refuses(data):
             request = messages.parse(method, path, query, [*pairs, (b"content-length", b"1")])
             sha256 = hashlib.sha256(content).hexdigest()
             body = bodies.Body([content], request.headers, sha256, SIGNER)
-            list(routes.route_of(request).run(Call(request, body, with_an_upload(), "")).body)
+            list(routes.route_of(request).run(Call(request, body, with_an_upload())).body)

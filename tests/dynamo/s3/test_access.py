@@ -12,7 +12,8 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 from botocore.exceptions import ClientError
 
-from dynamo import people
+from dynamo import files, people
+from dynamo.catalog import folders
 from dynamo.config import load
 from dynamo.errors import ConfigError
 from dynamo.s3.metrics import METRICS
@@ -71,6 +72,36 @@ def test_a_reader_only_reads_until_the_key_is_revoked(cluster, s3, bucket):
         wait_until(lambda: code_of(rita.list_buckets) == "InvalidAccessKeyId", "the refusal")
 
 
+def test_the_rule_of_a_folder_holds_for_each_call(cluster, s3, store, bucket):
+    at, source = {"Bucket": bucket, "Key": "a"}, {"CopySource": f"{bucket}/a"}
+    s3.put_object(**at, Body=DATA)
+    upload = at | {"UploadId": s3.create_multipart_upload(**at)["UploadId"]}
+    etag = s3.upload_part(**upload, PartNumber=1, Body=DATA)["ETag"]
+    parts = {"MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": etag}]}}
+    folders.change(store, f"/{bucket}", lambda _: folders.Rule(owner="ann"))
+    with cluster.client(credentials=cluster.add("bo")) as bo:
+        wait_until(lambda: code_of(bo.put_object, Bucket=bucket, Key="b"), "the rule")
+        for call, options in [
+            (bo.put_object, at | {"Body": io.BytesIO(DATA)}),
+            (bo.copy_object, at | source | {"Key": "c"}),
+            (bo.delete_object, at),
+            (bo.create_multipart_upload, at),
+            (bo.upload_part, upload | {"PartNumber": 1}),
+            (bo.upload_part_copy, upload | source | {"PartNumber": 1}),
+            (bo.complete_multipart_upload, upload | parts),
+            (bo.abort_multipart_upload, upload),
+        ]:
+            assert code_of(call, **options) == "AccessDenied", call
+        reply = bo.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "a"}]})
+        assert [one["Code"] for one in reply["Errors"]] == ["AccessDenied"]
+        s3.complete_multipart_upload(**upload, **parts)
+        assert read(bo, bucket, "a") == DATA
+    assert s3.list_objects(Bucket=bucket)["Contents"][0]["Owner"]["ID"] == "ann"
+    folders.change(store, f"/{bucket}", lambda _: folders.Rule(owner="ann", quota_bytes=0))
+    wait_until(lambda: code_of(s3.put_object, **at) == "QuotaExceeded", "the quota")
+    s3.delete_object(**at)
+
+
 def test_a_presigned_url_permits_its_own_request_for_its_time(cluster, s3, bucket):
     def target(call, expires_s=600):
         url = s3.generate_presigned_url(call, {"Bucket": bucket, "Key": "a b+é"}, expires_s)
@@ -114,6 +145,19 @@ def test_an_upload_whose_connection_ends_leaves_nothing(cluster, s3, store, buck
         wait_until(lambda: set(store.list("file:")) - before, "the first chunks")
     wait_until(lambda: not set(store.list("file:")) - before, "their delete")
     assert keys_in(s3, bucket) == []
+
+
+def test_a_gateway_stops_while_clients_are_silent(cluster, s3, store, bucket):
+    s3.put_object(Bucket=bucket, Key="large", Body=DATA * 16)
+    before, gateway = set(store.list("file:")), cluster.process("s3-plain")
+    with cluster.connection() as up, cluster.connection() as down:
+        down.request("GET", f"/{bucket}/large", None, cluster.signed("GET", f"/{bucket}/large")[0])
+        headers = cluster.signed("PUT", f"/{bucket}/a")[0] | {"Content-Length": 9 * MIB}
+        up.request("PUT", f"/{bucket}/a", DATA * 4, headers)
+        wait_until(lambda: set(store.list("file:")) - before, "the first chunks")
+        gateway.signal(signal.SIGTERM)
+        wait_until(lambda: not gateway.alive, "the end of the gateway")
+    assert files.paths_under(store, f"/{bucket}/a") == []
 
 
 def in_signed_chunks(cluster, target, crc32):
