@@ -317,7 +317,8 @@ def _compiled(
             return Read(step=edge.step, mapper=number)
         path, name = _path_and_format(edge.input, input_format, lists)
         _check_tables(mapper, name)
-        file = InputSpec(path, streaming.input_format(mapper, name), number)
+        is_copy = getattr(edge.input.path, "_is_temporary", False)
+        file = InputSpec(path, streaming.input_format(mapper, name), number, is_copy)
         return Read(input=files.setdefault(file, len(files)))
 
     reads = [tuple(read(step, edge) for edge in own) for step, own in zip(steps, edges)]

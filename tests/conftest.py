@@ -14,7 +14,7 @@ from tests import running
 from tests.waiting import wait_until
 
 pytest_plugins = ["tests.skips"]
-pytest.register_assert_rewrite("tests.mapreduce.reuse.rows", "tests.mapreduce.reuse.random_edits")
+pytest.register_assert_rewrite("tests.mapreduce.reuse.rows")
 
 # The simulations make millions of small objects and hardly a circle of them: to look for circles
 # less often saves a twentieth of their time.

@@ -15,7 +15,7 @@ from mapreduce.jobs.notes import Note
 from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
 from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.worker_limits import WorkerLimits
-from mapreduce.reuse.prints import StepPrints
+from mapreduce.reuse.prints import Reads, StepPrints
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.resources import Resources
 from mapreduce.scheduling.usage import Usage
@@ -212,6 +212,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_default
     """Those of the split's files, by path, if they are data between steps at a URL."""
     fingerprinting: bool = False
     """True: read no input, and only return the fingerprints of the job's code."""
+    look_at: tuple[str, ...] = ()
+    """With `fingerprinting`: return the versions of these files instead, as its `reads`."""
     installing: bool = False
     """True: only install the job's requirements. A worker asks this of a sandbox."""
 
@@ -299,6 +301,7 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     worker: str = ""
     code_prints: tuple[StepPrints, ...] = ()
     """For each step, from a task that was `fingerprinting`."""
+    reads: Reads = Reads()
     reused_as: str = ""
     """The fingerprint under which the result was in the cache; "" if the task has run."""
     despite_changes: bool = False

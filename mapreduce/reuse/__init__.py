@@ -4,6 +4,7 @@ reuser        the hooks that a run's lifecycle calls: they take tasks, and save 
 lookup        which subjobs and tasks the cache has
 ingredients   what the fingerprints of tasks and of whole subjobs consist of
 versions      what tells one content of an input file from another
+reads         what tasks have read besides their input, and whether that has changed
 code, prints  the fingerprints of the job's code: how a task process takes them, and their form
 contract      what a cache does
 local, cluster

@@ -27,10 +27,13 @@ T = TypeVar("T")
 _TASK_NUMBER = re.compile(r"\d{5,}(?=(\.[^/]*)?$)")
 
 
-def fingerprinting(run: Run, name: str) -> tuple[SubjobSpec, TaskSpec]:
-    """The task that answers `FingerprintCode`, as the only one of a subjob with this name."""
+def fingerprinting(
+    run: Run, name: str, look_at: tuple[str, ...] = ()
+) -> tuple[SubjobSpec, TaskSpec]:
+    """The task that answers `FingerprintCode` or `LookAtFiles`, alone in a subjob of this name."""
     subjob = SubjobSpec(name=name, spec=run.spec, run=run.id, code=run.code)
-    return subjob, TaskSpec(attempt=AttemptId(TaskId(name, "map", 0), 1), fingerprinting=True)
+    attempt = AttemptId(TaskId(name, "map", 0), 1)
+    return subjob, TaskSpec(attempt=attempt, fingerprinting=True, look_at=look_at)
 
 
 def read_record(using: Resources, key: str, kind: type[T]) -> T | None:

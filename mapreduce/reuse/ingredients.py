@@ -67,7 +67,7 @@ class Recipe(msgspec.Struct, frozen=True):
 
     @property
     def all_code(self) -> tuple[CodePrint, ...]:
-        return *self.code.maps.values(), self.code.reduce
+        return self.code.all
 
     @property
     def fingerprint(self) -> str:

@@ -9,6 +9,7 @@ All methods block, and change nothing of the run.
 
 import math
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -16,14 +17,16 @@ from msgspec.structs import replace
 
 from mapreduce.data.outputs import is_main
 from mapreduce.jobs import effects as run_effects
+from mapreduce.jobs.procedures import Steps
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.jobs.subjob import Layout, Subjob, WholeSubjob
 from mapreduce.reuse import effects, ingredients, reasons, versions
 from mapreduce.reuse.contract import Wanted
 from mapreduce.reuse.ingredients import Recipe, TaskPrints, digest
-from mapreduce.reuse.prints import StepPrints
-from mapreduce.reuse.requests import Resources
+from mapreduce.reuse.prints import Reads, StepPrints
+from mapreduce.reuse.reads import Checker
+from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 from mapreduce.scheduling.events import AttemptId, TaskId
 
 CHECKED_SHARE = 0.05
@@ -37,6 +40,8 @@ class LastRun(msgspec.Struct, frozen=True):
     recipes: dict[str, Recipe] = {}
     accepted: dict[str, tuple[StepPrints, ...]] = {}
     """Older code, whose tasks that run has kept despite changes."""
+    paths: tuple[str, ...] = ()
+    """The files that its tasks have read, for a run that keeps these tasks with other code."""
 
 
 def label(run: Run, subjob: Subjob) -> str:
@@ -59,6 +64,23 @@ class Found(NamedTuple):
     """True if the results will be those that the fingerprint of the whole subjob stands for."""
 
 
+class Record(msgspec.Struct, frozen=True):
+    """Of a subjob that has finished."""
+
+    results: WholeSubjob
+    reads: Reads
+    """Of its tasks, and of the subjobs that it needs."""
+
+
+def prepared(*, takes: bool) -> Steps["Lookup"]:
+    """Take the fingerprints of the job's code and files. A run that `takes` nothing only saves."""
+    code = yield from FingerprintCode()
+    lookup = yield from UseCache(lambda using: Lookup(using, code))
+    if takes and (paths := lookup.paths_read()):
+        lookup.checker.versions = yield from LookAtFiles(paths)
+    return lookup
+
+
 class Lookup:
     """The recipes of one run's subjobs, and those of the job's last run."""
 
@@ -68,18 +90,43 @@ class Lookup:
         self._files = [
             versions.of_step(using.store, run, step, using.began_ns) for step in range(len(code))
         ]
+        self.checker = Checker(using, code)
+        self.whole_reads: dict[Subjob, Reads] = {}
+        """Those of the records that were found or written."""
+        self._refusals: dict[Subjob, dict[str, None]] = {one: {} for one in run.subjobs.values()}
         self.recipes: dict[Subjob, Recipe] = {}
         self.fingerprints: dict[Subjob, str] = {}
         for subjob in run.subjobs.values():
             step = subjob.step
-            own = ingredients.recipe(run, subjob, code[step], self._files[step], self.recipes)
+            named = self.checker.with_named_files(step)
+            own = ingredients.recipe(run, subjob, named, self._files[step], self.recipes)
             self.recipes[subjob], self.fingerprints[subjob] = own, own.fingerprint
         self.job_key = digest("last run", run.spec.series or run.spec.name)
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()
 
     def why_it_runs(self, subjob: Subjob) -> str:
         name, last = label(self._run, subjob), self.last_run
-        return reasons.of(self.recipes[subjob], last.recipes.get(name), name in last.accepted)
+        old, refusals = last.recipes.get(name), self._refusals[subjob]
+        return reasons.of(self.recipes[subjob], old, name in last.accepted, refusals)
+
+    def paths_read(self) -> tuple[str, ...]:
+        """The files whose versions the `checker` needs."""
+        older = self.last_run.paths if self._run.spec.reuse_despite_changes else ()
+        return tuple(sorted(self.checker.paths.union(older)))
+
+    def _holds(self, subjob: str, reads: Reads) -> bool:
+        changes = dict.fromkeys(self.checker.changes(reads))
+        self._refusals[self._run.subjobs[subjob]] |= changes
+        return not changes
+
+    def _restore(self, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
+        """Another run may have replaced an entry by one that has read other files."""
+        results = effects.restore(self._using, wanted)
+        for index, (one, result) in enumerate(zip(wanted, results)):
+            if result and not self._holds(one.attempt.task.job, result.reads):
+                run_effects.delete(self._using.store, self._run, [(one.attempt, result)])
+                results[index] = None
+        return results
 
     # Whole subjobs -------------------------------------------------------------------------------
 
@@ -87,6 +134,8 @@ class Lookup:
         """The subjobs of which no task has to run. Their results are restored as the attempts with
         this number; with None nothing is changed."""
         run, whole, read = self._run, {}, {self._run.last}
+        if number is not None:
+            self.checker.renew()
         for subjob in () if run.spec.reuse_check else reversed(run.subjobs.values()):
             if found := self._whole(subjob, number, is_read=subjob in read):
                 whole[subjob] = found
@@ -96,9 +145,10 @@ class Lookup:
 
     def _whole(self, subjob: Subjob, number: int | None, is_read: bool) -> WholeSubjob | None:
         using, key = self._using, self.fingerprints[subjob]
-        record = effects.read_record(using, key, WholeSubjob) if key else None
-        if record is None:
+        stored = effects.read_record(using, key, Record) if key else None
+        if stored is None or not self._holds(subjob.name, stored.reads):
             return None
+        record, self.whole_reads[subjob] = stored.results, stored.reads
         saved = record.by_task(subjob.name)
         if not all(ingredients.is_allowed(result, self._run) for result in saved.values()):
             return None
@@ -113,12 +163,12 @@ class Lookup:
             return None
         if number is None:
             return record
-        restored = dict(zip(saved, effects.restore(using, wanted)))
+        restored = dict(zip(saved, self._restore(wanted)))
         if not all(restored[task] for task in needed):
             unused = [(AttemptId(task, number), one) for task, one in restored.items() if one]
             run_effects.delete(using.store, self._run, unused)
             return None
-        effects.write_record(using, key, record, None)
+        effects.write_record(using, key, stored, None)
         results = [
             restored[task] or effects.as_reused(replace(result, parts=()), one)
             for (task, result), one in zip(saved.items(), wanted)
@@ -177,6 +227,7 @@ class Lookup:
                 if key in there
                 and ingredients.is_allowed(there[key], self._run)
                 and task not in found.checked
+                and self._holds(task.job, there[key].reads)
             ]
             if prints is own and self._run.spec.reuse_check:
                 found.checked.update(_sample(hits, salt))
@@ -185,7 +236,7 @@ class Lookup:
             results: Sequence[TaskResult | None] = (
                 [effects.as_reused(there[one.fingerprint], one) for one in wanted]
                 if number is None
-                else effects.restore(using, wanted)
+                else self._restore(wanted)
             )
             for task, result in zip(taken, results):
                 if result:
@@ -211,7 +262,10 @@ class Lookup:
         version a task has used."""
         began_ns = self._using.began_ns
         prints = (code for recipe in self.recipes.values() for code in recipe.all_code)
-        paths = {path for one in prints for path in one.files}
+        paths: set[str] = set()
+        for code in prints:
+            named = code.named.keys() - self.checker.written
+            paths.update(code.files, (path for path in named if Path(path).is_file()))
         return began_ns is None or all(versions.change_stamp(path, began_ns) for path in paths)
 
 

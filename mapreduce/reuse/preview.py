@@ -6,14 +6,14 @@ from mapreduce.jobs.procedures import Steps
 from mapreduce.jobs.run import Run
 from mapreduce.jobs.subjob import Subjob
 from mapreduce.reuse import report
-from mapreduce.reuse.lookup import Lookup
-from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.reuse.lookup import Lookup, prepared
+from mapreduce.reuse.requests import Resources, UseCache
 
 
 def preview(run: Run) -> Steps[list[str]]:
     """A line for each step of a run that has not begun."""
-    code = yield from FingerprintCode()
-    return (yield from UseCache(lambda using: _lines(using, Lookup(using, code))))
+    lookup = yield from prepared(takes=True)
+    return (yield from UseCache(lambda using: _lines(using, lookup)))
 
 
 def _lines(using: Resources, lookup: Lookup) -> list[str]:

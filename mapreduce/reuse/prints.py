@@ -4,6 +4,23 @@ import hashlib
 
 import msgspec
 
+MOST_READ = 5000
+TOO_MANY = f"the code opens more than {MOST_READ:,} files, which are not compared"
+COPIED = "copied"
+"""In `Reads.context`: another process has got the context."""
+
+
+class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What a task has read besides its input (`mapreduce.reuse.reads`)."""
+
+    files: dict[str, str] = {}
+    """A path -> its version. A relative path begins in the folder of the job's tasks."""
+    written: tuple[str, ...] = ()
+    context: dict[str, str] = {}
+    """The fields `job`, `run` and `task` of its context, if it has read them."""
+    never: str = ""
+    """Why they are not all known."""
+
 
 class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
     """All code and values that the tasks of one kind can reach.
@@ -22,6 +39,11 @@ class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
     """True if the code may read the number of its task, which then is part of the task's input."""
     files: tuple[str, ...] = ()
     """The local modules and side files that were read for it. They are not part of the digest."""
+    named: dict[str, str] = {}
+    """The files that the code names -> their versions. Those that no task writes become
+    ingredients."""
+    may_read: tuple[str, ...] = ()
+    """The keys of `Reads.context` that occur in the code."""
 
     @property
     def digest(self) -> str:
@@ -45,3 +67,7 @@ class StepPrints(msgspec.Struct, frozen=True):
     maps: dict[int, CodePrint]
     """For each `InputSpec.mapper` among the step's inputs; 0 is the step's own mapper."""
     reduce: CodePrint = CodePrint()
+
+    @property
+    def all(self) -> tuple[CodePrint, ...]:
+        return *self.maps.values(), self.reduce

@@ -1,15 +1,18 @@
 """Why tasks run again: the differences between the recipes of two runs, for people."""
 
+from collections.abc import Iterable
+
 from mapreduce.reuse.ingredients import Recipe
 from mapreduce.reuse.prints import CodePrint
 
 SHOWN = 3
 
 
-def of(new: Recipe, old: Recipe | None, had_older_code: bool) -> str:
-    """Why not all tasks of a subjob are in the cache. The other arguments describe the job's last
-    run."""
-    if reasons := _never(new) or (_changes(new, old) if old else []):
+def of(new: Recipe, old: Recipe | None, had_older_code: bool, of_reads: Iterable[str] = ()) -> str:
+    """Why not all tasks of a subjob are in the cache. The next two arguments describe the job's
+    last run. `of_reads` says why entries were refused."""
+    changes = dict.fromkeys([*(_changes(new, old) if old else []), *of_reads])
+    if reasons := _never(new) or list(changes):
         more = f", and {len(reasons) - SHOWN:,} more" if len(reasons) > SHOWN else ""
         return ", ".join(reasons[:SHOWN]) + more
     if old is None:

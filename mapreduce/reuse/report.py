@@ -64,8 +64,8 @@ def kept(seconds: float, reuses: bool) -> str:
 def difference(task: TaskId, step: int) -> str:
     return (
         f"--reuse-check: {task} of step {step + 1} gave another result than the one in the cache. "
-        "It depends on something that reuse does not see, such as the time or a file that is not "
-        "sent with the job: mend that, or run the job without reuse. `mapreduce cache --help` "
+        "It depends on something that reuse does not see, such as the time, a database or a web "
+        "service: mend that, or run the job without reuse. `mapreduce cache --help` "
         "tells how to remove the old results"
     )
 

@@ -18,6 +18,13 @@ class FingerprintCode(Request[tuple[StepPrints, ...]]):
     `code_prints` of its result."""
 
 
+@dataclass(eq=False)
+class LookAtFiles(Request[dict[str, str]]):
+    """Run that task for these paths, and return the files of its `reads`."""
+
+    paths: tuple[str, ...]
+
+
 class Resources(NamedTuple):
     """What a driver has for the requests of one run."""
 

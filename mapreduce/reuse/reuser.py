@@ -16,11 +16,14 @@ from mapreduce.jobs.hooks import Hooks, as_won
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.procedures import Procedure, Steps
 from mapreduce.jobs.run import End, Run
+from mapreduce.jobs.specs import TaskResult
 from mapreduce.jobs.subjob import Layout, Subjob, WholeSubjob
 from mapreduce.reuse import effects, report
 from mapreduce.reuse.contract import KEPT_S, Finished
-from mapreduce.reuse.lookup import Found, LastRun, Lookup, label
-from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.reuse.lookup import Found, LastRun, Lookup, Record, label, prepared
+from mapreduce.reuse.prints import Reads
+from mapreduce.reuse.reads import Paths, Total
+from mapreduce.reuse.requests import Resources, UseCache
 from mapreduce.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
 
 WORTH_KEEPING_S = 60.0
@@ -39,6 +42,9 @@ class _Work:
     winners: dict[TaskId, AttemptWon] = field(default_factory=dict)
     unsaved: dict[TaskId, AttemptWon] = field(default_factory=dict)
     is_published: bool = False
+    reads: Total = field(default_factory=Total)
+    """Of all attempts that have won."""
+    of_maps: Total = field(default_factory=Total)
 
 
 class Reuser(Hooks):
@@ -58,8 +64,8 @@ class Reuser(Hooks):
         self._difference = ""
         """What `reuse_check` has found."""
         self._ttl_s = None if run.spec.reuses else KEPT_S
-        self._recorded: set[str] | None = None
-        """The keys of `LastRun.accepted`, once the job's record is that of this run."""
+        self._recorded: tuple[set[str], tuple[str, ...]] | None = None
+        """The keys of `LastRun.accepted` and its paths, once the job's record is of this run."""
         self._is_busy = False
         """True while it waits for the fingerprints of code, or saves."""
 
@@ -69,8 +75,7 @@ class Reuser(Hooks):
         """Take the fingerprints of the job's code and files."""
         self._is_busy = True
         try:
-            code = yield from FingerprintCode()
-            self._lookup = yield from UseCache(lambda using: Lookup(using, code))
+            self._lookup = yield from prepared(takes=self._run.spec.reuses)
         except Exception as error:
             self._warn("nothing is reused or saved, as the job has no fingerprint", error)
         self._is_busy = False
@@ -100,7 +105,9 @@ class Reuser(Hooks):
                 if len(found.results) + len(found.checked) < len(found.fingerprints):
                     self._reports[subjob].why = lookup.why_it_runs(subjob)
         done = as_won(found.results, spare) if found else ()
-        self._work[subjob] = _Work(layout, spare, found, {won.attempt.task: won for won in done})
+        self._work[subjob] = _Work(layout, spare, found)
+        for won in done:
+            self._won(won)
         return done
 
     # Following the run ---------------------------------------------------------------------------
@@ -120,6 +127,9 @@ class Reuser(Hooks):
         task = won.attempt.task
         if work := self._work.get(self._run.subjobs[task.job]):
             work.winners[task] = won
+            work.reads.add(won.result.reads)
+            if task.kind == "map":
+                work.of_maps.add(won.result.reads)
             if not won.result.reused_as:
                 work.unsaved[task] = won
                 self._unsaved_s += won.result.busy_seconds
@@ -191,8 +201,19 @@ class Reuser(Hooks):
             done = {task: won.result for task, won in work.winners.items()}
             work.found = yield from UseCache(lambda _: lookup.own(subjob, work.layout, done))
         found, batch = work.found, dict(work.unsaved)
+        of_maps = work.of_maps.reads()
+
+        def settled(won: AttemptWon) -> TaskResult:
+            result: TaskResult = won.result
+            reads = result.reads
+            if won.attempt.task.kind == "reduce":
+                reads = Total([of_maps, reads]).reads()
+            return replace(result, reads=lookup.checker.settled(subjob.step, reads))
+
+        if (used := work.reads.paths()) != Paths():
+            yield from UseCache(lambda _: lookup.checker.note(subjob.step, used, self._ttl_s))
         finished = [
-            Finished(found.fingerprints[task], won.attempt, won.result, work.is_published)
+            Finished(found.fingerprints[task], won.attempt, settled(won), work.is_published)
             for task, won in batch.items()
             if found.fingerprints[task]
         ]
@@ -226,15 +247,19 @@ class Reuser(Hooks):
         self._exact.add(subjob)
         key, winners, ttl_s = lookup.fingerprints[subjob], dict(work.winners), self._ttl_s
 
+        own = lookup.checker.settled(subjob.step, work.reads.reads())
+        reads = Total([own, *(lookup.whole_reads[need] for need in subjob.needs)]).reads()
+        lookup.whole_reads[subjob] = reads
+
         def write(using: Resources) -> None:
             results = [
-                replace(winners[task].result, pieces=(), reused_as=fingerprint)
+                replace(winners[task].result, pieces=(), reads=Reads(), reused_as=fingerprint)
                 for task, fingerprint in found.fingerprints.items()
             ]
             maps, layout = len(work.layout.splits), work.layout
             record = WholeSubjob(tuple(results[:maps]), tuple(results[maps:]), layout.partitions)
             if lookup.is_code_unchanged():
-                effects.write_record(using, key, record, ttl_s)
+                effects.write_record(using, key, Record(record, reads), ttl_s)
 
         with contextlib.suppress(Exception):  # its tasks are still found one by one
             yield from UseCache(write)
@@ -248,10 +273,11 @@ class Reuser(Hooks):
             for subjob, work in self._work.items()
             if work.found and work.found.accepted
         }
-        if lookup is None or self._recorded == accepted.keys():
+        if lookup is None or self._recorded == (set(accepted), paths := lookup.paths_read()):
             return
-        self._recorded = set(accepted)
-        record = LastRun({label(run, one): own for one, own in lookup.recipes.items()}, accepted)
+        self._recorded = set(accepted), paths
+        recipes = {label(run, one): own for one, own in lookup.recipes.items()}
+        record = LastRun(recipes, accepted, paths)
         with contextlib.suppress(Exception):
             yield from UseCache(
                 lambda using: effects.write_record(using, lookup.job_key, record, self._ttl_s)

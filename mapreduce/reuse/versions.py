@@ -84,9 +84,10 @@ def _stamp(part: Slice) -> str:
 
 
 def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion:
-    if given.is_copy and part.source == "local":
-        name = part.path.removeprefix(given.path) or Path(part.path).name
-        return FileVersion(name, f"{name} {_content_digest(part)}", part.version)
+    if given.is_copy and (part.source == "local" or part.version.startswith(SEALED)):
+        name = Path(part.path).name
+        content = _content_digest(part) if part.source == "local" else part.version
+        return FileVersion(name, f"{name} {content}", part.version)
     name = _UPLOADED.sub("", part.path).encode(errors="backslashreplace").decode()
     if local := _local_path(part):
         stamp = change_stamp(local, began_ns)

@@ -28,7 +28,7 @@ from mapreduce.reuse.effects import fingerprinting
 from mapreduce.reuse.local.cache import LocalCache
 from mapreduce.reuse.local.cache_folder import CacheFolder
 from mapreduce.reuse.local.fingerprinting import in_a_process
-from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 from mapreduce.reuse.reuser import Reuser
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
@@ -171,6 +171,10 @@ class Driver:
             self._summary = {}  # nothing of this run is visible
             return lifecycle.Answer(request, error=error)
 
+    def _fingerprinted(self, look_at: tuple[str, ...] = ()) -> TaskResult:
+        subjob_spec, task_spec = fingerprinting(self.run, f"{self.run.id}.code", look_at)
+        return self.fingerprint(msgspec.structs.replace(subjob_spec, code=self._code), task_spec)
+
     def _perform(self, request: Request[Any]) -> Any:
         match request:
             case requests.PlanSplits(subjob):
@@ -178,9 +182,9 @@ class Driver:
             case FingerprintCode() if self._is_partial:
                 raise JobError("the tasks have not read all their input")
             case FingerprintCode():
-                subjob_spec, task_spec = fingerprinting(self.run, f"{self.run.id}.code")
-                subjob_spec = msgspec.structs.replace(subjob_spec, code=self._code)
-                return self.fingerprint(subjob_spec, task_spec).code_prints
+                return self._fingerprinted().code_prints
+            case LookAtFiles(paths):
+                return self._fingerprinted(paths).reads.files
             case UseCache(effect):
                 self._cache_folder = self._cache_folder or CacheFolder.default()
                 cache = LocalCache(self._cache_folder, self._store, self.run)

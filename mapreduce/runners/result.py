@@ -62,6 +62,8 @@ class RunResult:
         self._decoder = decoder or OutputDecoder(output, output_format)
         self._records = records
         """The number of pairs, or None if they have to be counted."""
+        self._is_temporary = False
+        """True if the output is deleted with this object: see `InputSpec.is_copy`."""
 
     @property
     def counters(self) -> dict[str, int]:
@@ -137,6 +139,7 @@ class RunResult:
 
     def remove_with_me(self, folder: Path) -> None:
         """Delete `folder` when this object is garbage-collected, at the latest at exit."""
+        self._is_temporary = True
         weakref.finalize(self, shutil.rmtree, folder, True)
 
 

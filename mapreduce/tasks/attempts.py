@@ -24,6 +24,7 @@ from mapreduce.errors import BadPair
 from mapreduce.jobs import masking
 from mapreduce.jobs.progress import ProgressReporter
 from mapreduce.jobs.specs import ITEMS_FILE, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.reuse.code import watching
 from mapreduce.scheduling.usage import Usage
 from mapreduce.tasks import (
     broadcast,
@@ -61,6 +62,8 @@ def run(
     if task_spec.fingerprinting:
         from mapreduce.reuse.code import task as fingerprinting  # few runs need it
 
+        if task_spec.look_at:
+            return fingerprinting.look_at(task_spec.look_at)
         return fingerprinting.run(subjob.spec, program, environment.side_files, environment.scratch)
     started = time.perf_counter()
     if wait := environment.next_update:
@@ -73,6 +76,9 @@ def run(
             else contextlib.nullcontext()
         )
         with (
+            watching.watched(
+                subjob, task_spec, environment.scratch, environment.side_files
+            ) as watch,
             reporting,
             meter.measuring(task),
             explained(task),
@@ -102,6 +108,7 @@ def run(
         skipped=tuple(task.selection.skipped),
         shuffle_core=shuffle.CORE,
         is_async=task.context.is_async,
+        reads=watch.reads(task.context),
     )
     return masking.result(result, subjob.spec.env)
 

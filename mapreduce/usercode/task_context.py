@@ -32,11 +32,30 @@ _contexts: "weakref.WeakValueDictionary[int, RunningContext]" = weakref.WeakValu
 """The contexts of this process's tasks, by id."""
 
 
+def _noticed(name: str) -> Any:
+    """A field whose reading is noted, because it decides where the task's result can be reused.
+    The engine reads it from `vars(context)`."""
+
+    def read(context: "RunningContext") -> str:
+        value: str = vars(context)[name]
+        context.noticed[name] = value
+        return value
+
+    return property(read, lambda context, value: vars(context).update({name: value}))
+
+
 class RunningContext(Context):
     """A context that is thread-safe, and read-only after a fork or in a pickle."""
 
+    job = _noticed("job")
+    run = _noticed("run")
+    task = _noticed("task")
+
     def __post_init__(self) -> None:
         super().__post_init__()
+        self.noticed: dict[str, str] = {}
+        self.is_copied = False
+        """True if another process has got it, where nothing is noticed."""
         self._counting = threading.RLock()
         if self.write_named is not None:
             self.write_named = _locked(self.write_named)
@@ -55,7 +74,8 @@ class RunningContext(Context):
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A pool pickles the context with its mapper, as in `pool.map(self.work, items)`."""
-        description = {name: getattr(self, name) for name in _DESCRIPTION}
+        self.is_copied = True
+        description = {name: vars(self)[name] for name in _DESCRIPTION}
         return _copy, (description, {name: self.file(name) for name in self.file_names})
 
     def make_read_only(self) -> None:
@@ -100,4 +120,9 @@ def _after_fork() -> None:
         context.make_read_only()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+def _before_fork() -> None:
+    for context in _contexts.values():
+        context.is_copied = True
+
+
+os.register_at_fork(before=_before_fork, after_in_child=_after_fork)

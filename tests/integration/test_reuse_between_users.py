@@ -54,7 +54,7 @@ def ann(cluster, eve):
 
 
 class Gate:
-    """Holds a task until it is opened. Reuse does not see its files."""
+    """Holds a task until it is opened. Its marks are empty folders, which reuse does not see."""
 
     def __init__(self, folder):
         folder.mkdir()
@@ -65,7 +65,7 @@ class Gate:
         arrived, opened = self.arrived, self.opened
 
         def wait():
-            arrived.touch()
+            arrived.mkdir(exist_ok=True)
             while not opened.exists():
                 time.sleep(0.01)
 
@@ -77,7 +77,7 @@ class Gate:
             wait_until(lambda: self.arrived.exists() or unless(), "a task at the gate")
             yield
         finally:
-            self.opened.touch()
+            self.opened.mkdir(exist_ok=True)
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ import pytest
 
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.errors import JobError
+from mapreduce.reuse.code.named import MOST_FILES
 from tests.integration.job_cluster import MAPS, REDUCES, SOURCE, HeldJob, JobCluster
 from tests.waiting import wait_until
 
@@ -36,6 +37,8 @@ def cluster(running: JobCluster) -> Iterator[JobCluster]:
 
 
 def with_finished_maps(cluster: JobCluster, folder: Path, name: str, **options: object) -> HeldJob:
+    for number in range(MOST_FILES + 1):  # so that the marks in the folder don't count for reuse
+        (folder / str(number)).touch()
     job = HeldJob(cluster, folder, name, "reduce", bulk_bytes=BULK_BYTES, slow_start=1, **options)
     job.wait_until_held()
     return job
@@ -123,7 +126,7 @@ def test_ctrl_c_in_a_program_keeps_the_finished_work(cluster: JobCluster, tmp_pa
         job = Job("pressed", mapper=LastWaits, combine_files=False)
         with pytest.raises(KeyboardInterrupt, match=r"finished work is kept.*reuse=True"):
             client.run(job, "/books", progress=press_ctrl_c)
-        go_on.touch()
+        go_on.mkdir()  # reuse would see a file
         job = Job("pressed", mapper=LastWaits, combine_files=False, reuse=True)
         result = client.run(job, "/books")
         assert result.summary["steps"][0]["map"]["reused"] == MAPS - 1

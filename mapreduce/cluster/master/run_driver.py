@@ -26,7 +26,7 @@ from mapreduce.jobs.subjob import Subjob, SubjobResult
 from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
 from mapreduce.reuse.cluster.keeper import CacheKeeper
 from mapreduce.reuse.cluster.store_cache import StoreCache
-from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -107,16 +107,22 @@ class RunDriver:
     def _reuse(self, request: Request[Any]) -> Any:
         leader, run = self._leader, self._run
         match request:
-            case FingerprintCode() if run.ending or self._is_dry:
-                deadline = time.monotonic() + FINGERPRINTS_WAIT_S
-                return leader.fingerprinter.of(run, lambda: time.monotonic() > deadline)
             case FingerprintCode():
-                return leader.fingerprinter.of(run, lambda: bool(run.ending))
+                return leader.fingerprinter.of(run, self._gives_up())
+            case LookAtFiles(paths):
+                return leader.fingerprinter.look_at(run, paths, self._gives_up())
             case UseCache(effect):
                 return in_own_thread(effect, Resources(self._cache, leader.store, run))
             case requests.SaveWhole(subjobs):
                 return self._call(saved_subjobs.save_whole, subjobs, leader.term)
         return self._clean_up(request)
+
+    def _gives_up(self) -> Callable[[], bool]:
+        """When to stop waiting for a worker that takes fingerprints."""
+        if self._run.ending or self._is_dry:
+            deadline = time.monotonic() + FINGERPRINTS_WAIT_S
+            return lambda: time.monotonic() > deadline
+        return lambda: bool(self._run.ending)
 
     def _clean_up(self, request: Request[Any]) -> Any:
         leader = self._leader

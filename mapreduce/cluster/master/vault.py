@@ -65,7 +65,8 @@ class Vault:
         """The fingerprint with a token for each ingredient. Nothing is kept of these."""
         key = self._key()
         tokens = {name: _token(key, owner, name, one) for name, one in code.ingredients.items()}
-        return msgspec.structs.replace(code, ingredients=tokens)
+        named = {path: _token(key, owner, path, one) for path, one in code.named.items()}
+        return msgspec.structs.replace(code, ingredients=tokens, named=named)
 
     def forget(self, exists: Callable[[str], bool]) -> None:
         """Drop the values of all jobs that don't exist."""

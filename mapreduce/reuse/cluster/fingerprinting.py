@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
 from mapreduce.jobs.tracker import Assign
 from mapreduce.reuse import effects
 from mapreduce.reuse.prints import CodePrint, StepPrints
@@ -51,7 +51,7 @@ class Leader(Protocol):
 class _Task:
     subjob: SubjobSpec
     spec: TaskSpec
-    prints: tuple[StepPrints, ...] = ()
+    result: TaskResult | None = None
     error: str = ""
     ended: Event = field(default_factory=Event)
 
@@ -66,22 +66,31 @@ class Fingerprinter:
 
     def of(self, run: Run, gives_up: Callable[[], bool]) -> tuple[StepPrints, ...]:
         """Wait for the fingerprints of each step. Raises `JobError` if there are none."""
+        hidden = functools.partial(self._leader.vault.hidden, owner=run.spec.owner)
+        return tuple(
+            StepPrints({n: hidden(code) for n, code in step.maps.items()}, hidden(step.reduce))
+            for step in self._result(run, (), gives_up).code_prints
+        )
+
+    def look_at(
+        self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]
+    ) -> dict[str, str]:
+        """The same for the versions of files, as one of the workers has them."""
+        return self._result(run, paths, gives_up).reads.files
+
+    def _result(self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]) -> TaskResult:
         leader = self._leader
         name = store_keys.fingerprinting(run.id, leader.term, next(self._numbers))
-        task = self._tasks[name] = _Task(*effects.fingerprinting(run, name))
+        task = self._tasks[name] = _Task(*effects.fingerprinting(run, name, paths))
         leader.handle(events.JobStarted(name, ((),), (), max_attempts=2, backups=False))
         while not (task.ended.wait(POLL_S) or gives_up()):
             pass
         del self._tasks[name]
-        leader.handle(events.JobCommitted(name) if task.prints else events.JobKilled(name))
+        leader.handle(events.JobCommitted(name) if task.result else events.JobKilled(name))
         leader.scheduler.forget(name)
-        if not task.prints:
+        if not task.result:
             raise JobError(task.error or "no worker had a free slot to read the job's code")
-        hidden = functools.partial(leader.vault.hidden, owner=run.spec.owner)
-        return tuple(
-            StepPrints({n: hidden(code) for n, code in step.maps.items()}, hidden(step.reduce))
-            for step in task.prints
-        )
+        return task.result
 
     def observe(self, actions: list[events.Action]) -> None:
         """Carry out what the scheduler has decided about these tasks."""
@@ -92,7 +101,7 @@ class Fingerprinter:
                     spec = replace(task.spec, attempt=attempt)
                     self._leader.assign(Assign(action.worker, task.subjob, spec))
                 case events.AttemptWon(attempt=attempt) if attempt.task.job in self._tasks:
-                    self._tasks[attempt.task.job].prints = action.result.code_prints
+                    self._tasks[attempt.task.job].result = action.result
                     self._tasks[attempt.task.job].ended.set()
                 case events.JobEnded(job=job) if job in self._tasks:
                     self._tasks[job].error = action.error

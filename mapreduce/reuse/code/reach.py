@@ -1,123 +1,168 @@
-"""Follows code to all functions, classes and values that it can reach, and digests each of them.
+"""What one stage uses: the values that its code reaches, and every definition whose name occurs in
+these, as a variable, as an attribute or in a text.
 
 Code of the user is followed. Code of a library stands for itself by its name, and the library is
-noted. A class counts with all its methods. Of a module only the names count that reached code uses,
-unless that code computes names.
+noted. A class counts with all its methods.
 """
 
-import dataclasses
 import functools
-import importlib
 import sys
 from collections import Counter, deque
-from collections.abc import Callable, Iterable
-from importlib.machinery import EXTENSION_SUFFIXES
+from collections.abc import Callable, Iterable, Set
+from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 
-from mapreduce.reuse.code import origins
-from mapreduce.reuse.code.bytecode import uses
+from mapreduce.reuse.code import mentions, origins, parts, statements
 from mapreduce.reuse.code.libraries import file_digest
-from mapreduce.reuse.code.origins import Namespace, place
-from mapreduce.reuse.code.toplevel import top_level
+from mapreduce.reuse.code.mentions import Mentions
+from mapreduce.reuse.code.origins import Module, Modules, Namespace, place
+from mapreduce.reuse.code.statements import Statement
 from mapreduce.reuse.code.values import CODE, Digests
-from mapreduce.usercode.shipping.imports import imported_by, location_of_name, with_packages
-from mapreduce.usercode.shipping.ownership import is_own, is_own_file
+from mapreduce.usercode.shipping.imports import with_packages
 
 _LOOKS_UP = {
     *("getattr", "eval", "exec", "globals", "vars", "dir", "attrgetter", "methodcaller"),
     *("getmembers", "__dict__", "__getattribute__", "__globals__", "__subclasses__", "f_globals"),
 }
 """With these, code can reach names that it does not spell out."""
-_ONLY_AS_GLOBALS = {"eval", "exec", "dir"}
-"""As attributes these are other things, such as `model.eval()`."""
 _IMPORTS = {"__import__", "import_module", "spec_from_file_location", "run_path", "run_module"}
-_OF_PYTHON = {
-    *("__builtins__", "__cached__", "__file__", "__loader__", "__path__", "__spec__"),
-    *("__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl"),
-    *("__warningregistry__", "__annotations__"),
-}
-"""What Python itself notes in modules and classes."""
-
-
-class Undigestible(Exception):
-    """No fingerprint can tell whether the code has changed. The message says why."""
 
 
 class Reach:
-    """All that some code can reach. Give it that code with `add`, then call `complete`."""
+    """Give it a stage's code with `add`, then call `follow_values` and `follow_sources`."""
 
-    def __init__(self) -> None:
+    def __init__(self, modules: Modules) -> None:
         self.ingredients: dict[str, str] = {}
         """A name for people -> a digest."""
+        self.never = ""
+        """Why no fingerprint can tell whether the code has changed."""
         self.libraries: set[str] = set()
         """The top-level modules that are not the user's."""
-        self.attributes: set[str] = set()
-        """All attributes that the user's code reads, also with their owner: "context.step"."""
+        self.words = {"__getattr__"}
+        """All names and words that occur."""
         self.texts: set[str] = set()
-        """Its constants that could be names."""
-        self.calls_hash = False
-        self.paths: list[str] = []
-        """The files of the user's modules that were read."""
-        self.files: dict[int, Namespace] = {}
+        self.names_in_functions: set[str] = set()
+        """The names in the functions that the stage's values lead to."""
+        self.looks_up = False
+        self.modules: dict[int, Module] = {}
         """The user's modules that code comes from or imports, by the id of their namespace."""
-        self._modules: dict[int, Namespace] = {}
-        """Those of them whose attributes the code may read."""
-        self._looks_up = False
+        self.paths: list[str] = []
+        """The files of these, and of those that tasks may import."""
+        self.code_files: set[str] = set()
+        """The files in which its functions were written."""
+        self.counted: set[tuple[int, str]] = set()
+        """The globals that count: the id of a namespace, and a name."""
+        self.factories: set[tuple[int, str]] = set()
+        """The globals that have made functions or classes, which count by their values."""
+        self._known = modules
+        self._with_sources = False
+        self._imports: set[str] = set()
+        self._in_texts: set[str] = set()
+        self._tried: set[str] = set()
+        self._statements: set[tuple[int, int]] = set()
         self._labels: dict[object, str] = {}
         self._counts: Counter[str] = Counter()
         self._kept: list[Any] = []
         """The objects whose ids are in `_labels`."""
         self._todo: deque[tuple[str, Callable[[], Any]]] = deque()
-        self._digests = Digests(self._refer)
+        self._digests = Digests(self._refer, self._note_text)
 
     def add(self, name: str, value: Any) -> None:
         """Make a value an ingredient, with all that it reaches."""
         self._ingredient(name, name, lambda: value)
 
-    def add_file(self, space: Namespace) -> None:
-        """Note a module of the user that has run: its side effects count, and those of its imports.
-        A module that came in a pickle has not run here."""
-        if id(space) in self.files:
-            return
-        self.files[id(space)] = space
-        file = origins.file_of(space)
-        if file and space["__spec__"].loader is not None:
-            self.paths.append(file)
-        if file.endswith(tuple(EXTENSION_SUFFIXES)):
-            self.add(f"the compiled module {space['__name__']}", file_digest(file))
-        elif source := origins.source_of(space, file):
-            top = top_level(source, space.get("__package__") or "")
-            if top.effect:
-                self.attributes.update(top.names)
-                name = f"{place(space)} (all of it counts, because of `{top.effect}`)"
-                self._ingredient(name, name, lambda: (top.digest, self._bound(space, top.names)))
-            modules = space["__name__"], *top.imports
-            for name in (name for module in modules for name in with_packages(module)):
-                if name in sys.modules and is_own(name):
-                    self.add_file(vars(sys.modules[name]))
+    def add_module(self, space: Namespace) -> Module:
+        if id(space) not in self.modules:
+            module = self.modules[id(space)] = self._known.of(space)
+            self.paths += [module.path] if module.path else []
+            if module.is_compiled:
+                self.add(f"the compiled module {module.name}", file_digest(module.path))
+            for other in origins.loaded_with(module):
+                self.add_module(other)
+        return self.modules[id(space)]
 
-    def complete(self) -> None:
-        """Digest all ingredients. Raises `Undigestible`."""
-        while self._todo:
+    def add_name(self, module: Module, name: str) -> None:
+        """Let a global count, by its value and by the statements that define it."""
+        key = id(module.space), name
+        if key not in self.counted:
+            self.counted.add(key)
+            if name in module.space:
+                self._global(module.space, name)
+
+    def add_statement(self, module: Module, statement: Statement) -> None:
+        key = id(module.space), id(statement)
+        if key not in self._statements:
+            self._statements.add(key)
+            label = f"`{statement.title}` in {place(module.space)}"
+            self.ingredients[label] = self.ingredients.get(label, "") + statement.digest
+            self.mention(statement.mentions)
+
+    def mention(self, found: Mentions) -> None:
+        self._imports.update(one for name in found.imports for one in with_packages(name))
+        self.words |= found.names
+        self.texts |= found.texts
+        self._add_words(found.texts)
+
+    def _add_words(self, texts: Iterable[str]) -> None:
+        """A query or an annotation may name a global."""
+        words = mentions.words_in(texts)
+        self.words |= words
+        self._in_texts |= words
+
+    def follow_values(self) -> None:
+        """Digest what running tasks can reach. What can't be digested sets `never`."""
+        size = -1
+        while self._todo or size < self._size():
+            size = self._size()
             while self._todo:
                 self._digest(*self._todo.popleft())
-            # A module may be passed around, so any attribute anywhere may be one of its names.
-            wanted = {*self.attributes, *self.texts, "__getattr__"}
-            for space in list(self._modules.values()):
-                for name in _names(space) if self._looks_up else sorted(wanted & space.keys()):
-                    self._global(space, name, is_attribute=True)
+            self._follow_imports()
+            for module in list(self.modules.values()):
+                self._follow_names(module)
+
+    def _size(self) -> int:
+        texts = sum(map(len, (self.words, self._in_texts, self._imports)))
+        return len(self.counted) + len(self._statements) + texts + self.looks_up
+
+    def follow_sources(self) -> None:
+        """Add the statements that define these values, and what they mention. Those have run
+        already, so a value that only they use need not have a digest."""
+        self._with_sources = True
+        self.follow_values()
+
+    def _follow_names(self, module: Module) -> None:
+        space = module.space
+        for name in module.names:
+            if name in module.job_names:
+                is_used = name in self.names_in_functions and name in module.source.in_functions
+            elif module.is_imported:
+                is_used = self.looks_up or name in self.words or self._has(space.get(name))
+            else:  # `_follow_code` adds the names in its own functions
+                is_used = name in self._in_texts
+            if is_used:
+                self.add_name(module, name)
+        for statement in module.source.statements if self._with_sources else ():
+            if any((id(space), name) in self.counted for name in statement.defines):
+                self.add_statement(module, statement)
+
+    def _has(self, value: Any) -> bool:
+        return id(value) in self._labels or self._digests.has(value)
 
     def _digest(self, label: str, parts: Callable[[], Any]) -> None:
         try:
-            self.ingredients[label] = self._digests.of(label, parts())
-        except Undigestible:
-            raise
+            digest = self._digests.of(label, parts())
         except Exception as error:  # an object's own methods may raise any error
-            raise Undigestible(
+            digest = "unknown"
+            self._refuse(
                 f"{label} can't be compared with an earlier run ({type(error).__name__}: {error}); "
                 "create it in setup(), or in the function that uses it"
-            ) from error
+            )
+        self.ingredients[label] = self.ingredients.get(label, "") + digest
+
+    def _refuse(self, reason: str) -> None:
+        if not self._with_sources:
+            self.never = self.never or reason
 
     def _ingredient(self, key: object, name: str, parts: Callable[[], Any]) -> str:
         """The unique label of an ingredient, which is digested later if it is new."""
@@ -129,115 +174,141 @@ class Reach:
             self._todo.append((label, parts))
         return self._labels[key]
 
+    def _note_text(self, text: str) -> None:
+        """A text in a value may be a path or a query. A single word is data."""
+        self.texts.add(text)
+        if " " in text or "@" in text:
+            self._add_words([text])
+
     # References ----------------------------------------------------------------------------------
 
     def _refer(self, code: Any) -> str:
         """The text that stands for a function, a class or a module inside a value."""
         if code is hash:
-            self.calls_hash = True
+            self.names_in_functions.add("hash")
             return "hash"
         if isinstance(code, ModuleType):
-            label = self._module(code)
             if origins.is_users(vars(code)):  # any code may get it, also that of a library
-                self._whole(vars(code))
-            return label
-        module = str(code.__module__)
+                self._add_all_of(self.add_module(vars(code)))
+            return self._module(code)
         if origins.is_of_library(code):
-            self.libraries.add(module.partition(".")[0])
-            return f"{module}:{code.__qualname__}"
-        name = code.__qualname__.replace(".<locals>", "")
+            self.libraries.add(str(code.__module__).partition(".")[0])
+            return f"{code.__module__}:{code.__qualname__}"
         if isinstance(code, FunctionType):
-            space, parts = code.__globals__, functools.partial(self._function, code)
+            space, own = code.__globals__, functools.partial(self._function, code)
         else:
-            space, parts = origins.space_of(code), functools.partial(_class, code)
+            space, own = origins.space_of(code), functools.partial(self._class, code)
         if origins.is_users(space):
-            self.add_file(space)
+            self._add_definition(self.add_module(space), code.__qualname__)
         else:
             self.libraries.add(space["__name__"].partition(".")[0])
-        return self._ingredient(id(code), f"`{name}` in {place(space)}", parts)
+        name = code.__qualname__.replace(".<locals>", "")
+        return self._ingredient(id(code), f"`{name}` in {place(space)}", own)
+
+    def _add_definition(self, module: Module, qualified: str) -> None:
+        name = qualified.partition(".")[0]
+        if "<locals>" in qualified:
+            self.factories.add((id(module.space), name))
+        elif module.source.statements:
+            self.words.add(name)
 
     def _module(self, module: ModuleType) -> str:
-        space = vars(module)
-        if not origins.is_users(space):
+        if not origins.is_users(vars(module)):
             self.libraries.add(module.__name__.partition(".")[0])
             return module.__name__
-        self._modules[id(space)] = space
-        self.add_file(space)
-        return place(space)
+        self.add_module(vars(module)).is_imported = True
+        return place(vars(module))
 
-    def _global(self, space: Namespace, name: str, *, is_attribute: bool = False) -> str:
-        """The text that stands for the value of a global name."""
-        value = space[name]
-        if issubclass(type(value), ModuleType):
-            text = self._module(value)
-        elif issubclass(type(value), CODE):
-            text = self._refer(value)
+    def _global(self, space: Namespace, name: str) -> None:
+        value, label = space[name], f"`{name}` in {place(space)}"
+        if issubclass(type(value), CODE):
+            text = self._module(value) if isinstance(value, ModuleType) else self._refer(value)
+            if text != label:
+                self.ingredients[label] = self.ingredients.get(label, "") + text
         else:
-            label = f"`{name}` in {place(space)}"
-            return self._ingredient((id(space), name), label, lambda: value)
-        if is_attribute:  # no function's digest says what this name is bound to
-            self._ingredient((id(space), name), f"the name `{name}` in {place(space)}", text.strip)
-        return text
+            self._ingredient((id(space), name), label, lambda: value)
 
-    def _bound(self, space: Namespace, names: Iterable[str]) -> list[tuple[str, str]]:
-        return [(name, self._global(space, name)) for name in names if name in space]
+    def _add_all_of(self, module: Module) -> None:
+        for name in module.names:
+            if name not in module.job_names:
+                self.add_name(module, name)
 
-    def _whole(self, space: Namespace) -> None:
-        for name in _names(space):
-            self._global(space, name, is_attribute=True)
+    def _class(self, kind: type) -> object:
+        return parts.of_class(kind), self._annotations(kind)
 
-    # Functions -----------------------------------------------------------------------------------
+    def _annotations(self, code: Any) -> object:
+        found = parts.annotations(code)
+        self._add_words(parts.texts_in_annotations(found.values()))
+        return found
 
     def _function(self, function: FunctionType) -> object:
-        """What a function consists of. Of a library's function, such as the wrapper that a
-        decorator returns, only the closure can lead to the user's code."""
-        return (
-            *(function.__code__, function.__name__, function.__doc__, function.__closure__),
-            *(function.__defaults__, function.__kwdefaults__, function.__annotations__),
-            vars(function),
-            self._used_by(function) if origins.is_users(function.__globals__) else None,
-        )
+        """Of a library's function, such as the wrapper that a decorator returns, only the closure
+        can lead to the user's code."""
+        if origins.is_users(function.__globals__):
+            self._follow_code(function)
+        return parts.of_function(function), self._annotations(function)
 
-    def _used_by(self, function: FunctionType) -> object:
-        space, used = function.__globals__, uses(function.__code__)
-        self.attributes |= used.attributes | used.dotted
-        self.texts |= used.texts
-        self.calls_hash |= "hash" in used.globals and function.__name__ != "__hash__"
-        names = {*used.globals, *(used.attributes - _ONLY_AS_GLOBALS)}
-        aliases = (space[name] for name in used.globals if name in space)
-        names |= {one.__name__ for one in aliases if origins.is_function_of_python(one)}
-        imports = list(imported_by(function))
-        if hiding := names & _IMPORTS or (imports and used.dotted & {"sys.path"}):
-            raise Undigestible(
+    def _follow_code(self, function: FunctionType) -> None:
+        space = function.__globals__
+        module, found = (
+            self.add_module(space),
+            mentions.of_code(function.__code__, function.__doc__),
+        )
+        imports = self._imports_of(function, module, found.names)
+        self.mention(found._replace(imports=frozenset(imports)))
+        self.code_files.add(function.__code__.co_filename)
+        for name in sorted(found.names & space.keys() - module.job_names):
+            self.add_name(module, name)
+        if self._with_sources:
+            return
+        aliases = (space[name] for name in found.names if name in space)
+        names = found.names | {one.__name__ for one in aliases if origins.is_of_python(one)}
+        self.names_in_functions |= names - {"hash"} if function.__name__ == "__hash__" else names
+        if hiding := names & _IMPORTS:
+            self._refuse(
                 f"`{function.__qualname__}` in {place(space)} uses {min(hiding)}, so the code "
                 "that it imports is not known; import it at the top of the file"
             )
-        if names & _LOOKS_UP or "sys.modules" in used.dotted:
-            self._looks_up = True
-            self._whole(space)
-        return self._bound(space, used.globals), [self._imported(name) for name in imports]
+        if names & _LOOKS_UP or names >= {"sys", "modules"}:
+            self.looks_up = True
+            self._add_all_of(module)
 
-    def _imported(self, name: str) -> str:
-        """The text for a module that a function imports. One of the user is imported now; a library
-        is not, as that may take seconds."""
-        top = name.partition(".")[0]
-        if not (is_own(top) if top in sys.modules else is_own_file(location_of_name(top))):
-            self.libraries.add(top)
-            return name
+    # Imports inside functions --------------------------------------------------------------------
+
+    def _imports_of(self, function: FunctionType, module: Module, names: Set[str]) -> set[str]:
+        if module.source.statements:
+            return {one for one in module.imports if one.rpartition(".")[2] in names}
+        possible = mentions.possible_imports(function.__code__, module.package)
+        packages = [one for one in possible if origins.folder_of(self._known.location(one))]
+        return {*possible, *(f"{package}.{name}" for package in packages for name in names)}
+
+    def _follow_imports(self) -> None:
+        """Nothing is imported here: a library may take seconds, and a guess may be a script."""
+        while wanted := sorted(self._imports - self._tried):
+            self._tried.update(wanted)
+            for name in wanted:
+                location = self._known.location(name)
+                if location == "":
+                    self.libraries.add(name.partition(".")[0])
+                elif location and name in sys.modules:
+                    self._module(sys.modules[name])
+                elif location and location not in self.code_files and Path(location).is_file():
+                    self._add_file(name, location)
+
+    def _add_file(self, name: str, path: str) -> None:
+        """A module that has not run has no values, so all its statements count."""
+        self.paths.append(path)
+        is_package = bool(origins.folder_of(path))
+        label = place({"__name__": name} | ({"__path__": ""} if is_package else {}))
         try:
-            return self._module(importlib.import_module(name))
-        except Exception as error:
-            if isinstance(error, ModuleNotFoundError) and error.name == name:
-                return ""  # in `from module import name`, the name need not be a module
-            raise Undigestible(f"importing {name} fails with {error!r}") from error
-
-
-def _class(kind: type) -> object:
-    names = {name: vars(kind)[name] for name in _names(vars(kind))}
-    if dataclasses.is_dataclass(kind) and str(kind.__doc__).startswith(f"{kind.__name__}("):
-        del names["__doc__"]  # Python has made it of the defaults, with their addresses
-    return type(kind), kind.__bases__, names, vars(kind).get("__annotations__") or None
-
-
-def _names(space: Iterable[str]) -> list[str]:
-    return sorted(set(space) - _OF_PYTHON)
+            package = name if is_package else name.rpartition(".")[0]
+            source = statements.read(Path(path).read_bytes(), package)
+        except (SyntaxError, ValueError):  # it is compiled, or importing it fails
+            self.ingredients[label] = file_digest(path)
+            return
+        self.ingredients[label] = source.digest
+        for found in (one.mentions for one in source.statements):
+            self.mention(found)
+            if not self._with_sources:
+                self.names_in_functions |= found.names
+                self.looks_up |= bool(found.names & _LOOKS_UP)

@@ -3,7 +3,6 @@
 import ast
 import contextlib
 import functools
-import itertools
 import os
 import pickle
 import re
@@ -16,11 +15,11 @@ from typing import Any
 from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
 from mapreduce.jobs.specs import ITEMS_FILE, SideFile
+from mapreduce.reuse.code import statements
 from mapreduce.reuse.code.libraries import file_digest
-from mapreduce.reuse.code.toplevel import top_level
 from mapreduce.usercode.executables.streaming import Executable
 from mapreduce.usercode.shipping.imports import named_by
-from mapreduce.usercode.shipping.ownership import is_own_file
+from mapreduce.usercode.shipping.ownership import is_own, location_of
 from mapreduce.usercode.shipping.source_check import parsed
 
 _SCRIPT_BYTES = 1 << 20
@@ -103,7 +102,7 @@ class SentFiles:
         if name in self._scripts and name.endswith(".py"):
             source = self._find(name).read_bytes()
             with contextlib.suppress(SyntaxError, ValueError):
-                return f"{top_level(source).digest} {_interpreter(source.decode())}"
+                return f"{statements.digest_of_script(source)} {_interpreter(source.decode())}"
         return self._files[name].digest or file_digest(self._find(name))
 
     def _programs(self, executables: Collection[Executable]) -> Iterator[tuple[str, str]]:
@@ -139,14 +138,14 @@ def module_data() -> dict[str, str]:
     }
 
 
-def importable_modules(except_files: Iterable[str]) -> dict[str, str]:
-    """All modules of the user in Python's path: loading a pickle may import any of them."""
+def loaded_modules(except_files: Iterable[str]) -> dict[str, str]:
+    """All modules of the user in this process: a pickle may have their classes. Those that a task
+    imports count as files that it reads."""
     known = {Path(file).resolve() for file in except_files}
-    found: dict[str, str] = {}
-    for folder in (Path(one).resolve() for one in sys.path):
-        if is_own_file(str(folder / "module.py")):
-            packages = (file.parent.rglob("*.py") for file in folder.glob("*/__init__.py"))
-            for file in sorted({*folder.glob("*.py"), *itertools.chain(*packages)} - known):
-                name = f"{file.relative_to(folder)} (a pickle may need it)"
-                found.setdefault(name, file_digest(file))
-    return found
+    own = {name: one for name, one in list(sys.modules.items()) if name != "__main__"}
+    files = {name: Path(location_of(one) or "") for name, one in own.items() if is_own(name)}
+    return {
+        f"the module {name} (a pickle may need it)": file_digest(file)
+        for name, file in sorted(files.items())
+        if file.is_file() and file.resolve() not in known
+    }

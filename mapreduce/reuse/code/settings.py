@@ -31,6 +31,6 @@ def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
 def _hash_seed(reach: Reach) -> str:
     """Task processes all have one seed. With the runner "inline" each program has its own, which
     counts if the code calls `hash`: a key must not go to two partitions."""
-    if reach.calls_hash or "__hash__" in reach.attributes:
+    if reach.names_in_functions & {"hash", "__hash__"}:
         return str(hash("seed"))
     return "any" if sys.flags.hash_randomization else "that of task processes"

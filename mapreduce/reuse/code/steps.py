@@ -3,21 +3,22 @@
 This may run user code, so it belongs in a process that may run tasks.
 """
 
-import contextlib
 import functools
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from mapreduce.api import Mapper, Step, TaskObject
 from mapreduce.data import shuffle
 from mapreduce.data.locations import ITEMS
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.reuse.code import libraries, sent, settings
-from mapreduce.reuse.code.reach import Reach, Undigestible
+from mapreduce.reuse.code import libraries, named, sent, settings, unclaimed
+from mapreduce.reuse.code.mentions import Mentions
+from mapreduce.reuse.code.origins import Modules
+from mapreduce.reuse.code.reach import Reach
 from mapreduce.reuse.code.values import Digests
 from mapreduce.reuse.prints import CodePrint, StepPrints
 from mapreduce.usercode.executables.streaming import Executable
@@ -32,6 +33,9 @@ Roles = Mapping[str, Any]
 _ONLY_IN_MAPS = ("mapper", "partitioner", "do_hash")
 _TASK = {"task", "get_task_attempt_id"}
 _TASK_PROPERTY = re.compile(r"task[._](id|attempt|partition)|tip[._]id")
+_JOB_PROPERTY = re.compile(r"job[._]name")
+_RUN_PROPERTY = re.compile(r"mapred(uce)?[._]job[._]id")
+"""Hadoop's properties, which executables get as variables."""
 _PICKLE_MODULES = {"pickle", "_pickle", "cloudpickle", "dill", "joblib", "shelve"}
 
 
@@ -40,23 +44,25 @@ def of_program(
 ) -> tuple[StepPrints, ...]:
     """The fingerprints of all steps. The program is loaded by a `TaskCode` that is still open, and
     no task has changed it. `find_file` gives the local path of a side file."""
-    job = _Job(spec, program, find_file)
-    while True:
-        known = len(sys.modules)
-        prints = tuple(map(job.step, range(len(program.steps))))
-        if not job.has_imported(known):
-            return prints
+    return _Job(spec, program, find_file).prints()
 
 
 def libraries_of(program: Program) -> dict[str, str]:
     """Distribution -> version, for the libraries that a loaded program uses."""
-    reach = Reach()
+    reach = Reach(Modules())
     for number, code in enumerate(_all_code(program)):
         reach.add(str(number), code)
-    while True:
-        with contextlib.suppress(Undigestible):  # the next call goes on after that value
-            reach.complete()
-            return libraries.versions_of(reach.libraries)
+    reach.follow_values()
+    return libraries.versions_of(reach.libraries)
+
+
+class _Stage(NamedTuple):
+    """The map tasks of a step that have one mapper, or its reduce tasks."""
+
+    step: int
+    reach: Reach
+    executables: list[Executable]
+    reads_pickles: bool
 
 
 class _Job:
@@ -67,14 +73,23 @@ class _Job:
         self._files = sent.SentFiles(spec.files, find_file, executables)
         self._seeds = randomness.common_seeds(spec)
         self._versions = functools.cache(libraries.ingredients)
-        self._reached: set[str] = set()
+        self._modules = Modules(spec.code.job)
+        self._named = named.Files(spec)
 
-    def has_imported(self, known: int) -> bool:
-        """True if functions import modules of the user that were not among the first `known`. Such
-        a module may have changed values that were digested before, for example a registry."""
-        return not self._reached.isdisjoint(list(sys.modules)[known:])
+    def prints(self) -> tuple[StepPrints, ...]:
+        steps = range(len(self._program.steps))
+        maps, reduces = list(map(self._maps, steps)), list(map(self._reduce, steps))
+        stages = [*(one for own in maps for one in own.values()), *filter(None, reduces)]
+        common = unclaimed.reach([one.reach for one in stages], self._modules)
+        return tuple(
+            StepPrints(
+                {mapper: self._print(one, common) for mapper, one in own.items()},
+                self._print(reduce, common) if reduce else CodePrint(),
+            )
+            for own, reduce in zip(maps, reduces)
+        )
 
-    def step(self, index: int) -> StepPrints:
+    def _maps(self, index: int) -> dict[int, _Stage]:
         step, plan = self._program.steps[index], Plan(self._spec)
         inputs = list(zip(plan.inputs(index, str), plan.input_steps(index)))
         maps = {}
@@ -84,11 +99,13 @@ class _Job:
             items = (one.path for one in given if one.path.startswith(ITEMS))
             in_items = [code for path in items for code in self._files.code_in_items(path)]
             roles = {**self._map_roles(step, number), "code in the items": in_items or None}
-            maps[number] = self._print(index, roles, reads_pickles)
-        if step.reducer is None:
-            return StepPrints(maps)
+            maps[number] = self._stage(index, roles, reads_pickles)
+        return maps
+
+    def _reduce(self, index: int) -> _Stage | None:
+        step = self._program.steps[index]
         roles = {name: getattr(step, name) for name in NAMED if name not in _ONLY_IN_MAPS}
-        return StepPrints(maps, self._print(index, roles, False))
+        return None if step.reducer is None else self._stage(index, roles, False)
 
     def _map_roles(self, step: Step, mapper: int) -> Roles:
         """Map tasks do a part of the work of a reducer with a name, such as "sum". Without a
@@ -102,53 +119,66 @@ class _Job:
             "keeping of the input's column types": only_copies and not step.reducer,
         }
 
-    def _print(self, step: int, roles: Roles, reads_pickles: bool) -> CodePrint:
-        executables = [code for code in roles.values() if isinstance(code, Executable)]
-        reach = Reach()
-        try:
-            reads_pickles = self._follow(reach, roles, reads_pickles)
-            text = self._files.text(executables)
-            ingredients = {
-                **reach.ingredients,
-                **self._files.ingredients(executables, opens_files="file" in reach.attributes),
-                **sent.module_data(),
-                **(sent.importable_modules(self._followed(reach)) if reads_pickles else {}),
-                **self._versions(frozenset(reach.libraries | self._files.imports(executables))),
-                **settings.ingredients(reach, has_executables=bool(executables)),
-                "the seed of random numbers": Digests(repr).of("", self._seeds[step]),
-            }
-        except (Undigestible, OSError, SyntaxError) as error:
-            return CodePrint(never=str(error))
-        text += " ".join(reach.texts)
-        if "context.run" in reach.attributes:
-            return CodePrint(never="the code reads `context.run`, which differs in each run")
-        if {"context.job", "get_job_name"} & reach.attributes or "job_name" in text:
-            ingredients["the job's name"] = self._spec.name
-        if "sys.argv" in reach.attributes:  # the runner inline lets tasks see them
-            ingredients["`sys.argv`"] = ascii(sys.argv[1:])
-        sees_task = bool(_TASK & reach.attributes or _TASK_PROPERTY.search(text))
-        sees_task |= self._spec.steps[step].max_splits > 0  # `take` marks the last task's output
-        local = (file.path for file in self._spec.files if file.path and not file.digest)
-        return CodePrint(ingredients, sees_task=sees_task, files=(*reach.paths, *local))
-
-    def _follow(self, reach: Reach, roles: Roles, reads_pickles: bool) -> bool:
-        """Complete `reach`. Returns True if the tasks may load pickles of the user's objects."""
+    def _stage(self, step: int, roles: Roles, reads_pickles: bool) -> _Stage:
+        reach = Reach(self._modules)
         for name, code in roles.items():
             if code is not None and code is not False:
                 reach.add(f"the {name}", code)
+        reach.mention(Mentions(texts=frozenset(self._spec.params.values())))
         if self._spec.code.kind == "source":  # it has run, even if all code comes from modules
-            reach.add_file(vars(sys.modules[loading.MODULE]))
-        reach.complete()
+            reach.add_module(vars(sys.modules[loading.MODULE]))
+        reach.follow_values()
         if reads_pickles := reads_pickles or not _PICKLE_MODULES.isdisjoint(reach.libraries):
             reach.add("the classes that pickles may contain", list(_data_classes(reach)))
-            reach.complete()
-        self._reached.update(str(space.get("__name__")) for space in reach.files.values())
-        return reads_pickles
+            reach.follow_values()
+        reach.follow_sources()
+        executables = [code for code in roles.values() if isinstance(code, Executable)]
+        return _Stage(step, reach, executables, reads_pickles)
 
-    def _followed(self, reach: Reach) -> list[str]:
-        """The files whose classes `reach` has."""
-        files = (space.get("__file__") for space in reach.files.values())
-        return [self._spec.code.filename, *filter(None, files)]
+    def _print(self, stage: _Stage, common: Reach) -> CodePrint:
+        """`common` counts for all stages."""
+        reach, executables = stage.reach, stage.executables
+        if reach.never:
+            return CodePrint(never=reach.never)
+        paths, texts = [*reach.paths, *common.paths], reach.texts | common.texts
+        try:
+            scripts = self._files.text(executables)
+            used = reach.libraries | common.libraries | self._files.imports(executables)
+            followed = [self._spec.code.filename, *paths, *reach.code_files]
+            ingredients = {
+                **_joined(reach.ingredients, common.ingredients),
+                **self._files.ingredients(executables, opens_files="file" in reach.words),
+                **sent.module_data(),
+                **(sent.loaded_modules(followed) if stage.reads_pickles else {}),
+                **self._versions(frozenset(used)),
+                **settings.ingredients(reach, has_executables=bool(executables)),
+                **named.variables(texts, scripts),
+                "the seed of random numbers": Digests(repr).of("", self._seeds[stage.step]),
+            }
+            named_files = self._named.versions(texts, followed)
+        except (OSError, SyntaxError) as error:
+            return CodePrint(never=str(error))
+        properties = " ".join([scripts, *reach.texts])
+        if _RUN_PROPERTY.search(properties):
+            return CodePrint(never="the code reads mapreduce.job.id, which differs in each run")
+        if _JOB_PROPERTY.search(properties):
+            ingredients["the job's name"] = self._spec.name
+        if "argv" in reach.names_in_functions:  # the runner inline lets tasks see them
+            ingredients["`sys.argv`"] = ascii(sys.argv[1:])
+        sees_task = bool(_TASK & reach.words or _TASK_PROPERTY.search(properties))
+        sees_task |= self._spec.steps[stage.step].max_splits > 0  # `take` marks the last output
+        local = (file.path for file in self._spec.files if file.path and not file.digest)
+        return CodePrint(
+            ingredients,
+            sees_task=sees_task,
+            files=(*dict.fromkeys(paths), *local),
+            named=named_files,
+            may_read=tuple(sorted({"job", "run"} & reach.words)),
+        )
+
+
+def _joined(own: Mapping[str, str], common: Mapping[str, str]) -> dict[str, str]:
+    return {name: own.get(name, "") + common.get(name, "") for name in {**own, **common}}
 
 
 def _all_code(program: Program) -> list[Any]:
@@ -157,7 +187,7 @@ def _all_code(program: Program) -> list[Any]:
 
 def _data_classes(reach: Reach) -> Iterator[type]:
     """The classes in the user's modules, except mappers and reducers."""
-    for space in list(reach.files.values()):
+    for space in [module.space for module in reach.modules.values()]:
         # Functions from a pickle have only the names that they use; their module has the others.
         module = sys.modules.get(str(space.get("__name__")))
         for _, value in sorted((vars(module) if module else space).items()):

@@ -3,23 +3,35 @@
 Only a process that runs the job's tasks has the code, the libraries and the Python that they use.
 """
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from mapreduce.jobs.masking import masked_ours
 from mapreduce.jobs.specs import JobSpec, TaskResult
-from mapreduce.reuse.code import steps
-from mapreduce.reuse.prints import CodePrint, StepPrints
+from mapreduce.reuse.code import files, steps
+from mapreduce.reuse.prints import CodePrint, Reads, StepPrints
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.sidefiles import SideFiles
+
+
+def look_at(paths: Iterable[str]) -> TaskResult:
+    """A task has noted either the stamp of a file or its version, so this returns both."""
+    both = {path: f"{files.stamp(path)} {files.version(path)}" for path in paths}
+    return TaskResult(reads=Reads(both))
 
 
 def run(spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path) -> TaskResult:
     def without_copies(code: CodePrint) -> CodePrint:
         """Nobody edits the run's own copies of modules."""
-        files = (one for one in code.files if not Path(one).is_relative_to(scratch))
-        return replace(code, files=tuple(files), never=masked_ours(code.never, spec.env))
+        own = tuple(one for one in code.files if not Path(one).is_relative_to(scratch))
+        named: dict[str, str] = {}
+        for path, version in code.named.items():
+            if not Path(path).is_relative_to(scratch):
+                shown = masked_ours(path, spec.env)
+                named[shown] = named.get(shown, "") + version
+        return replace(code, files=own, named=named, never=masked_ours(code.never, spec.env))
 
     prints = (
         StepPrints(

@@ -4,25 +4,18 @@ A pickle won't do: its bytes depend on the order of sets, and on which equal str
 So this module walks the value itself, and asks objects for their parts as pickle does.
 """
 
-import copyreg
 import datetime
 import decimal
-import functools
 import hashlib
-import io
 import itertools
 import pickle
 import re
-import struct
 import sys
-import threading
 import types
-import weakref
-from collections.abc import Callable, Collection, Iterable, Mapping
-from pathlib import PurePath
+from collections.abc import Callable, Collection
 from typing import Any
 
-from mapreduce.usercode.shipping.ownership import is_own
+from mapreduce.reuse.code import parts
 
 CODE = (types.FunctionType, type, types.ModuleType)
 """What a value only refers to, by the text that `Digests` is given for it."""
@@ -33,45 +26,19 @@ _ATOMS = {type(None), bool, int, float, complex, str, bytes}
 _SCALARS = {*_ATOMS, decimal.Decimal, datetime.date, datetime.timedelta}
 _OF_THIS_RUN = re.compile(r"^/.*/\.modules(?=/)")
 """The folder of sent modules, which is another in each run."""
-_CODE_PARTS = (
-    *("co_name", "co_code", "co_consts", "co_names", "co_varnames", "co_freevars", "co_cellvars"),
-    *("co_flags", "co_argcount", "co_posonlyargcount", "co_kwonlyargcount", "co_exceptiontable"),
-)
-"""All but the file and the lines."""
+_LONGEST_TEXT = 10_000
 
 
-def _cell(cell: types.CellType) -> list[Any]:
-    try:
-        return [cell.cell_contents]
-    except ValueError:  # the variable is not set yet
-        return []
-
-
-_PARTS: Mapping[type, Callable[[Any], object]] = {
-    types.CodeType: lambda code: tuple(getattr(code, name) for name in _CODE_PARTS),
-    types.CellType: _cell,
-    types.MethodType: lambda method: (method.__func__, method.__self__),
-    property: lambda one: (one.fget, one.fset, one.fdel),
-    classmethod: lambda one: one.__func__,
-    staticmethod: lambda one: one.__func__,
-    types.MappingProxyType: dict,
-    **dict.fromkeys((type({}.keys()), type({}.values()), type({}.items())), list),
-    weakref.ref: lambda reference: reference(),
-    weakref.WeakKeyDictionary: dict,
-    weakref.WeakValueDictionary: dict,
-    struct.Struct: lambda one: one.format,
-    memoryview: lambda view: (view.format, view.shape, view.tobytes()),
-    threading.local: vars,
-    **dict.fromkeys((type(threading.Lock()), type(threading.RLock())), lambda lock: None),
-}
-"""The parts of objects that can't be pickled, or whose pickle has only a name."""
+def _ignore(text: str) -> None:
+    pass
 
 
 class Digests:
     """Digests values, and remembers the objects in them: whether two names have the same list or
     two equal ones matters as soon as a task changes it.
 
-    `refer` returns the text that stands for a function, a class or a module.
+    `refer` returns the text that stands for a function, a class or a module. `note` is told the
+    texts, except long ones and those in large tables.
 
     >>> def digest(value):
     ...     return Digests(repr).of("x", value)
@@ -81,8 +48,9 @@ class Digests:
     False
     """
 
-    def __init__(self, refer: Callable[[Any], str]) -> None:
+    def __init__(self, refer: Callable[[Any], str], note: Callable[[str], None] = _ignore) -> None:
         self._refer = refer
+        self._note = note
         self._places: dict[int, tuple[str, int]] = {}
         """The id of an object -> the name of the value that had it first, and its number there."""
         self._kept: list[Any] = []
@@ -92,8 +60,18 @@ class Digests:
         """The digest of a value. Raises what pickle would, for an object such as a socket."""
         self._hash = hashlib.sha256()
         self._next_places = zip(itertools.repeat(name), itertools.count())
-        self._add(value)
+        known = len(self._places)
+        try:
+            self._add(value)
+        except Exception:
+            while len(self._places) > known:  # another value with these objects must fail too
+                self._places.popitem()
+            raise
         return self._hash.hexdigest()[:32]
+
+    def has(self, value: Any) -> bool:
+        """True if this very object is in a value that was digested."""
+        return id(value) in self._places
 
     def _write(self, kind: str, data: Any = b"") -> None:
         self._hash.update(f"{kind} {len(data)} ".encode())
@@ -103,6 +81,10 @@ class Digests:
         kind = type(value)
         if kind is str:
             self._write("str", _OF_THIS_RUN.sub("", value).encode(errors="surrogatepass"))
+            if len(value) <= _LONGEST_TEXT:
+                self._note(value)
+        elif kind is parts.Prose:
+            self._write("prose", value.encode(errors="surrogatepass"))
         elif kind is bytes or kind is pickle.PickleBuffer:
             self._write("bytes", pickle.PickleBuffer(value).raw())
         elif kind in _ATOMS:
@@ -114,7 +96,9 @@ class Digests:
         elif kind is frozenset:
             self._add_items("frozenset", self._sorted(value))
         elif kind is types.CodeType:
-            self._add_items("bytecode", _PARTS[kind](value))  # type: ignore[arg-type]
+            noting, self._note = self._note, _ignore  # `mentions` knows which texts matter
+            self._add_items("compiled", parts.of_code(value))
+            self._note = noting
         elif (place := self._places.get(id(value))) is not None:
             self._add_items("again", place)
         else:
@@ -135,7 +119,7 @@ class Digests:
         elif kind is set:
             self._add_items("set", self._sorted(value))
         else:
-            self._add_items("object", (kind, _parts(value)))
+            self._add_items("object", (kind, parts.of_object(value)))
 
     def _add_items(self, kind: str, items: Collection[Any]) -> None:
         self._write(f"{kind} {len(items)}")
@@ -189,47 +173,3 @@ def _is_scalar(kind: type) -> bool:
     numpy = sys.modules.get("numpy")
     is_of_numpy = numpy is not None and kind.__module__ == "numpy"
     return kind in _SCALARS or (is_of_numpy and issubclass(kind, numpy.number))  # type: ignore[union-attr]
-
-
-def _parts(value: Any) -> object:
-    """What an object consists of, besides its class."""
-    kind = type(value)
-    if kind in _PARTS:
-        return _PARTS[kind](value)
-    if name := _name_in_library(value):
-        return name
-    if isinstance(value, io.IOBase) and (value.closed or _is_log(value)):
-        return None  # as `with open(...) as file` at the top of a module leaves it
-    if is_own(kind.__module__):
-        # Its own way to pickle may leave out attributes, and tasks may get it without a pickle.
-        return _reduced(value), object.__getstate__(value)
-    return str(value) if isinstance(value, PurePath) else _reduced(value)
-
-
-def _is_log(file: io.IOBase) -> bool:
-    return file.writable() and not file.readable()
-
-
-def _reduced(value: Any) -> object:
-    reduce = copyreg.dispatch_table.get(type(value))
-    reduced: Any = reduce(value) if reduce else value.__reduce_ex__(5)
-    if isinstance(reduced, str):  # a name in a module: a function in C, or a wrapper of a function
-        module = sys.modules.get(getattr(value, "__module__", None) or "")
-        wrapped = getattr(value, "__dict__", None) if hasattr(value, "__wrapped__") else None
-        return reduced, wrapped or module
-    make, arguments, state, items, pairs = (*reduced, None, None, None)[:5]
-    if isinstance(value, set | frozenset) and arguments == (list(value),):
-        arguments = frozenset(value)
-    return make, arguments, state, tuple(items or ()), tuple(pairs or ())
-
-
-def _name_in_library(value: Any) -> str | None:
-    """The name of an object that belongs to a library, such as `sys.stderr` or `os.environ`."""
-    names = (_objects_in(module).get(id(value)) for module in ("sys", type(value).__module__))
-    return next((name for name, one in filter(None, names) if one is value), None)
-
-
-@functools.cache
-def _objects_in(module: str) -> dict[int, tuple[str, Any]]:
-    names: Iterable[tuple[str, Any]] = () if is_own(module) else vars(sys.modules[module]).items()
-    return {id(value): (f"{module}.{name}", value) for name, value in list(names)}

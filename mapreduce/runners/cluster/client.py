@@ -165,6 +165,7 @@ class Cluster:
             raise
         _forget_files(running)
         if output is None:
+            result._is_temporary = True
             weakref.finalize(result, in_a_thread, _remove_files, self._to, result.output)
         return result
 

@@ -61,14 +61,15 @@ def properties(context: Context) -> dict[str, str]:
     mapreduce.task.partition=3
     mapreduce.task.ismap=true
     """
-    task = context.task.rpartition(".")[0]
+    fields = vars(context)  # reuse notices no use of these; it looks for the properties' names
+    task = fields["task"].rpartition(".")[0]
     kind, _, number = task.rpartition("/")[2].rpartition("-")
     return {
-        "mapreduce.job.name": context.job,
-        "mapreduce.job.id": context.run,
+        "mapreduce.job.name": fields["job"],
+        "mapreduce.job.id": fields["run"],
         "mapreduce.job.reduces": str(context.reducers),
         "mapreduce.task.id": task,
-        "mapreduce.task.attempt.id": context.task,
+        "mapreduce.task.attempt.id": fields["task"],
         "mapreduce.task.partition": str(int(number or 0)),
         "mapreduce.task.ismap": "true" if kind == "map" else "false",
     }

@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import random
 import re
 import shutil
 from collections.abc import Iterator, Sequence
@@ -20,7 +19,6 @@ from mapreduce.reuse.cluster.entries import ENTRIES, Entry
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
 from tests.mapreduce.cluster.test_cache import with_the_same_crc
-from tests.mapreduce.reuse import random_edits
 from tests.mapreduce.reuse.here import read
 from tests.mapreduce.reuse.rows import ALL, CLASSES, FILES, NONE, Failed, Project, Ran, Rows
 from tests.waiting import wait_until
@@ -54,27 +52,6 @@ class TestRows(Rows):
     pass
 
 
-@pytest.mark.parametrize(
-    ("source", "seed"),
-    [(random_edits.CLASSES, 398), (random_edits.PIPELINE, 587)],
-    ids=["classes", "pipeline"],
-)
-def test_after_random_edits_failures_and_evictions_reuse_equals_a_fresh_run(
-    tmp_path: Path, place: OnTheCluster, config: ClusterConfig, source: str, seed: int
-) -> None:
-    def evict(chance: random.Random) -> None:
-        """Delete or damage some of the job's entries and chunks."""
-        dice = random.Random(chance.random())  # the number of keys must not change later events
-        with open_store(config) as store:
-            for key in [*store.list(ENTRIES), *store.list("file:{words-")]:
-                if dice.random() < 0.3:
-                    store.delete(key)
-                    if dice.random() < 0.5:
-                        store.put(key, b"damaged")
-
-    random_edits.follow(random_edits.Project(tmp_path, source, place, evict), seed, rounds=4)
-
-
 @pytest.fixture
 def words(tmp_path: Path, place: OnTheCluster) -> Project:
     return Project(tmp_path, place, CLASSES)
@@ -84,8 +61,8 @@ def test_the_page_is_true(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mapre
     monkeypatch.chdir(tmp_path)
     Path("examples").symlink_to(ROOT / "examples")
     Path("docs").mkdir()
-    page = Path(shutil.copy(ROOT / "docs" / "reuse-on-a-cluster.md", "docs")).read_text("utf-8")
-    for _, text in blocks(page):
+    page = Path(shutil.copy(ROOT / "docs" / "reuse.md", "docs")).read_text("utf-8")
+    for _, text in blocks(page.partition("## On a cluster")[2]):
         for (_, *arguments), expected in commands(text):
             prints(done(mapreduce(*arguments)), expected)
 

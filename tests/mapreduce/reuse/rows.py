@@ -53,7 +53,7 @@ from pathlib import Path
 import mapreduce
 
 def tokenize(line):
-    if "last" in line and os.path.exists({outage!r}):  # reuse does not see this file
+    if "last" in line and {outage}:
         raise OSError("outage")
     return line.split()
 
@@ -111,7 +111,7 @@ class Project:
         self.place = place
         self.outage = folder / "outage"
         self.source = folder / "words.py"
-        self.source.write_text(COMMON.format(outage=str(self.outage)) + source)
+        self.source.write_text(COMMON.format(outage=exists(self.outage)) + source)
         self.inputs = folder / "books"
         self.inputs.mkdir()
         for number in range(FILES):
@@ -214,6 +214,20 @@ class Rows:
         assert ran.tasks == [0, 2, 1, 1]
         assert "b2.txt is gone" in ran.notes
 
+    def test_a_file_that_maps_open_counts_for_them_and_for_all_that_follows(
+        self, project: Project
+    ) -> None:
+        (times := project.outage.with_name("times.txt")).write_text("1")
+        read = f"int(Path({unnamed(times)}).read_text())"
+        project.edit("line.split()", f"{read} * line.split()")
+        project.run()
+        assert project.run().tasks == NONE
+        times.write_text("2")
+        project.times = 2
+        ran = project.run()
+        assert ran.tasks == ALL
+        assert "times.txt changed" in ran.notes
+
     def test_despite_changes_a_mended_mapper_keeps_finished_tasks_and_that_is_recorded(
         self, project: Project
     ) -> None:
@@ -229,7 +243,8 @@ class Rows:
         assert "the last run kept results of older code" in ran.notes
 
     def test_a_check_runs_a_sample_and_finds_what_reuse_cannot_see(self, project: Project) -> None:
-        project.edit("return line.split()", f"return line.split() * (1 + {_exists(project)})")
+        unseen = exists(project.outage.with_name("unseen"))
+        project.edit("return line.split()", f"return line.split() * (1 + {unseen})")
         project.run()
         assert project.run("--reuse-check").tasks == [1, 1, 1, 1]
         project.outage.with_name("unseen").touch()
@@ -237,8 +252,14 @@ class Rows:
             project.run("--reuse-check")
 
 
-def _exists(project: Project) -> str:
-    return f"os.path.exists({str(project.outage.with_name('unseen'))!r})"
+def unnamed(path: Path) -> str:
+    """An expression for a path that is no text in the code."""
+    return f"bytes.fromhex({bytes(path).hex()!r}).decode()"
+
+
+def exists(path: Path) -> str:
+    """A test that reuse does not see."""
+    return f"os.path.exists({unnamed(path)})"
 
 
 def _without_places(ran: Ran) -> dict[str, int]:

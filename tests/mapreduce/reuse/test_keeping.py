@@ -10,7 +10,7 @@ import pytest
 
 from mapreduce.reuse import reuser
 from tests.mapreduce.reuse.here import Here
-from tests.mapreduce.reuse.rows import ALL, CLASSES, FILES, Failed, Project
+from tests.mapreduce.reuse.rows import ALL, CLASSES, FILES, Failed, Project, unnamed
 from tests.waiting import wait_until
 
 RUNNERS = [("--runner", "inline"), pytest.param(("--processes", "1"), marks=pytest.mark.slow)]
@@ -63,10 +63,10 @@ def test_a_typing_error_in_the_last_reducer_costs_only_that_reducer(project: Pro
 
 @pytest.mark.usefixtures("all_work_is_much")
 def test_work_on_a_file_that_was_rewritten_during_the_run_is_not_kept(project: Project) -> None:
-    book = project.book("b0")
     rewrite = (
-        f"old = os.stat({str(book)!r}); Path({str(book)!r}).write_text('TO be w0\\n'); "
-        f"os.utime({str(book)!r}, ns=(old.st_atime_ns, old.st_mtime_ns)); raise OSError"
+        f"book = {unnamed(project.book('b0'))}; "
+        "old = os.stat(book); Path(book).write_text('TO be w0\\n'); "
+        "os.utime(book, ns=(old.st_atime_ns, old.st_mtime_ns)); raise OSError"
     )
     project.edit("raise OSError", rewrite)
     project.outage.touch()
@@ -121,7 +121,7 @@ def test_after_ctrl_c_or_a_crash_only_unfinished_tasks_run(
     project = Project(tmp_path, Here("--processes", "1"), CLASSES)
     hanging = tmp_path / "hanging"
     project.edit("import os", "import os, time")
-    project.edit('raise OSError("outage")', f"Path({str(hanging)!r}).touch(); time.sleep(600)")
+    project.edit('raise OSError("outage")', f"Path({unnamed(hanging)}).touch(); time.sleep(600)")
     project.outage.touch()
     arguments = "run", project.source, project.inputs, "-o", tmp_path / "out", "--processes", "1"
     command = [sys.executable, "-c", COMMAND, *map(str, arguments), "--no-combine-files", *flags]

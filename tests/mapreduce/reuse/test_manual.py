@@ -20,7 +20,8 @@ def test_the_commands_of_the_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     Path("books").mkdir()
     for name in ("books/alice.txt", "books/hamlet.txt", "books/ulysses.txt", "emma.txt"):
         Path(name).write_text("to be or not to be\n" * 6000)
-    [(_, block)] = blocks((ROOT / "docs" / "reuse.md").read_text("utf-8"))
+    page = (ROOT / "docs" / "reuse.md").read_text("utf-8")
+    [(_, block)] = blocks(page.partition("## On a cluster")[0])
     for (command, *arguments), expected in commands(block):
         if command == "cp":
             shutil.copy(*arguments)

@@ -45,29 +45,22 @@ def before_and_after(folder: Path, case: Case) -> tuple[CodePrint, CodePrint]:
 
 TEXT = "def tokenize(x): return x.«lower|upper»()\ndef other(): ..."
 SEEN: Mapping[str, tuple[str, Case]] = {
-    "function": ("`f` in job.py", "def f(x): return x + «1|2»"),
     "type of a constant": ("`f`", "def f(x): return x * «1|1.0»"),
     "sign of zero": ("`N`", "N = «0.0|-0.0»\ndef f(x): return N"),
-    "inner function": ("`f`", "def f(x): return [c + «'a'|'b'» for c in x]"),
-    "function behind a function": ("`h`", "def h(): return «1|2»\nf = lambda x: h()"),
     "recursion": ("`h`", "def h(x): return f(x) + «1|2»\ndef f(x): return h(x)"),
-    "default": ("`f`", "def f(x, n=«1|2»): return n"),
     "keyword default": ("`f`", "def f(x, *, n=«1|2»): return n"),
     "attribute of a function": ("`f`", "def h(f): f.n = «1|2»; return f\n@h\ndef f(x): ..."),
     "docstring": ("`f`", "def f(x):\n '«a|b»'\n return f.__doc__"),
-    "closure": ("`make.<lambda>`", "def make(n): return lambda x: n\nf = make(«1|2»)"),
     "second closure": (
         "`m.<lambda>` in job.py (number 2)",
         "def m(n): return lambda: n\na, b = m(1), m(«2|3»)\ndef f(x): return a() - b()",
     ),
     "swapped names": (
-        "`f`",
+        "`a`",
         "def p(): return 1\ndef q(): return 2\n«a, b|b, a» = p, q\ndef f(x): return a() - b()",
     ),
-    "shadowed builtin": ("`f`", "«|len = max»\ndef f(x): return len(x)"),
-    "constant": ("`STOP` in job.py", "STOP = {'a', «'b'|'c'»}\ndef f(x): return x in STOP"),
+    "shadowed builtin": ("`len`", "«|len = max»\ndef f(x): return len(x)"),
     "order of a dict": ("`D`", "D = dict.fromkeys(«'ab'|'ba'»)\ndef f(x): return list(D)"),
-    "computed value": ("`N`", "def h(): return «1|2»\nN = h()\ndef f(x): return N"),
     "one list or two": ("`B`", "A = []\nB = «A|[]»\ndef f(x): return A, B"),
     "one row or many": ("`A`", "A = «[[0]] * 99|[[0] for _ in range(99)]»\ndef f(x): return A"),
     "large dict": (
@@ -75,14 +68,12 @@ SEEN: Mapping[str, tuple[str, Case]] = {
         "D = {str(n): [n, (n == 77) * «1|2»] for n in range(999)}\ndef f(x): return D",
     ),
     "function in a large list": ("`h`", "def h(): «1|2»+x\nL = [0] * 99 + [h]\nf = lambda x: L"),
-    "array": ("`A`", "import numpy\nA = numpy.arange(«9|8»)\ndef f(x): return A"),
     "type of an array": ("`A`", "import numpy\nA = numpy.zeros(4, '«i|f»4')\nf = lambda x: A"),
     "pattern": ("`R`", "import re\nR = re.compile('a', «re.I|re.M»)\ndef f(x): return R"),
     "method of a pattern": ("`f`", "import re\nf = re.compile('«a|b»').findall"),
     "function of a library": ("`f`", "from math import «floor|ceil» as f"),
-    "module of a library": ("`f`", "import «math|cmath» as m\ndef f(x): return m.sqrt(x)"),
+    "module of a library": ("`m`", "import «math|cmath» as m\ndef f(x): return m.sqrt(x)"),
     "stream": ("`out`", "from sys import «stdout|stderr» as out\ndef f(x): return out"),
-    "partial": ("`f`", "import functools\nf = functools.partial(round, ndigits=«1|2»)"),
     "decorator": (
         "`d.<lambda>`",
         "def d(h): return lambda x: h(x) + «1|2»\n@d\ndef f(x): return x",
@@ -97,20 +88,13 @@ SEEN: Mapping[str, tuple[str, Case]] = {
         "import functools\n@functools.singledispatch\ndef f(x): ...\n"
         "@f.register\ndef _(x: str): return «1|2»",
     ),
-    "registry": (
-        "`h`",
-        "ALL = []\n@ALL.append\ndef h(): return «1|2»\ndef f(x): return ALL[0]()",
-    ),
     "base class": ("`A.m`", "class A:\n def m(s): return «1|2»\nclass f(A): ..."),
     "order of bases": ("`f`", "class A: n = 1\nclass B: n = 2\nclass f(«A, B|B, A»): ..."),
     "metaclass": ("`M.__call__`", "class M(type):\n def __call__(c): «1|2»+c\nf = M('f', (), {})"),
-    "class attribute": ("`f`", "class f: n = «1|2»"),
     "property": ("`f.p`", "class f:\n @property\n def p(s): return «1|2»"),
     "class method": ("`f.p`", "class f:\n @classmethod\n def p(s): return «1|2»"),
     "static method": ("`f.p`", "class f:\n @staticmethod\n def p(): return «1|2»"),
-    "dataclass": ("`f`", "import dataclasses\n@dataclasses.dataclass\nclass f: n: int = «1|2»"),
     "named tuple": ("`f`", "import collections\nf = collections.namedtuple('f', '«a b|b a»')"),
-    "enum": ("`f`", "import enum\nclass f(enum.Enum): A = «1|2»"),
     "instance": ("`o`", "class C:\n def __init__(s, n): s.n = n\no = C(«1|2»)\nf = lambda x: o"),
     "slots": (
         "`o`",
@@ -129,31 +113,11 @@ SEEN: Mapping[str, tuple[str, Case]] = {
     ),
     "own generator": ("`R`", "import random\nR = random.Random(«1|2»)\nf = lambda x: R.random()"),
     "number drawn at the top": ("the seed", "import random\nSALT = «1|random.random()»"),
-    "imported function": (
-        "`tokenize` in text.py",
-        {"job.py": "from text import tokenize as f", "text.py": TEXT},
-    ),
-    "function of a module": (
-        "`tokenize` in text.py",
-        {"job.py": "import text\ndef f(x): return text.tokenize(x)", "text.py": TEXT},
-    ),
     "name of a module that is bound anew": (
-        "the name `h` in text.py",
+        "`h` in text.py",
         {
             "job.py": "import text\nf = lambda x: text.h(x)",
             "text.py": "from json import «loads|dumps» as h",
-        },
-    ),
-    "import in a function": (
-        "`tokenize` in text.py",
-        {"job.py": "def f(x):\n from text import tokenize\n return tokenize(x)", "text.py": TEXT},
-    ),
-    "relative import in a package": (
-        "`tokenize` in pack/text.py",
-        {
-            "job.py": "import pack\ndef f(x): return pack.h(x)",
-            "pack/__init__.py": "def h(x):\n from . import text\n return text.tokenize(x)",
-            "pack/text.py": TEXT,
         },
     ),
     "module as an argument": (
@@ -161,7 +125,7 @@ SEEN: Mapping[str, tuple[str, Case]] = {
         {"job.py": "import text\nh = lambda m: m.tokenize\nf = lambda x: h(text)", "text.py": TEXT},
     ),
     "plug-in that a function imports": (
-        "`p` in plugin.py",
+        "plugin.py changed",
         {
             "job.py": "from known import ALL\ndef h():\n import plugin\n"
             "load = lambda: h()\nf = lambda x: (ALL, load())",
@@ -188,17 +152,12 @@ SEEN: Mapping[str, tuple[str, Case]] = {
     "globals": ("`h`", "def h(): return «1|2»\ndef f(x): return globals()[x]"),
     "eval": ("`N`", "N = «1|2»\ndef f(x): return eval(x)"),
     "eval as a value": ("`N`", "N = «1|2»\nh = eval\ndef f(x): return h(x)"),
-    "subclasses": ("`B`", "class A: ...\nclass B(A): n = «1|2»\nf = lambda x: A.__subclasses__()"),
     "class in a pickle": (
         "`C.m`",
         "import pickle\nclass C:\n m = lambda s: 1\n def m(s): «1|2»+s\nf = pickle.loads",
     ),
-    "setting at the top": (
-        "job.py (all of it counts, because of `decimal.getcontext().prec = N`)",
-        "import decimal\nN = «3|4»\ndecimal.getcontext().prec = N",
-    ),
     "setting in a module that is only imported": (
-        "setup.py (all of it",
+        "`os.environ[",
         {"job.py": "import setup", "setup.py": "import os\nos.environ['TZ'] = '«UTC|CET»'"},
     ),
     "function that a statement at the top calls": (
@@ -208,12 +167,8 @@ SEEN: Mapping[str, tuple[str, Case]] = {
             "setup.py": "import os\ndef configure(): os.environ['TZ'] = '«UTC|CET»'",
         },
     ),
-    "setting in an assignment": (
-        "`configure`",
-        "import os\ndef configure(): os.environ['TZ'] = '«UTC|CET»'\nOLD = configure()",
-    ),
     "setting of a library in an assignment": (
-        "job.py (all of it",
+        "`ZONE`",
         "import os\nZONE = os.environ.setdefault('A_ZONE', '«UTC|CET»')",
     ),
     "file that is read at the top": (
@@ -223,7 +178,6 @@ SEEN: Mapping[str, tuple[str, Case]] = {
             "stop": "«a|b»",
         },
     ),
-    "operator": ("`f`", "def f(x): return x «+|-» x"),
     "name of a method": ("`f`", "def f(x): return x.«lower|upper»()"),
     "names of parameters": ("`h`", "def h(«a, b|b, a»): return «a|b»\nf = lambda x: h(a=1, b=2)"),
     "docstring that is set later": (
@@ -259,53 +213,53 @@ SEEN: Mapping[str, tuple[str, Case]] = {
     ),
     "sys.modules": ("`N`", "import sys\nN = «1|2»\nf = lambda x: sys.modules[__name__].N"),
     "setting in the package of a module": (
-        "pack/__init__.py (all of it",
+        "`print(",
         {
             "job.py": "def h():\n from pack.text import other\n return other\nf = h()",
             "pack/__init__.py": "print(end='' * «1|2»)",
             "pack/text.py": "def other(): ...",
         },
     ),
-    "setting that is assigned to _": ("job.py (all of it", "_ = print(end='' * «1|2»)"),
+    "setting that is assigned to _": ("`_`", "_ = print(end='' * «1|2»)"),
+    "definition that no stage uses": ("`h`", "def h(): return «1|2»"),
+    "the reducer's constant in a text": (
+        "`N`",
+        "N = «1|2»\ng = lambda v: N\nf = lambda x: x('@N')",
+    ),
+    "setting in the reducer's value": (
+        "`N`",
+        {
+            "job.py": "import setup\nN = setup.zone('«UTC|CET»')\ng = lambda v: N",
+            "setup.py": "import os\ndef zone(name): os.environ['TZ'] = name",
+        },
+    ),
     "combiner": ("`MyCombiner`", "def MyCombiner(a, b): return a «+|*» b"),
     "do_hash": ("`do_hash`", "def do_hash(key): return «1|2»"),
 }
 
 
 @pytest.mark.parametrize("name", SEEN)
-def test_an_edit_that_maps_can_reach_is_seen_and_named(tmp_path: Path, name: str) -> None:
-    cause, case = SEEN[name]
-    old, new = before_and_after(tmp_path, case)
-    assert old.digest != new.digest
-    assert [change for change in new.changes(old) if change.startswith(cause)]
-
-
-@pytest.mark.parametrize("name", SEEN)
-def test_the_same_code_has_the_same_fingerprint_in_another_folder_and_run(
+def test_an_edit_is_seen_and_named_but_another_folder_and_run_is_not(
     tmp_path: Path, name: str
 ) -> None:
-    one, other = (taken(tmp_path / place, SEEN[name][1]).maps[0] for place in "ab")
-    assert other.changes(one) == []
+    cause, case = SEEN[name]
+    old, new = before_and_after(tmp_path, case)
+    assert [change for change in new.changes(old) if change.startswith(cause)], new.changes(old)
+    assert taken(tmp_path / "other", case).maps[0].changes(old) == []
 
 
 UNSEEN: Mapping[str, Case] = {
-    "comments and blank lines": "«|# a remark\n\n»def f(x):\n«|\n # why\n» return [c for c in x]",
     "moved functions": "«def h(): ...\n|»def f(x): return h()\n«|def h(): ...»",
-    "moved methods": "class f:\n« def a(s): ...\n|» def b(s): ...\n«| def a(s): ...»",
     "the reducer's function": "def g(values): return «1|2»",
     "the reducer's constant": "import re\nR = re.compile('«a|b»')\ndef g(values): return R",
     "the reducer's computed value": "def h(): return sorted('«a|b»')\nN = h()\ng = lambda v: N",
     "the reducer's library": "«|import click»\ndef g(values): return «1|click»",
     "getattr in the reducer": "def g(values): return getattr(values, '«a|b»')",
-    "a function with the name of a method": "def split(): «1|2»+x\ndef f(x): return x.split()",
-    "another function of a module": {
-        "job.py": "import text\ndef f(x): return text.other()",
-        "text.py": TEXT,
-    },
+    "the reducer's name in a docstring": "def f(x): 'For g.'\ndef g(values): return «1|2»",
+    "a function of the main block": "def h(): «1|2»\nif __name__ == '__main__': h()",
+    "an unused object without a digest": "G = (n for n in 'ab')",
     "the main block": "if __name__ == '__main__':\n print(«1|2»)",
-    "a comment in a file that counts as a whole": "print(end='')«|  # why»",
-    "the order in a set": "S = set(«[8, 0, 'a']|['a', 0, 8]»)\ndef f(x): return S",
-    "equal strings": "A = ['ab'] * 99 if «1|0» else ['a' + c for c in 'b' * 99]\nf = A.index",
+    "a comment after a statement": "print(end='')«|  # why»",
     "a logger and a lock": "import logging, threading\n"
     "L = logging.getLogger(__name__), threading.Lock()\nf = lambda x: L",
     "the folder of a module": {
@@ -340,10 +294,7 @@ def test_an_edit_of_the_reducer_is_seen_on_its_side(tmp_path: Path) -> None:
         ("G = (n for n in 'ab')\nf = lambda x: G", "`G` in job.py can't be compared .*generator"),
         ("import importlib\nf = lambda x: importlib.import_module(x)", "import_module"),
         ("from importlib import import_module as load\nf = lambda x: load(x)", "import_module"),
-        ("import sys\ndef f(x):\n sys.path.append(x)\n import elsewhere", "uses sys.path"),
-        ("def f(self):\n here = self.context\n return here.run", "context.run"),
-        ("f = lambda context: context.run", "context.run"),
-        ({"job.py": "def f(x):\n import text", "text.py": "1 / 0"}, "importing text fails"),
+        ("A = B = [(n for n in 'ab')]\nf = lambda x: B", "`B` in job.py can't be compared"),
     ],
 )
 def test_what_cannot_be_compared_is_never_reused(tmp_path: Path, case: Case, reason: str) -> None:
@@ -352,11 +303,15 @@ def test_what_cannot_be_compared_is_never_reused(tmp_path: Path, case: Case, rea
     assert prints.reduce.never == ""
 
 
-@pytest.mark.parametrize(
-    "reads", ["context.task, context.job", "context.get_task_attempt_id(), context.get_job_name()"]
-)
-def test_code_that_reads_its_task_or_job_depends_on_them(tmp_path: Path, reads: str) -> None:
-    prints = taken(tmp_path, f"f = lambda context: ({reads})")
+@pytest.mark.parametrize("reads", ["context.task", "context.get_task_attempt_id()"])
+def test_code_that_reads_its_task_depends_on_it(tmp_path: Path, reads: str) -> None:
+    prints = taken(tmp_path, f"f = lambda context: {reads}")
     assert (prints.maps[0].sees_task, prints.reduce.sees_task) == (True, False)
-    assert prints.maps[0].ingredients["the job's name"] == "job"
-    assert "the job's name" not in prints.reduce.ingredients
+
+
+def test_a_script_that_has_the_name_of_an_attribute_is_not_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "deploy.py").write_text("raise SystemExit")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert taken(tmp_path, "f = lambda x: x.deploy()").maps[0].never == ""

@@ -1,0 +1,96 @@
+"""The files and environment variables whose names are texts in the code.
+
+A library in C opens files without Python's knowledge, and nothing tells which variables are read.
+"""
+
+import functools
+import glob
+import hashlib
+import itertools
+import os
+import re
+import tempfile
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import Path
+
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.reuse.code import files
+from mapreduce.reuse.code.mentions import words_in
+
+MOST_FILES = 1000
+"""A folder or a pattern with more files does not count."""
+_PATH = re.compile(r"[\w~*./-]*[./][\w*./-]*\w")
+"""A path in a longer text, such as a query."""
+_FILE = re.compile(r"[\w*][\w*./-]*\.\w+")
+_PATTERN = re.compile(r"[\w~./-]*\*[\w*./-]*\.\w+|[\w~.-]*/[\w./-]*\w[\w./-]*\*")
+_EXPANDED = re.compile(r"\$\{?(\w+)")
+
+
+def variables(texts: Collection[str], scripts: str) -> dict[str, str]:
+    """The ingredients for the variables that are set, and are named by one of the `texts` of Python
+    code, or by a word in the `scripts` of executables."""
+    names = {*texts, *_EXPANDED.findall(" ".join(texts)), *words_in([scripts])} - {"_"}
+    return {
+        f"the variable {name}": _digest(os.environ[name])
+        for name in sorted(names.intersection(os.environ))
+    }
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(ascii(value).encode()).hexdigest()[:32]
+
+
+class Files:
+    """Finds the files that the code of a job names."""
+
+    def __init__(self, spec: JobSpec) -> None:
+        self._sent = {one.path for one in spec.files}
+        self._busy = [str(Path.cwd()), tempfile.gettempdir(), files.absolute(spec.output)]
+        self._busy += (files.absolute(one.path) for one in spec.inputs)
+        """A folder with one of these in it is no data, but only the start of other paths."""
+        self._version = functools.cache(files.version)
+
+    def versions(self, texts: Collection[str], code: Iterable[str]) -> dict[str, str]:
+        """Path -> version, for the files that exist. `code` are the files of code."""
+        code = {files.absolute(path) for path in code}
+        names = {*texts, *(path for text in texts for path in _PATH.findall(text))}
+        paths = [os.path.expanduser(one) for one in sorted(names) if _may_be_path(one)]  # noqa: PTH111
+        starts = {str(Path(path).parent) for path in code} | set(filter(os.path.isdir, paths))
+        starts = {one for one in starts if files.absolute(one) != self._busy[0]}
+        ends = list(filter(_FILE.fullmatch, paths))
+        joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
+        found: dict[str, str] = {}
+        for path in map(os.path.normpath, (*paths, *joined)):
+            if inside := [one for one in self._files(path, code) if self._counts(one, code)]:
+                is_small = sum(map(os.path.getsize, inside)) <= files.COMPARED_BYTES
+                version = self._version if is_small else files.stamp
+                found |= {one: version(one) for one in inside if files.is_printable(one)}
+        return found
+
+    def _files(self, path: str, code: Collection[str]) -> list[str]:
+        """The file with this path, those in the folder, or those that match the pattern."""
+        if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
+            return [path]
+        if _PATTERN.fullmatch(path):
+            found: Iterator[str] = glob.iglob(path)  # noqa: PTH207
+        elif os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
+            found = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
+        else:
+            return []
+        some = list(itertools.islice(found, MOST_FILES + 1))
+        data = (one for one in some if not one.endswith((".py", ".pyc")))
+        return sorted(filter(os.path.isfile, data)) if len(some) <= MOST_FILES else []
+
+    def _is_data(self, folder: str, code: Collection[str]) -> bool:
+        is_busy = any(files.is_within(one, folder) for one in (*self._busy, *code))
+        return not is_busy and files.is_data(folder)
+
+    def _counts(self, file: str, code: Collection[str]) -> bool:
+        path = files.absolute(file)
+        is_known = path in code or str(Path(path).resolve()) in self._sent
+        return not is_known and files.is_data(path)
+
+
+def _may_be_path(text: str) -> bool:
+    is_line = 0 < len(text) < 4096 and text.isprintable()
+    return is_line and bool(text.strip("./")) and not text.startswith("//")

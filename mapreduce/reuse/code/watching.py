@@ -1,0 +1,171 @@
+"""Notes the files that the user's code opens while a task runs, by Python's audit events (PEP 578).
+
+Every run does this, because one without reuse keeps its work if it fails. Python can't remove an
+audit hook, so it stays in the process, and does nothing between tasks.
+"""
+
+import contextlib
+import functools
+import os
+import sys
+import weakref
+from collections.abc import Iterator
+from pathlib import Path
+from types import FrameType
+from typing import Any, Literal
+
+from mapreduce.api import Context
+from mapreduce.jobs.masking import masked_ours
+from mapreduce.jobs.specs import SubjobSpec, TaskSpec
+from mapreduce.reuse.code import files
+from mapreduce.reuse.prints import COPIED, MOST_READ, TOO_MANY, Reads
+from mapreduce.usercode.isolation.working_folder import current_folder
+from mapreduce.usercode.shipping.ownership import is_own_file
+from mapreduce.usercode.task_context import RunningContext
+
+SHARED = 100
+"""A task may get a file's content from a cache that an earlier task has filled. So the first files
+of a process count for all its later tasks, as do all that `per_process` functions read."""
+MOST_WRITTEN = 100
+
+_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "exec"})
+_WRITES = os.O_WRONLY | os.O_TRUNC | os.O_EXCL
+_PACKAGE = str(Path(__file__).parents[2])
+_CALLERS = tuple(f"{_PACKAGE}/{one}/" for one in ("api", "dataset", "hadoop", "usercode"))
+"""These call the user's functions, which may be those of a library, such as `numpy.load`."""
+_PLUMBING = ("/usercode/shipping/", "/usercode/executables/")
+_ENGINE = (f"{_PACKAGE}/", str(Path(_PACKAGE).with_name("dynamo")) + "/")
+_NOT_FOR_DATA = ("importlib", "zipimport", "/linecache.py", "/pkgutil.py", "/fsspec/asyn.py")
+"""These read code, which counts in another way, or the settings for a server."""
+
+
+class Watch:
+    """What one attempt reads and writes."""
+
+    def __init__(
+        self, subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, shared: Reads
+    ) -> None:
+        self._spec = subjob.spec
+        self._is_map = task_spec.attempt.task.kind == "map"
+        self._folder = current_folder()
+        self._scratch = str(scratch)
+        slices = task_spec.split.slices if task_spec.split else ()
+        paths = *(part.path for part in slices), *(one.path for one in subjob.spec.files)
+        self._known = set(map(files.absolute, paths))
+        """The task's own input and the side files."""
+        self._shared, self._noticed = shared.files, shared.context
+        self._read: dict[str, str] = {}
+        self._written: dict[str, None] = {}
+
+    def reads(self, context: Context) -> Reads:
+        """All so far, without temporary files: those that were there, and are gone."""
+        read = {
+            path: version
+            for path, version in (self._shared | self._read).items()
+            if version == files.MISSING or Path(self._folder, path).exists()
+        }
+        if len(self._read) > MOST_READ:
+            return Reads(never=TOO_MANY)
+        if unfit := [path for path in read if not self._can_tell(path)]:
+            name = masked_ours(ascii(unfit[0]), self._spec.env)
+            return Reads(never=f"a change of {name} would not be noticed")
+        written = (one for one in self._written if Path(self._folder, one).exists())
+        assert isinstance(context, RunningContext)
+        self._noticed |= context.noticed | ({COPIED: ""} if context.is_copied else {})
+        noticed = dict(self._noticed)
+        if self._noticed.pop("task", None) and not self._is_map:
+            del noticed["task"]  # the number of a reduce task always counts
+        return Reads(read, tuple(filter(self._can_tell, written))[:MOST_WRITTEN], noticed)
+
+    def _can_tell(self, path: str) -> bool:
+        return files.is_printable(path) and masked_ours(path, self._spec.env) == path
+
+    def hear(self, event: str, arguments: tuple[Any, ...], frame: FrameType) -> None:
+        given = "." if arguments[0] is None else arguments[0]
+        if event == "exec":  # a module is imported, perhaps from a folder that the task has chosen
+            given = getattr(given, "co_filename", "")
+            if not (given.endswith(".py") and is_own_file(given)):
+                return
+        elif isinstance(given, int) or not _is_for_user(frame):
+            return
+        path = os.path.normpath(os.fsdecode(given))
+        whole = files.absolute(path)
+        path = path if current_folder() == self._folder else whole
+        if path in self._read or path in self._written or not self._counts(whole):
+            return
+        if event == "open" and (
+            arguments[2] & _WRITES or (arguments[2] & os.O_CREAT and not Path(path).exists())
+        ):
+            self._written[path] = None
+        elif event != "open" or not Path(path).is_dir():
+            self._add(path, frame)
+
+    def _counts(self, path: str) -> bool:
+        is_known = path in self._known or files.is_within(path, self._scratch)
+        return not is_known and files.is_data(path)
+
+    def _add(self, path: str, frame: FrameType) -> None:
+        if len(self._read) > MOST_READ:
+            return
+        version = files.version(path) if self._spec.reuses else files.stamp(path)
+        if self._shared.get(path, version) != version:
+            version = ""  # the task may use both
+        self._read[path] = version
+        if len(self._shared) < SHARED or _is_in_per_process(frame):
+            self._shared[path] = version
+
+
+_watches: list[Watch] = []
+_shared: "weakref.WeakKeyDictionary[object, Reads]" = weakref.WeakKeyDictionary()
+
+
+@contextlib.contextmanager
+def watched(
+    subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path, loaded: object
+) -> Iterator[Watch]:
+    """Watch all threads of this process during the block. `loaded` lives as long as the job's code
+    is loaded here."""
+    _add_hook()
+    _watches.append(watch := Watch(subjob, task_spec, scratch, _shared.setdefault(loaded, Reads())))
+    try:
+        yield watch
+    finally:
+        _watches.remove(watch)
+
+
+@functools.cache
+def _add_hook() -> None:
+    sys.addaudithook(_hear)
+
+
+def _hear(event: str, arguments: tuple[Any, ...]) -> None:
+    if event in _EVENTS and _watches:
+        # The call fails too if its path is wrong, with the error that the user expects.
+        with contextlib.suppress(OSError, TypeError, ValueError):
+            for watch in _watches:
+                watch.hear(event, arguments, sys._getframe(1))
+
+
+def _files_of(frame: FrameType | None) -> Iterator[str]:
+    while frame is not None:
+        yield frame.f_code.co_filename
+        frame = frame.f_back
+
+
+def _is_for_user(frame: FrameType) -> bool:
+    """A library works for the code that has called it; in a thread of its own, for the user."""
+    return next(filter(None, map(_owner, _files_of(frame))), "user") == "user"
+
+
+def _is_in_per_process(frame: FrameType) -> bool:
+    return f"{_PACKAGE}/usercode/isolation/per_process.py" in _files_of(frame)
+
+
+@functools.cache
+def _owner(file: str) -> Literal["user", "engine", ""]:
+    if file.startswith(_ENGINE):
+        is_caller = file.startswith(_CALLERS) and not any(one in file for one in _PLUMBING)
+        return "user" if is_caller else "engine"
+    if not file.startswith("<frozen ") and is_own_file(file):
+        return "user"
+    return "engine" if any(one in file for one in _NOT_FOR_DATA) else ""
