@@ -111,6 +111,12 @@ def compared_fields(item: Any) -> dict[str, Any]:
     return {one.name: getattr(item, one.name) for one in dataclasses.fields(item) if one.compare}
 
 
+def compared_attributes(item: Any) -> dict[str, Any]:
+    """The same for an object of attrs, with the values that are compared in their place."""
+    found = ((one, getattr(item, one.name)) for one in type(item).__attrs_attrs__ if one.eq)
+    return {one.name: one.eq_key(value) if one.eq_key else value for one, value in found}
+
+
 def _with_fields(convert: Callable[[Any], Any], item: Any) -> Any:
     """A dataclass with converted fields: a copy, unless none changes."""
     for name, value in compared_fields(item).items():

@@ -32,6 +32,7 @@ from mapreduce.canonical import (
     ExactTime,
     canonical,
     comparable,
+    compared_attributes,
     compared_fields,
     compares_fields,
 )
@@ -194,8 +195,7 @@ def _state(key: Any) -> tuple[Any, ...]:
     and the names of the fields that were given."""
     kind = type(key)
     if hasattr(kind, "__attrs_attrs__"):
-        compared = (field for field in kind.__attrs_attrs__ if field.eq)
-        return tuple((one.eq_key or (lambda it: it))(getattr(key, one.name)) for one in compared)
+        return tuple(compared_attributes(key).values())
     if hasattr(kind, "__pydantic_fields_set__"):
         values = (getattr(key, name) for name in kind.model_fields)
         return *values, key.__pydantic_extra__ or {}, key.__pydantic_private__ or {}

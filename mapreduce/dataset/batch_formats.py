@@ -20,15 +20,15 @@ def check(method: str, batch_format: str) -> None:
         import_pandas()
 
 
-def _arrays(table: Any) -> Any:
+def _tables() -> Any:
     from mapreduce.data.formats import row_tables  # it needs pyarrow
 
-    return row_tables.arrays_of(table)
+    return row_tables
 
 
 CONVERSIONS: dict[str, Callable[[Any], Any]] = {
     "arrow": lambda table: table,
-    "numpy": _arrays,
-    "pandas": lambda table: table.to_pandas(),
+    "numpy": lambda table: _tables().arrays_of(table),
+    "pandas": lambda table: _tables().frame_of(table),
 }
 """From a `pyarrow.Table`."""

@@ -14,6 +14,7 @@ from mapreduce.dataset.operations import Call, Items, Operation, fail, watched
 
 
 def lists(items: Items, size: int) -> Iterator[list[Any]]:
+    items = itertools.chain(items)  # one pass: the values of a key warn of a second
     while batch := list(itertools.islice(items, size)):
         yield batch
 
@@ -126,7 +127,7 @@ class MapTables(Call):
             for start in range(0, table.num_rows, self.size):
                 batch = table.slice(start, self.size)
                 try:
-                    result = _tables().as_table(self.function(convert(batch)))
+                    result = _tables().as_table(self.function(convert(batch)), like=batch)
                 except Exception as error:
                     first = next(_tables().rows_of(batch.slice(0, 1)))
                     fail(

@@ -17,9 +17,9 @@ from mapreduce.api import Input, Step
 from mapreduce.dataset import positions, records, sizes, sources
 from mapreduce.dataset.batches import FromFile, TablesToParquet, ToRows, ToTables
 from mapreduce.dataset.chains import Chain
-from mapreduce.dataset.joins import LookupJoin, MergeJoin, Tag, UsesSmallSide
+from mapreduce.dataset.joins import LookupJoin, MergeJoin, SmallSide, Tag, UsesSmallSide
 from mapreduce.dataset.nodes import Apply, Join, Node, Placed, Shuffle, Source, in_order
-from mapreduce.dataset.operations import ExpectPairs, Operation
+from mapreduce.dataset.operations import Operation
 from mapreduce.dataset.writers import Rows
 
 
@@ -105,7 +105,7 @@ class _Compiler:
             # A reducer gets values in the order of the inputs, and `MergeJoin` needs that order.
             inputs = self._keyed(sides[1], Tag(False)) + self._keyed(sides[0], Tag(True))
             return [_Stream(_Groups(inputs, join.options), (MergeJoin(join.how),))]
-        step = self.written(sides[small], ExpectPairs("join(small side)"))
+        step = self.written(sides[small], SmallSide("join(small side)"))
         lookup = LookupJoin(join.how, small_is_left=small == 0)
         large = (stream.then(lookup) for stream in sides[1 - small])
         return [replace(one, small_sides=(*one.small_sides, step)) for one in large]

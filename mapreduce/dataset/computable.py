@@ -20,6 +20,7 @@ from mapreduce.dataset import (
     taking,
 )
 from mapreduce.dataset.arguments import check_count, check_shard
+from mapreduce.dataset.fields import function_of
 from mapreduce.dataset.nodes import Apply, Node, Shuffle, Source
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
@@ -27,8 +28,8 @@ from mapreduce.runners.result import RunResult, import_pandas, report
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
-On = Callable[[T], Any] | str | None
-"""A function of an item, the name of a field, or None for the item itself."""
+On = Callable[[T], Any] | str | Sequence[str] | None
+"""A function of an item, the name of a field, a list of names, or None for the item itself."""
 
 TABLE_ROWS = 1024
 
@@ -91,7 +92,7 @@ class Computable(Generic[T_co]):
         return self._folded("max", on, options)
 
     def _folded(self, fold: str, on: On[T_co], options: actions.Options) -> Any:
-        before, after = aggregation.operations_for(None, {fold: fold if on is None else (on, fold)})
+        before, after = aggregation.operations_for(None, {fold: (function_of(on), fold)})
         last = Shuffle((self._node,), before, after, {"reducers": 1})
         return next((row[fold] for row in Computable(last)._result(options)), None)
 

@@ -68,7 +68,7 @@ class Dataset(Computable[T_co]):
 
     `needs` of an operation are `cpus`, `memory` and `gpus` for each of its tasks, as for `Step`.
     Its function may be `async def`; each task then runs up to `concurrency` calls at a time.
-    A `key` is a function of an item, or the name of a field.
+    A `key` is a function of an item, the name of a field, or a list of names.
     `options` of an action are the parameters of `Job` and `Job.run`. The default `runner` is
     "local", or the one that has persisted an input. Bad arguments raise `JobError`.
     """
@@ -206,7 +206,7 @@ class Dataset(Computable[T_co]):
 
     def aggregate(
         self,
-        key: On[T_co] | Sequence[str],
+        key: On[T_co],
         /,
         *,
         reducers: Reducers = "auto",
@@ -224,7 +224,7 @@ class Dataset(Computable[T_co]):
 
     @overload
     def group_by(
-        self, key: str, *, reducers: Reducers = ...
+        self, key: Sequence[str], *, reducers: Reducers = ...
     ) -> Dataset[tuple[Any, list[T_co]]]: ...
 
     def group_by(self, key: Any, *, reducers: Reducers = "auto") -> Dataset[Any]:
@@ -291,7 +291,9 @@ class Dataset(Computable[T_co]):
     ) -> Dataset[tuple[K, int]]: ...
 
     @overload
-    def count_by(self, key: str, *, reducers: Reducers = ...) -> Dataset[tuple[Any, int]]: ...
+    def count_by(
+        self, key: Sequence[str], *, reducers: Reducers = ...
+    ) -> Dataset[tuple[Any, int]]: ...
 
     def count_by(self, key: Any = None, *, reducers: Reducers = "auto") -> Dataset[Any]:
         """Each result of `key`, or each item, with the number of times that it occurs."""

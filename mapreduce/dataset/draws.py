@@ -5,11 +5,12 @@ import pickle
 import random
 from typing import Any
 
+from mapreduce.canonical import canonical, compared_attributes, compared_fields, compares_fields
 from mapreduce.data.formats import tabular
 
 REMEMBERED = 1 << 17
 """A task recognises the copies of so many items."""
-_ATOMS = frozenset([type(None), bool, float, str, bytes])
+_ATOMS = frozenset([type(None), float, str, bytes])
 
 
 class Draws:
@@ -46,13 +47,14 @@ def _text(value: Any, depth: int = 8) -> str:
     >>> _text({"b": {2, 1}, "a": None})
     "['a':None,'b':[0x1,0x2]]"
     """
+    value = canonical(value)
+    if type(value) in (int, bool) or (type(value) is float and value.is_integer()):
+        return hex(int(value))
     if type(value) in _ATOMS:
         return repr(value)
-    if type(value) is int:
-        return hex(value)
     if not depth:  # it may contain itself
         return ""
-    if (fields := tabular.fields_of(value)) is not None:
+    if (fields := _compared_fields(value)) is not None:
         parts = sorted(f"{_text(name)}:{_text(one, depth - 1)}" for name, one in fields.items())
     elif isinstance(value, list | tuple):
         parts = [_text(one, depth - 1) for one in value]
@@ -66,6 +68,15 @@ def _text(value: Any, depth: int = 8) -> str:
     else:
         return _text(_state(value), depth - 1)
     return f"[{','.join(parts)}]"
+
+
+def _compared_fields(value: Any) -> dict[str, Any] | None:
+    """The fields that decide whether two records are equal. A named tuple equals a plain one."""
+    if compares_fields(type(value)):
+        return compared_fields(value)
+    if hasattr(type(value), "__attrs_attrs__"):
+        return compared_attributes(value)
+    return None if isinstance(value, tuple) else tabular.fields_of(value)
 
 
 def _state(value: Any) -> Any:

@@ -1,6 +1,6 @@
 """A field's name in the place of a function."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -33,6 +33,18 @@ class Field:
         return repr(self.name)
 
 
-def function_of(key: Callable[[Any], Any] | str | None) -> Any:
-    """`key` itself, unless it is the name of a field."""
+@dataclass(frozen=True, repr=False)
+class Fields(Field):
+    """Returns a tuple of several columns. Its name lists them."""
+
+    parts: tuple[Field, ...]
+
+    def __call__(self, item: Any) -> Any:
+        return tuple([part(item) for part in self.parts])
+
+
+def function_of(key: Callable[[Any], Any] | Sequence[str] | None) -> Any:
+    """`key` itself, unless it is the name of a field, or a list of names."""
+    if isinstance(key, list | tuple) and key and all(isinstance(name, str) for name in key):
+        return Fields(",".join(key), tuple(map(Field, key)))
     return Field(key) if isinstance(key, str) else key

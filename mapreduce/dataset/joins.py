@@ -10,8 +10,9 @@ from typing import IO, Any, Literal
 
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.canonical import CANONICAL, canonical
-from mapreduce.dataset.operations import Items, Operation, not_a_pair
+from mapreduce.canonical import CANONICAL, ORDERED, canonical, has_nan
+from mapreduce.dataset.operations import ExpectPairs, Items, Operation, not_a_pair
+from mapreduce.errors import is_pair
 from mapreduce.snapshots import IMMUTABLE, snapshot
 
 How = Literal["inner", "left", "outer"]
@@ -21,6 +22,14 @@ Derived = Literal["right", "semi", "anti"]
 BLOCK_VALUES = 1024
 """So many values of each side of a key are in memory at a time."""
 _MISSING = (None,)
+
+
+@dataclass(frozen=True)
+class _Unmatched:
+    """Stands in the shuffle for a key with NaN, which equals no key of the other side."""
+
+    is_left: bool
+    pickled: bytes
 
 
 @dataclass(frozen=True)
@@ -38,6 +47,8 @@ class Tag(Operation):
         for item in items:
             match item:
                 case key, value:
+                    if type(key) not in ORDERED and has_nan(key):
+                        key = _Unmatched(is_left, pickle.dumps(key))
                     yield key, (is_left, value)
                 case _:
                     raise not_a_pair("join", item)
@@ -57,7 +68,8 @@ class MergeJoin(Operation):
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         spilled = _SpilledBlocks(context)
-        for key, values in items:
+        for given, values in items:
+            key = pickle.loads(given.pickled) if type(given) is _Unmatched else given
             rights: list[Any] = []
             for is_left, value in values:
                 if is_left:
@@ -153,6 +165,17 @@ class LookupJoin(UsesSmallSide):
                     raise not_a_pair("join", item)
 
 
+class SmallSide(ExpectPairs):
+    """The pairs that can match."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        for item in items:
+            if not is_pair(item):
+                raise not_a_pair(self.call, item)
+            if not has_nan(item[0]):
+                yield item
+
+
 class Swap(Operation):
     """Makes a right join of the left join of the other side."""
 
@@ -167,7 +190,8 @@ class MarkKeys(Operation):
         for item in items:
             match item:
                 case key, _:
-                    yield key, True
+                    if not has_nan(key):
+                        yield key, True
                 case _:
                     raise not_a_pair("join", item)
 

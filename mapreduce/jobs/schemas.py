@@ -1,12 +1,15 @@
-"""Gives all parts of a Parquet output one schema, before they are committed.
+"""Gives all parts of an output one schema, before they are committed: the column types of Parquet,
+or the header of rows that were dicts.
 
 Each task finds the column types from its own values, so one part may have integers where another
 has floats, only nulls, or no rows. Other programs take the first part's schema for that of all, and
 fail or round. So the parts that differ from the common schema are written again.
 """
 
+import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 import msgspec
 
@@ -44,10 +47,32 @@ def unify(
 def _unified(
     output_format: str, folder: Output, parts: Sequence[Part], sandboxed: bool
 ) -> Iterator[Part]:
+    if output_format.startswith("parquet"):
+        return _with_one_schema(formats.writing(output_format), folder, parts, sandboxed)
+    return _with_one_header(formats.writing(output_format), folder, parts, sandboxed)
+
+
+def _with_one_header(
+    form: Any, folder: Output, parts: Sequence[Part], sandboxed: bool
+) -> Iterator[Part]:
+    names = list(dict.fromkeys(name for part in parts for name in json.loads(part.schema)))
+    for part in (part for part in parts if json.loads(part.schema) != names):
+        if sandboxed:
+            raise JobError(
+                f"{part.name} has another header than the rest of the output, and the files of "
+                f"sandboxed tasks are not converted: give the format header={','.join(names)}"
+            )
+        content = form.with_header(names, folder.read_part(part), part.name)
+        written = folder.write(part.name, "rewritten", content)
+        yield msgspec.structs.replace(written, schema=json.dumps(names))
+
+
+def _with_one_schema(
+    form: formats.WriteFormat, folder: Output, parts: Sequence[Part], sandboxed: bool
+) -> Iterator[Part]:
     # Imported at first use, because pyarrow is optional.
     from mapreduce.data.formats import parquet, parquet_schemas, parquet_writing
 
-    form = formats.writing(output_format)
     assert isinstance(form, parquet.WriteParquet)
     with_rows = [part for part in parts if part.records]
     deciding = with_rows or [part for part in parts if part.schema != parquet_schemas.NO_COLUMNS]

@@ -103,7 +103,7 @@ def run(
         usage=meter.usage or Usage(),
         largest_key=metering.largest_key(task.progress),
         profile=meter.profile,
-        notes=(*result.notes, *meter.notes, *warnings),
+        notes=(*result.notes, *meter.notes, *warnings, *input_types.warnings(task)),
         records=task.selection.records,
         skipped=tuple(task.selection.skipped),
         shuffle_core=shuffle.CORE,

@@ -16,6 +16,7 @@ from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import typed_output
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Slice
+from mapreduce.jobs.notes import Note
 from mapreduce.tasks.attempt_context import AttemptContext
 
 
@@ -45,6 +46,28 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
         row_type = read.row_type(file, its_reader)
         return functools.partial(written.encoder_like, row_type, by_position=read.pairs)
     return None
+
+
+def warnings(task: AttemptContext) -> tuple[Note, ...]:
+    """Of times in the user's files that have become texts on their way into a dataset's shuffle."""
+    is_compared = task.context.output_types is not None and task.step.reducer is not None
+    if not is_compared or task.task_spec.split is None or task.input.format.startswith("pickle"):
+        return ()
+    if not (known := task.context.input_types.text):
+        return ()
+    from mapreduce.data.formats.travelling_types import preferences  # it needs pyarrow
+
+    schema, texts = preferences(known)
+    return tuple(
+        Note(
+            topic="warning",
+            text=f"the column {name!r} has times that Python can't represent, and in such files "
+            "it is read as texts, which don't compare as times: to group or sort by it, cast it "
+            'first in map_batches(format="arrow")',
+        )
+        for name in sorted(texts)
+        if str(schema[name]) != "null"  # with times=text, which the user has chosen
+    )
 
 
 def _only_copies(task: AttemptContext) -> bool:

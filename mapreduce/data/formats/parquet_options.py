@@ -76,7 +76,10 @@ class ParquetOptions:
         except (ValueError, RecursionError) as error:
             raise ValueError(f"a type of types={self.types} does not exist: {error}") from None
         if len(types) != len(self.names):
-            raise ValueError(f"types has one type for each of the columns {', '.join(self.names)}")
+            raise ValueError(
+                f"types has one type for each of the columns {', '.join(self.names)}; other "
+                "columns need their names, as in columns=id,size:types=int32,float32"
+            )
         return dict(zip(self.names, types))
 
     def fields(self, pair: Pair) -> tuple[Any, ...]:

@@ -3,7 +3,8 @@
 
 import contextlib
 import functools
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from importlib import import_module
 from typing import Any
 
 import pyarrow
@@ -87,16 +88,62 @@ def arrays_of(table: Any) -> dict[str, Any]:
 
 
 def _array(column: Any) -> Any:
-    """A column as an array that may be changed. Lists of one length become a further dimension."""
-    column = getattr(column, "storage", column)  # of an extension type
+    """A column as an array that may be changed. Lists of one length become a further dimension.
+    Missing numbers are masked, and what numpy has no type for stays Python's objects."""
+    if isinstance(column.type, pyarrow.FixedShapeTensorType):
+        column = column.storage
     shape = [len(column)]
     while type(column.type) in _LISTS and not column.null_count:
         lengths = column.value_lengths().unique().to_pylist()
-        if len(lengths) != 1:
+        if len(lengths) != 1 or not lengths[0]:
             break
         shape += lengths
         column = column.flatten()
-    return column.to_numpy(zero_copy_only=False, writable=True).reshape(shape)
+    if _is_number(column.type) and column.null_count:
+        filled = column.fill_null(0) if types.is_integer(column.type) else column  # floats get NaN
+        masked = import_module("numpy.ma").array(_copy(filled), mask=_copy(column.is_null()))
+        return masked.reshape(shape)
+    has_zone = getattr(column.type, "tz", None)
+    return (_objects(column) if has_zone or _loses(column) else _copy(column)).reshape(shape)
+
+
+def frame_of(table: Any) -> Any:
+    """The table as a data frame of pandas, in which no integer is rounded."""
+    pandas = import_module("pandas")
+    frame = table.to_pandas()
+    for name in frame.columns.intersection(table.column_names):
+        column = table[name].combine_chunks()
+        if types.is_integer(column.type) and column.null_count:
+            masked = _array(column)
+            frame[name] = pandas.arrays.IntegerArray(masked.data, masked.mask)
+        elif _loses(column):
+            frame[name] = pandas.Series(_objects(column), frame.index, dtype=object)
+    return frame
+
+
+def _is_number(kind: Any) -> bool:
+    return bool(types.is_integer(kind) or types.is_floating(kind))
+
+
+def _loses(column: Any) -> bool:
+    """True for columns whose values pyarrow may change on the way to numpy: those that contain
+    others, except lists of numbers that are all there, and those of extension types."""
+    if isinstance(column.type, pyarrow.BaseExtensionType):
+        return True
+    if types.is_dictionary(column.type):
+        return bool(column.null_count and _is_number(column.type.value_type))
+    if type(column.type) in _LISTS:
+        inner = column.flatten()
+        return bool(inner.null_count) or not _is_number(inner.type)
+    return bool(types.is_nested(column.type))
+
+
+def _copy(column: Any) -> Any:
+    return column.to_numpy(zero_copy_only=False, writable=True)
+
+
+def _objects(column: Any) -> Any:
+    return import_module("numpy").fromiter(_values(column), object, len(column))
 
 
 def cut_anew(tables: Iterable[Any], rows: int) -> Iterator[Any]:
@@ -117,8 +164,9 @@ def cut_anew(tables: Iterable[Any], rows: int) -> Iterator[Any]:
 # To tables ---------------------------------------------------------------------------------------
 
 
-def as_table(value: Any) -> Any:
-    """A table, a data frame or a dict of columns, as a table."""
+def as_table(value: Any, like: Any = None) -> Any:
+    """A table, a data frame or a dict of columns, as a table. Columns of Python's objects get the
+    types of their namesakes in the table `like`, if they fit."""
     if tabular.is_pandas(value):
         value = dict(tabular.flat_frame(value).items())
     elif tabular.is_table(value):
@@ -127,17 +175,17 @@ def as_table(value: Any) -> Any:
         raise JobError(
             f"{shown(value)} is no table: return a pyarrow.Table, a DataFrame or a dict of columns"
         )
-    built = {}
+    known, built = preferences("" if like is None else types_of(like)), {}
     for name, values in value.items():
         with _fitting(name):
-            built[str(name)] = _column(values)
+            built[str(name)] = _column(values, functools.partial(known.array, str(name)))
     if len({len(column) for column in built.values()}) > 1:
         sizes = ", ".join(f"{name!r} has {len(column):,}" for name, column in built.items())
         raise JobError(f"the columns of a table need the same number of values, but {sizes}")
     return pyarrow.table(built)
 
 
-def _column(values: Any) -> Any:
+def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
     if isinstance(values, pyarrow.Array | pyarrow.ChunkedArray):
         return values
     if isinstance(values, str | bytes | Mapping) or not hasattr(values, "__iter__"):
@@ -146,7 +194,7 @@ def _column(values: Any) -> Any:
     if str(getattr(values, "dtype", "object")) == "object":
         if hasattr(values, "isna"):
             values = [None if absent else one for one, absent in zip(values, values.isna())]
-        return column_building.array(tabular.plain(list(values)))
+        return of_objects(tabular.plain(list(values)))
     return _nested(values) if tabular.is_array(values) else pyarrow.array(values)
 
 

@@ -7,8 +7,9 @@ these names as the first line of a file.
 
 import functools
 import itertools
+import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -26,6 +27,18 @@ from mapreduce.data.formats.headers import Row
 from mapreduce.data.formats.separators import check_key_fields
 from mapreduce.data.formats.text_output import encoded
 from mapreduce.errors import BadRecord
+
+
+class _DictEncoder(BlockEncoder):
+    """Its schema is the list of the `names` that the first row has set, as JSON."""
+
+    def __init__(self, names: dict[Any, None], *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._names = names
+
+    def finish(self) -> bytes:
+        self.schema = json.dumps(list(map(str, self._names))) if self._names else ""
+        return super().finish()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -59,7 +72,19 @@ class WriteRows(BlockFormat, ABC):
         if not self.dicts:
             return super().encoder(first_part)
         compressor = None if self.compress == "no" else Compressor(self.compress)
-        return BlockEncoder(functools.partial(self._write_dicts, {}), b"", compressor)
+        names: dict[Any, None] = {}
+        return _DictEncoder(names, functools.partial(self._write_dicts, names), b"", compressor)
+
+    def with_header(
+        self, names: Sequence[str], blocks: Iterable[bytes], part_name: str
+    ) -> Iterator[tuple[bytes, int]]:
+        """A file that was written with dicts=yes, with the columns `names`, in blocks with their
+        numbers of rows."""
+        encoder, empty = self.encoder(), dict.fromkeys(names)
+        pairs = ((None, empty | row) for _, row in self.decode(blocks, part_name))
+        while batch := list(itertools.islice(pairs, encoder.next_pairs)):
+            yield encoder.add(batch), len(batch)
+        yield encoder.finish(), 0
 
     def _write_dicts(self, names: dict[Any, None], pairs: list[Pair]) -> bytes:
         """Like `write`, with dicts=yes. The first call fills `names`, and writes them too."""

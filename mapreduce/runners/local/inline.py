@@ -104,7 +104,12 @@ def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) 
             return code.with_cost(attempts.run(subjob, task_spec, program, environment, meter))
 
     def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
-        result = attempt(subjob, task_spec)
+        try:
+            result = attempt(subjob, task_spec)
+        except Exception as error:
+            if subjob.spec.skip_bad_records:
+                error.add_note('the runner "inline" skips no records: use the runner "local"')
+            raise
         pending.append(events.AttemptSucceeded(task_spec.attempt, WORKER, result))
 
     driver.start, driver.fingerprint = start, attempt

@@ -1,7 +1,7 @@
 """Items and the types of their columns are the same under every plan."""
 
 from collections import namedtuple
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from operator import itemgetter
 
 import msgspec
@@ -101,12 +101,15 @@ class Data:
     a: str
 
 
+Named = namedtuple("Named", "b a")
+
+
 class Struct(msgspec.Struct):
     b: str
     a: str
 
 
-@pytest.mark.parametrize("kind", [namedtuple("Named", "b a"), Data, Struct])
+@pytest.mark.parametrize("kind", [Named, Data, Struct])
 @pytest.mark.parametrize("format", ["csv:header=a,b", "jsonlines", "parquet:columns=a,b"])
 def test_records_are_written_by_name(kind, format, tmp_path):
     Dataset.range(1).map(lambda _: kind("B", "A")).write(tmp_path / "o", format=format, **INLINE)
@@ -129,3 +132,88 @@ def test_a_cluster_is_not_ignored_without_a_runner():
     persisted = Dataset.range(1).persist(**INLINE)
     with pytest.raises(JobError, match="runner cluster"):
         persisted.collect(cluster="cluster.ini")
+
+
+AWKWARD = {
+    "large": pyarrow.array([2**60 + 1, None]),
+    "small": pyarrow.array([1, None], "int8"),
+    "float": pyarrow.array([1.5, None], "float32"),
+    "truth": pyarrow.array([True, None]),
+    "inside": pyarrow.array([[2**60 + 1, None], []]),
+    "empty": pyarrow.array([[], []], pyarrow.list_(pyarrow.int32())),
+    "matrix": pyarrow.array([[2**60 + 1, None], [1, 2]]),
+    "struct": pyarrow.array([{"n": 2**60 + 1}, {"n": None}]),
+    "map": pyarrow.array([[("k", 1)], None], pyarrow.map_(pyarrow.string(), pyarrow.int64())),
+    "zoned": pyarrow.array([1, None], pyarrow.timestamp("us", "Europe/Berlin")),
+    "naive": pyarrow.array([1, None], pyarrow.timestamp("ns")),
+    "price": pyarrow.array([1, None], pyarrow.decimal128(12, 3)),
+}
+
+
+@pytest.mark.parametrize("size", [1, 2])
+@pytest.mark.parametrize("format", ["numpy", "pandas"])
+def test_a_batch_that_is_returned_unchanged_has_the_same_values(format, size, tmp_path):
+    table = pyarrow.table(AWKWARD)
+    pyarrow.parquet.write_table(table, tmp_path / "in.parquet")
+    rows = Dataset.read(tmp_path / "in.parquet")
+    same = rows.map_batches(lambda batch: batch, size=size, format=format)
+    assert repr(same.collect(**INLINE)) == repr(rows.collect(**INLINE))
+    same.write(tmp_path / "out.parquet", **INLINE)
+    types = pyarrow.parquet.read_table(tmp_path / "out.parquet").schema
+    for name in "large", "small", "float", "map", "zoned", "price":
+        assert types.field(name).type == AWKWARD[name].type
+
+
+@dataclass(frozen=True)
+class Noted:
+    name: str
+    note: int = field(compare=False)
+
+
+@pytest.mark.parametrize(
+    "equal",
+    [
+        [Noted("a", n) for n in range(9)],
+        [(1, 2), Named(1, 2), (1.0, 2), (True, numpy.int8(2))],
+    ],
+)
+def test_equal_items_are_in_one_part_of_a_split(equal):
+    for seed in range(3):
+        half, _ = Dataset.from_items(equal, per_task=9).split([0.5, 0.5], seed=seed)
+        assert half.count(**INLINE) in (0, len(equal))
+
+
+@pytest.mark.parametrize("format", ["csv", "tsv:compress=gzip"])
+def test_all_files_have_one_header(format, tmp_path):
+    rows = [{"a": "1"}, {"b": "x,\ty", "a": "2"}, {"a": "3", "b": "4"}]
+    result = Dataset.from_items(rows, per_task=1).write(tmp_path, format=format, **INLINE)
+    assert [list(row) for row in result] == [["a", "b"]] * 3
+    assert (len(result), result[1:]) == (3, rows[1:])
+
+
+@pytest.mark.parametrize("broadcast", [False, True])
+@pytest.mark.parametrize("nan", [numpy.nan, numpy.float32("nan"), (1, numpy.nan)], ids=repr)
+def test_nan_matches_nothing_in_any_join(nan, broadcast):
+    pairs = Dataset.from_items([(nan, "a"), (1, "b")])
+
+    def matches(how):
+        return set(map(repr, pairs.join(pairs, how, broadcast=broadcast).collect(**INLINE)))
+
+    assert matches("left") == {repr((nan, ("a", None))), "(1, ('b', 'b'))"}
+    assert matches("anti") == {repr((nan, "a"))}
+
+
+def test_times_that_have_become_texts_are_not_compared_without_a_warning(tmp_path, capsys):
+    pyarrow.parquet.write_table(TABLE, tmp_path / "in.parquet")
+    Dataset.read(tmp_path, format="parquet:times=text").sort("at").collect(**INLINE)
+    Dataset.read(tmp_path).collect(**INLINE)
+    assert capsys.readouterr().err == ""
+    Dataset.read(tmp_path).max("at", **INLINE)
+    assert capsys.readouterr().err.count("warning: the column 'at'") == 1
+
+
+def test_several_fields_are_a_key_and_aggregates_print_nothing(capsys):
+    rows = Dataset.from_items([{"a": 1, "b": 2}, {"a": 1, "b": 1}, {"a": 1, "b": 2}])
+    assert rows.count_by(["a", "b"]).sort().collect(**INLINE) == [((1, 1), 1), ((1, 2), 2)]
+    assert rows.sum("b", **INLINE) == 5
+    assert capsys.readouterr().err == ""
