@@ -51,7 +51,7 @@ class Watch:
         self._scratch = str(scratch)
         slices = task_spec.split.slices if task_spec.split else ()
         paths = *(part.path for part in slices), *(one.path for one in subjob.spec.files)
-        self._known = set(map(files.absolute, paths))
+        self._known = {os.path.normpath(Path(self._folder, path)) for path in paths}
         """The task's own input and the side files."""
         self._shared, self._noticed = shared.files, shared.context
         self._read: dict[str, str] = {}
@@ -62,20 +62,23 @@ class Watch:
         read = {
             path: version
             for path, version in (self._shared | self._read).items()
-            if version == files.MISSING or Path(self._folder, path).exists()
+            if version == files.MISSING or self._exists(path)
         }
         if len(self._read) > MOST_READ:
             return Reads(never=TOO_MANY)
         if unfit := [path for path in read if not self._can_tell(path)]:
             name = masked_ours(ascii(unfit[0]), self._spec.env)
             return Reads(never=f"a change of {name} would not be noticed")
-        written = (one for one in self._written if Path(self._folder, one).exists())
+        written = filter(self._exists, self._written)
         assert isinstance(context, RunningContext)
         self._noticed |= context.noticed | ({COPIED: ""} if context.is_copied else {})
         noticed = dict(self._noticed)
         if self._noticed.pop("task", None) and not self._is_map:
             del noticed["task"]  # the number of a reduce task always counts
         return Reads(read, tuple(filter(self._can_tell, written))[:MOST_WRITTEN], noticed)
+
+    def _exists(self, path: str) -> bool:
+        return files.stamp(str(Path(self._folder, path))) != files.MISSING
 
     def _can_tell(self, path: str) -> bool:
         return files.is_printable(path) and masked_ours(path, self._spec.env) == path

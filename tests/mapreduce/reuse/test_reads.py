@@ -124,6 +124,15 @@ def test_logs_temporary_files_and_the_own_input_do_not_count(exists: bool) -> No
     assert run(code).tasks == [1, 1]
 
 
+def test_a_wrong_path_raises_only_where_the_code_opens_it() -> None:
+    code = """
+        def mapped(context, line):
+            try: open(line * 999, "w")
+            except OSError: return "refused"
+    """
+    assert keys(run(code)) == ["refused"]
+
+
 def test_a_module_from_a_folder_that_a_task_chooses_counts() -> None:
     code = """
         import sys
