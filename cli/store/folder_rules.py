@@ -73,18 +73,34 @@ def folder(
         for person in set(deny) - (writers - {rule.owner}):
             why = "its owner: use --owner" if person == rule.owner else "not one of its writers"
             raise RequestError(f"{name} was not changed: {person} is {why}")
-        return replace(rule, writers=tuple(sorted(writers.difference(deny))))
+        rule = replace(rule, writers=tuple(sorted(writers.difference(deny))))
+        if deny and not rule.people:
+            raise RequestError(
+                f"{name} was not changed: without any writer all users could write there; name an "
+                "--owner too, or use --clear to share it"
+            )
+        return rule
 
     with open_store(config) as store:
         if name and is_change:
             _check_admin(config)
             _check_people(store, filter(None, (owner, *allow)))
+            was_guarded = folders.read(store).is_guarded(name)
             folders.change(store, name, changed)
             _take_effect(store, name)
         found = folders.read(store)
+    if name and is_change and found.is_guarded(name) and not was_guarded:
+        _say_who_may_write(name, found.rules[name])
     entries = [_entry(found, one) for one in ([name] if name else sorted(found.rules))]
     nothing = "no folder has a rule: all users may write everywhere"
     show.answer(as_json, entries, [show.table(CELLS, entries) if entries else nothing])
+
+
+def _say_who_may_write(name: str, rule: Rule) -> None:
+    text = f"from now on only {', '.join(rule.people)} and administrators can write in {name}"
+    if name in ("/uploads", "/tmp"):
+        text += "; the jobs of others need this folder, and will fail"
+    click.echo(text, err=True)
 
 
 def _quota_bytes(text: str) -> int | None:

@@ -344,6 +344,7 @@ def test_files_know_their_writer(team):
         ("admin", "/lab --allow wirter", "wirter has no key that may write"),
         ("admin", "/lab --deny other", "other is not one of its writers"),
         ("admin", "/lab --deny owner", "owner is its owner"),
+        ("admin", "/lab --owner= --deny writer", "all users could write"),
         ("admin", "/lab --quota much", "is not a size"),
         ("admin", "--clear", "name the folder"),
     ],
