@@ -18,6 +18,9 @@ from dynamo.store import Store, check_key
 SKIPPED_KEYS = 1000
 """A listing reads this many keys that it does not need before it starts again behind them."""
 
+MARKER = ".s3-folder"
+"""The name of the empty file that stands for a folder which an S3 client has created."""
+
 
 def is_path(key: str) -> bool:
     root, *names = key.split("/")

@@ -10,7 +10,7 @@ import msgspec
 from dynamo.catalog import calls, keys, sharing
 from dynamo.errors import UNDECODABLE
 from dynamo.manifest import Manifest, among
-from dynamo.paths import is_below
+from dynamo.paths import MARKER, is_below
 from dynamo.store import Store
 
 
@@ -34,9 +34,11 @@ def keep(
     """Record the files that are about to leave their paths. The errors are by path.
 
     `deleted_at` is now by default. A repeated call with the same time writes the same records.
+    Markers of folders are not kept: clients renew them, which would look like new states.
     """
     deleted_at = deleted_at or time.time()
-    made = (Deleted(path, deleted_at, one) for path in files for one in files[path])
+    kept = (path for path in files if not path.endswith(f"/{MARKER}"))
+    made = (Deleted(path, deleted_at, one) for path in kept for one in files[path])
     records = {keys.deleted(one.path, msgspec.msgpack.encode(one)): one for one in made}
     values = {key: msgspec.msgpack.encode(record) for key, record in records.items()}
     _, failed = calls.attempt(partial(store.multi_put, values), values)

@@ -26,6 +26,9 @@ class Gateway:
     def admit(self, signed: Request) -> tuple[Route, Call]:
         """Raises `S3Error` or `DynamoError`. Nothing of the body is read."""
         self._check_host(signed.headers.get("host", ""))
+        is_form = signed.headers.get("content-type", "").startswith("multipart/form-data")
+        if signed.method == "OPTIONS" or (signed.method == "POST" and is_form and not signed.key):
+            raise not_implemented("CORS and uploads from HTML forms")  # not signed as others are
         claim = signatures.claim_of(signed, time.time())
         signer = signatures.Signer(claim, self._callers.secret_of(claim.access_key))
         signer.check_request(signed)

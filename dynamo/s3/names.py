@@ -8,11 +8,9 @@ Other keys have no path: they can't be written, and are never found.
 """
 
 from dynamo.catalog import parts
-from dynamo.paths import is_path
+from dynamo.paths import MARKER, is_path
 from dynamo.s3.errors import S3Error
 from dynamo.store import KEY_LIMIT_BYTES
-
-MARKER = ".s3-folder"
 
 
 def path_of(bucket: str, key: str) -> str:

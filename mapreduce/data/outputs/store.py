@@ -37,10 +37,10 @@ class StoreOutput(Output):
         found: list[object] = []
         in_parallel(
             lambda: found.extend(self._store.get(self._folder).values),
-            lambda: found.extend(islice(self._store.list(self._folder + "/"), 1)),
+            lambda: found.extend(islice(self._store.list(self._folder + "/"), 2)),
             self.check_writable,
         )
-        if found:
+        if any(one != self._path(paths.MARKER) for one in found):
             raise OutputExists(self._folder)
 
     def check_writable(self) -> None:

@@ -7,10 +7,12 @@ import zlib
 from base64 import b64encode
 
 import pytest
+import urllib3
 
 from dynamo import files
-from dynamo.catalog import moves
+from dynamo.catalog import moves, trash
 from dynamo.s3 import checksums
+from mapreduce.data.outputs import open_output
 from tests.dynamo.s3.gateways import MIB, keys_in, read, refused
 
 pytestmark = pytest.mark.slow
@@ -202,3 +204,19 @@ def test_a_lost_chunk_is_an_error_and_never_a_short_file(s3, store, bucket):
 def test_each_crc_has_its_check_value(name, value):
     expected = b64encode(bytes.fromhex(value)).decode()
     assert checksums.of(checksums.PREFIX + name, [b"1234", b"", b"56789"]) == expected
+
+
+def test_markers_are_no_deleted_files_and_leave_room_for_an_output(s3, store, bucket):
+    open_output("store", f"/{bucket}", store).check_absent()
+    for key in "a/", "a/b", "a/":
+        s3.put_object(Bucket=bucket, Key=key)
+    for key in "a/b", "a/":
+        s3.delete_object(Bucket=bucket, Key=key)
+    assert list(trash.versions(store, f"/{bucket}")) == [f"/{bucket}/a/b"]
+
+
+def test_forms_and_preflights_are_not_implemented(s3, bucket):
+    url = s3.generate_presigned_post(bucket, "a")["url"]
+    form = {"content-type": "multipart/form-data; boundary=x"}
+    for method, headers in ("POST", form), ("OPTIONS", {}):
+        assert urllib3.request(method, url, headers=headers, body=b"").status == 501
