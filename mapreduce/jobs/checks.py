@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs.split_sizes import MOST_BYTES
-from mapreduce.data.locations import KEYS
+from mapreduce.data.locations import KEYS, is_url, paths_in_store
 from mapreduce.data.outputs import partitions
 from mapreduce.errors import JobError
 from mapreduce.jobs import options, profiles, store_keys, variables
@@ -104,6 +104,12 @@ def _check_outputs(spec: JobSpec) -> None:
     written = formats.writing(spec.output_format)
     if spec.output.startswith(KEYS):
         _check_keys(spec)
+    if spec.overwrite and is_url(spec.output) and (paths := paths_in_store(spec.output)):
+        # Through a file system the exchange needs room for both, and spoils the deleted files.
+        raise JobError(
+            f"overwrite can't replace {spec.output}: run the job on that cluster with the output "
+            f"{paths[0]}, or delete the old output first"
+        )
     if spec.partition_by:
         if spec.merged:
             raise JobError("merged writes one file, and partition_by many: leave one out")

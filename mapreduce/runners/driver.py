@@ -96,13 +96,23 @@ class Driver:
         """Delete leftovers of attempts; none may be running. If the job was interrupted during the
         commit, also retract its output, or put back the one that it was to replace."""
         if self._has_published and self.run.replaces_output:
-            self._output.recover(self.run.unique_id)
+            self._recover()
         elif kind is not None and self._summary:
             self._output.retract()
         self._output.abandon()
         if self._cache_folder and self._cache_folder.is_used:
             with contextlib.suppress(OSError):
                 self._cache_folder.trim()  # other runs may have added files meanwhile
+
+    def _recover(self) -> None:
+        try:
+            self._output.recover(self.run.unique_id)
+        except (OSError, DynamoError) as error:
+            error.add_note(
+                f"if {self._output} has no _SUCCESS, it is incomplete, and the files of the old "
+                f"output that it lacks are in its folder _backup-{self.run.unique_id}"
+            )
+            raise
 
     @contextlib.contextmanager
     def keeping_work(self) -> Iterator[None]:

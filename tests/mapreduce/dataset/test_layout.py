@@ -125,3 +125,8 @@ def test_files_of_people_are_never_replaced(output, other, tmp_path):
     for name in output, f"{output}/{other}":
         with pytest.raises(JobError, match=other.partition("/")[0]):
             Dataset.range(1).write(name, overwrite=True, **INLINE)
+
+
+def test_an_output_in_the_store_is_not_replaced_through_a_url():
+    with pytest.raises(JobError, match="with the output /out"):
+        Dataset.range(1).to_job(overwrite=True).run(output="dynamo://127.0.0.1:1/out")
