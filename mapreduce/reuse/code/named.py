@@ -3,6 +3,7 @@
 A library in C opens files without Python's knowledge, and nothing tells which variables are read.
 """
 
+import contextlib
 import functools
 import glob
 import hashlib
@@ -23,17 +24,23 @@ _PATH = re.compile(r"[\w~*./-]*[./][\w*./-]*\w")
 """A path in a longer text, such as a query."""
 _FILE = re.compile(r"[\w*][\w*./-]*\.\w+")
 _PATTERN = re.compile(r"[\w~./-]*\*[\w*./-]*\.\w+|[\w~.-]*/[\w./-]*\w[\w./-]*\*")
+_LOGS = ("-wal", ".wal")
+"""SQLite and DuckDB keep the latest changes of a database in a file with such an ending."""
+_SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
+_SETTINGS_BYTES = 64 << 10
 _EXPANDED = re.compile(r"\$\{?(\w+)")
 
 
 def variables(texts: Collection[str], scripts: str) -> dict[str, str]:
     """The ingredients for the variables that are set, and are named by one of the `texts` of Python
     code, or by a word in the `scripts` of executables."""
+    found = _values(texts, scripts)
+    return {f"the variable {name}": _digest(value) for name, value in found.items()}
+
+
+def _values(texts: Collection[str], scripts: str = "") -> dict[str, str]:
     names = {*texts, *_EXPANDED.findall(" ".join(texts)), *words_in([scripts])} - {"_"}
-    return {
-        f"the variable {name}": _digest(os.environ[name])
-        for name in sorted(names.intersection(os.environ))
-    }
+    return {name: os.environ[name] for name in sorted(names.intersection(os.environ))}
 
 
 def _digest(value: object) -> str:
@@ -51,8 +58,14 @@ class Files:
         self._version = functools.cache(files.version)
 
     def versions(self, texts: Collection[str], code: Iterable[str]) -> dict[str, str]:
-        """Path -> version, for the files that exist. `code` are the files of code."""
+        """Path -> version, for the files that exist. `code` are the files of code. A path may also
+        be the value of a named variable, or stand in a named query or configuration."""
         code = {files.absolute(path) for path in code}
+        found = self._named([*texts, *filter(os.path.exists, _values(texts).values())], code)
+        quoted = [path for file in found for path in _paths_in(Path(file))]
+        return self._named(quoted, code) | found
+
+    def _named(self, texts: Collection[str], code: Collection[str]) -> dict[str, str]:
         names = {*texts, *(path for text in texts for path in _PATH.findall(text))}
         paths = [os.path.expanduser(one) for one in sorted(names) if _may_be_path(one)]  # noqa: PTH111
         starts = {str(Path(path).parent) for path in code} | set(filter(os.path.isdir, paths))
@@ -70,7 +83,7 @@ class Files:
     def _files(self, path: str, code: Collection[str]) -> list[str]:
         """The file with this path, those in the folder, or those that match the pattern."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
-            return [path]
+            return [path, *(path + log for log in _LOGS if _has_content(path + log))]
         if _PATTERN.fullmatch(path):
             found: Iterator[str] = glob.iglob(path)  # noqa: PTH207
         elif os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
@@ -89,6 +102,21 @@ class Files:
         path = files.absolute(file)
         is_known = path in code or str(Path(path).resolve()) in self._sent
         return not is_known and files.is_data(path)
+
+
+def _has_content(path: str) -> bool:
+    try:
+        return Path(path).stat().st_size > 0
+    except OSError:
+        return False
+
+
+def _paths_in(file: Path) -> list[str]:
+    """What looks like paths in a small file of queries or settings."""
+    with contextlib.suppress(OSError):
+        if file.suffix in _SETTINGS and file.stat().st_size <= _SETTINGS_BYTES:
+            return _PATH.findall(file.read_text(errors="replace"))
+    return []
 
 
 def _may_be_path(text: str) -> bool:

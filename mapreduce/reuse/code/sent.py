@@ -142,7 +142,8 @@ def loaded_modules(except_files: Iterable[str]) -> dict[str, str]:
     """All modules of the user in this process: a pickle may have their classes. Those that a task
     imports count as files that it reads."""
     known = {Path(file).resolve() for file in except_files}
-    own = {name: one for name, one in list(sys.modules.items()) if name != "__main__"}
+    main = "__main__", "__mp_main__"  # multiprocessing gives it a second name
+    own = {name: one for name, one in list(sys.modules.items()) if name not in main}
     files = {name: Path(location_of(one) or "") for name, one in own.items() if is_own(name)}
     return {
         f"the module {name} (a pickle may need it)": file_digest(file)

@@ -1,12 +1,20 @@
 """The settings of a process that change what the same code computes."""
 
+import ast
 import decimal
+import hashlib
+import linecache
 import locale
 import os
 import sys
 import time
+from collections.abc import Collection, Mapping
+from types import ModuleType
+from typing import Any
 
 from mapreduce.reuse.code.reach import Reach
+from mapreduce.snapshots import IMMUTABLE
+from mapreduce.usercode.shipping.ownership import is_own_file
 
 _CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
 
@@ -25,6 +33,7 @@ def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
         "the locale": " ".join(locales),
         "the context of decimal": f"{context.prec} {context.rounding}",
         "the seed of hash()": _hash_seed(reach),
+        **_of_libraries(reach.libraries - sys.stdlib_module_names - {"dynamo", "mapreduce"}),
     }
 
 
@@ -34,3 +43,33 @@ def _hash_seed(reach: Reach) -> str:
     if reach.names_in_functions & {"hash", "__hash__"}:
         return str(hash("seed"))
     return "any" if sys.flags.hash_randomization else "that of task processes"
+
+
+def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
+    """With the runner "inline", tasks have what the main program has set in these libraries: by a
+    call without a result, such as `numpy.seterr(...)`, or by an assignment to an attribute."""
+    main = vars(sys.modules["__main__"])
+    path = main.get("__file__", "")
+    if not (libraries and path and is_own_file(path)):
+        return {}
+    found: dict[str, list[str]] = {}
+    for node in ast.walk(ast.parse("".join(linecache.getlines(path)))):
+        match node:
+            case ast.Expr(value=ast.Call() as used) | ast.Assign(targets=[ast.Attribute() as used]):
+                if (library := _library_of(used, main)) in libraries:
+                    names = (one.id for one in ast.walk(node) if isinstance(one, ast.Name))
+                    values = [main[one] for one in names if type(main.get(one, ())) in IMMUTABLE]
+                    found.setdefault(library, []).append(f"{ast.dump(node)} {values!a}")
+    return {
+        f"what the main program sets in {name}": hashlib.sha256(ascii(texts).encode()).hexdigest()
+        for name, texts in found.items()
+    }
+
+
+def _library_of(used: ast.expr, space: Mapping[str, Any]) -> str:
+    """The top-level module at which a chain of attributes and calls begins; "" if it is unknown."""
+    while isinstance(used, ast.Call | ast.Attribute):
+        used = used.func if isinstance(used, ast.Call) else used.value
+    first = space.get(used.id) if isinstance(used, ast.Name) else None
+    name = first.__name__ if isinstance(first, ModuleType) else getattr(first, "__module__", "")
+    return str(name).partition(".")[0]

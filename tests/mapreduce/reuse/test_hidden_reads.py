@@ -1,0 +1,69 @@
+"""Changes that reach a task where Python can't see it: in C, or in the state of a library."""
+
+import contextlib
+import json
+import os
+import sqlite3
+import subprocess
+import sys
+from pathlib import Path
+
+import duckdb
+import pytest
+
+from mapreduce import Dataset
+
+
+def by_variable(_):
+    return duckdb.connect().read_csv(os.environ["RATES"]).fetchall()[0][0]
+
+
+def by_query_file(_):
+    return duckdb.connect().sql(Path("rates.sql").read_text()).fetchall()[0][0]
+
+
+def by_settings(_):
+    path = json.loads(Path("settings.json").read_text())["rates"]
+    return duckdb.connect().read_csv(path).fetchall()[0][0]
+
+
+def from_sqlite(_):
+    with contextlib.closing(sqlite3.connect("rates.db")) as database:
+        return database.execute("select rate from rates").fetchone()[0]
+
+
+@pytest.mark.parametrize("rate", [by_variable, by_query_file, by_settings, from_sqlite])
+def test_a_changed_table_is_seen(rate, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RATES", "r.csv")
+    Path("rates.sql").write_text("select rate from 'r.csv'")
+    Path("settings.json").write_text('{"rates": "r.csv"}')
+    with contextlib.closing(sqlite3.connect("rates.db", isolation_level=None)) as database:
+        database.executescript("pragma journal_mode=wal; create table rates as select 0 rate")
+        for value in 1, 22:
+            Path("r.csv").write_text(f"rate\n{value}\n")
+            database.execute("update rates set rate = ?", [value])
+            assert Dataset.range(1).map(rate).collect(runner="inline", reuse=True) == [value]
+
+
+PROGRAM = """
+import multiprocessing, numpy
+from mapreduce import Dataset
+
+DIGITS = {}
+numpy.set_printoptions(precision=DIGITS)  # {}
+thirds = Dataset.range(1).map(lambda _: str(numpy.array([1 / 3])))
+result = thirds.persist(runner="inline", reuse=True).to_job().run(runner="inline", reuse=True)
+print(*result, result.summary["steps"][0]["map"].get("reused", 0))
+"""
+
+
+@pytest.mark.slow
+def test_inline_tasks_have_the_settings_of_their_program_and_not_its_comments(tmp_path):
+    def printed(*edits):
+        (tmp_path / "program.py").write_text(PROGRAM.format(*edits))
+        return subprocess.check_output([sys.executable, "program.py"], cwd=tmp_path, text=True)
+
+    assert printed(2, "") == "[0.33] 0\n"
+    assert printed(2, "a comment") == "[0.33] 1\n"
+    assert printed(3, "") == "[0.333] 0\n"
