@@ -4,9 +4,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from dynamo.catalog import parts
-from dynamo.paths import SKIPPED_KEYS
+from dynamo.paths import MARKER, SKIPPED_KEYS
 from dynamo.s3 import names
-from dynamo.s3.names import MARKER
 from dynamo.store import Store
 
 LAST = chr(0x10FFFF)
