@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
+from mapreduce.data.locations import cache_home
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.reuse.code import files
 from mapreduce.reuse.code.mentions import words_in
@@ -53,7 +54,7 @@ class Files:
     def __init__(self, spec: JobSpec) -> None:
         self._sent = {one.path for one in spec.files}
         self._busy = [str(Path.cwd()), tempfile.gettempdir(), files.absolute(spec.output)]
-        self._busy += (files.absolute(one.path) for one in spec.inputs)
+        self._busy += [str(cache_home()), *(files.absolute(one.path) for one in spec.inputs)]
         """A folder with one of these in it is no data, but only the start of other paths."""
         self._version = functools.cache(files.version)
 

@@ -39,8 +39,15 @@ class Module:
         self.is_imported = bool(file)
         """False if only its own functions can get at its names."""
         self.imports = {name for one in self.source.statements for name in one.mentions.imports}
-        defined = (name for one in self.source.statements for name in one.defines)
+        defined = {name for one in self.source.statements for name in one.defines}
         self.names = names_in([*space, *defined])
+        self.submodules = {
+            name
+            for name in space.keys() - defined
+            if "__path__" in space and sys.modules.get(f"{self.name}.{name}", self) is space[name]
+        }
+        """The names that a package has only because somebody has imported these parts of it. A
+        program may have far more of them than its job needs."""
         self.job_names = {name for name in self.names if file and _is_of_job(space.get(name))}
         """The names that describe the job. What they give a stage counts there, by its value."""
         self.job_names.update([job] if job and self.name == MODULE else [])

@@ -134,6 +134,8 @@ class Reach:
     def _follow_names(self, module: Module) -> None:
         space = module.space
         for name in module.names:
+            if name in module.submodules and self._with_sources:
+                continue  # sources name their imports
             if name in module.job_names:
                 is_used = name in self.names_in_functions and name in module.source.in_functions
             elif module.is_imported:

@@ -32,7 +32,7 @@ def reach(stages: Sequence[Reach], known: Modules) -> Reach:
 
 def _add(common: Reach, module: Module, claimed: Set[str], changing: Set[str]) -> None:
     for name in module.names:
-        if name not in claimed:
+        if name not in claimed and name not in module.submodules:
             common.add_name(module, name)
     for one in module.source.statements:
         is_job = not module.job_names.isdisjoint(one.defines)

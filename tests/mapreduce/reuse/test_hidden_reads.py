@@ -67,3 +67,19 @@ def test_inline_tasks_have_the_settings_of_their_program_and_not_its_comments(tm
     assert printed(2, "") == "[0.33] 0\n"
     assert printed(2, "a comment") == "[0.33] 1\n"
     assert printed(3, "") == "[0.333] 0\n"
+
+
+@pytest.mark.slow
+def test_parts_of_a_package_that_only_the_program_imports_do_not_count(tmp_path):
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/__init__.py").touch()
+    (tmp_path / "shop/rates.py").write_text("def doubled(n): return 2 * n")
+    (tmp_path / "program.py").write_text(
+        "import mapreduce, shop.pages, shop.rates\n"
+        "job = mapreduce.Dataset.range(1).map(shop.rates.doubled).to_job(reuse=True)\n"
+        "print(job.run(runner='inline').summary['steps'][0]['map']['reused'])"
+    )
+    for reused, title in enumerate(["Shop", "The shop"]):
+        (tmp_path / "shop/pages.py").write_text(f"TITLE = {title!r}")
+        printed = subprocess.check_output([sys.executable, "program.py"], cwd=tmp_path)
+        assert int(printed) == reused
