@@ -264,5 +264,6 @@ def test_no_byte_of_another_file_is_read_at_a_url(ann, eve):
 def test_tasks_of_a_url_are_reused_unless_it_is_chained(ann, chain, count):
     put(ann, "/url/small", TEXT)
     for expected in 0, count:
-        result = copying().run(f"{chain}dynamo:///url/small", runner="inline")
+        # No code of this module: it knows the folder of the cluster, whose logs change.
+        result = Job("copy", **OPTIONS).run(f"{chain}dynamo:///url/small", runner="inline")
         assert (contents(result), reused(result)) == ([TEXT], expected)

@@ -113,10 +113,12 @@ def _has_content(path: str) -> bool:
 
 
 def _paths_in(file: Path) -> list[str]:
-    """What looks like paths in a small file of queries or settings."""
+    """The paths of data in a small file of queries or settings. It may also name logs and folders
+    for results, which change all the time: so only paths with another ending count."""
     with contextlib.suppress(OSError):
         if file.suffix in _SETTINGS and file.stat().st_size <= _SETTINGS_BYTES:
-            return _PATH.findall(file.read_text(errors="replace"))
+            paths = _PATH.findall(file.read_text(errors="replace"))
+            return [path for path in paths if Path(path).suffix not in ("", ".log")]
     return []
 
 

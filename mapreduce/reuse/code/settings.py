@@ -9,6 +9,7 @@ import os
 import sys
 import time
 from collections.abc import Collection, Mapping
+from importlib import import_module
 from types import ModuleType
 from typing import Any
 
@@ -17,6 +18,7 @@ from mapreduce.snapshots import IMMUTABLE
 from mapreduce.usercode.shipping.ownership import is_own_file
 
 _CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
+_NO_LIBRARIES = sys.stdlib_module_names | {"dynamo", "mapreduce"}
 
 
 def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
@@ -33,7 +35,7 @@ def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
         "the locale": " ".join(locales),
         "the context of decimal": f"{context.prec} {context.rounding}",
         "the seed of hash()": _hash_seed(reach),
-        **_of_libraries(reach.libraries - sys.stdlib_module_names - {"dynamo", "mapreduce"}),
+        **_of_libraries(reach.libraries - _NO_LIBRARIES),
     }
 
 
@@ -48,7 +50,7 @@ def _hash_seed(reach: Reach) -> str:
 def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
     """With the runner "inline", tasks have what the main program has set in these libraries: by a
     call without a result, such as `numpy.seterr(...)`, or by an assignment to an attribute."""
-    main = vars(sys.modules["__main__"])
+    main = vars(import_module("__main__"))
     path = main.get("__file__", "")
     if not (libraries and path and is_own_file(path)):
         return {}

@@ -169,6 +169,9 @@ class FaultyTree(TreeOutput):
     def __str__(self) -> str:
         return str(self._tree)
 
+    def entries(self) -> list[str]:
+        return self._tree.entries()
+
     def occupied(self) -> bool:
         return self._tree.occupied()
 
