@@ -14,7 +14,6 @@ from types import ModuleType
 from typing import Any
 
 from mapreduce.reuse.code.reach import Reach
-from mapreduce.snapshots import IMMUTABLE
 from mapreduce.usercode.shipping.ownership import is_own_file
 
 _CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
@@ -60,7 +59,9 @@ def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
             case ast.Expr(value=ast.Call() as used) | ast.Assign(targets=[ast.Attribute() as used]):
                 if (library := _library_of(used, main)) in libraries:
                     names = (one.id for one in ast.walk(node) if isinstance(one, ast.Name))
-                    values = [main[one] for one in names if type(main.get(one, ())) in IMMUTABLE]
+                    values = [
+                        main[one] for one in names if isinstance(main.get(one), str | int | float)
+                    ]
                     found.setdefault(library, []).append(f"{ast.dump(node)} {values!a}")
     return {
         f"what the main program sets in {name}": hashlib.sha256(ascii(texts).encode()).hexdigest()
