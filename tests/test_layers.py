@@ -102,6 +102,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
         "dynamo.files",
     ),
     "dynamo.finalizers": (),
+    "dynamo.asgi": (),
     "dynamo.streams": (
         "dynamo.errors",
         "dynamo.finalizers",
@@ -124,6 +125,7 @@ MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
     ),
     "dynamo.s3": (
         "dynamo.addresses",
+        "dynamo.asgi",
         "dynamo.catalog",
         "dynamo.config",
         "dynamo.ending",

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import uvicorn
 
-from dynamo import addresses
+from dynamo import addresses, asgi
 from dynamo.cli.ui.guard import Guard, Sessions
 from dynamo.cli.ui.pages import Pages
 from dynamo.cli.ui.questions import Questions
@@ -38,13 +38,8 @@ def serve(
         app = Guard(Pages(questions, urlsplit(url).path).app(), sessions, address, tell, url)
         settings = uvicorn.Config(
             app,
-            log_config=None,
-            access_log=False,
-            server_header=False,
-            proxy_headers=False,
-            lifespan="off",
-            ws="none",
             timeout_graceful_shutdown=STOP_S,
+            **asgi.PLAIN_HTTP,
         )
         tell()
         ready()  # connections wait in the listener until the server accepts them

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import uvicorn
 
-from dynamo import addresses, ending, keyfiles
+from dynamo import addresses, asgi, ending, keyfiles
 from dynamo.config import ClusterConfig, GatewayConfig
 from dynamo.errors import ConfigError, DynamoError, NodeFailed
 from dynamo.keyfiles import KeyFile
@@ -108,14 +108,9 @@ def _settings(application: Application, me: GatewayConfig) -> uvicorn.Config:
         h11_max_incomplete_event_size=4 * messages.HEAD_LIMIT_BYTES,
         ssl_certfile=me.certificate,
         ssl_keyfile=me.private_key,
-        log_config=None,
-        access_log=False,
-        server_header=False,
-        proxy_headers=False,
-        lifespan="off",
-        ws="none",
         timeout_keep_alive=IDLE_S,
         timeout_graceful_shutdown=STOP_S,
+        **asgi.PLAIN_HTTP,
     )
     try:
         settings.load()
