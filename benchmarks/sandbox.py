@@ -24,11 +24,12 @@ from dynamo.net.client import Client
 from dynamo.net.server.proxy import Proxy
 from mapreduce.data.inputs import InputSpec, Split
 from mapreduce.errors import SandboxFailed
+from mapreduce.executor.executor import Executor
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import Code, JobSpec, StepSpec, SubjobSpec, TaskSpec
-from mapreduce.jobs.worker_limits import BindMount, WorkerLimits
+from mapreduce.jobs.specs import Code, JobSpec, MapTask, StepSpec, SubjobSpec
+from mapreduce.outcomes import Outcome
 from mapreduce.processes import sandbox
-from mapreduce.processes.executor import Executor, Outcome
+from mapreduce.processes.worker_limits import BindMount, WorkerLimits
 from mapreduce.runners.local.folderstore import FolderStore
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.usercode.shipping import source_check
@@ -89,7 +90,7 @@ class Bench:
             output_format="text",
         )
         attempt = AttemptId(TaskId("job.1", "map", 0), number)
-        self.executor.start(phase, TaskSpec(attempt=attempt, split=Split(())))
+        self.executor.start(phase, MapTask(attempt=attempt, split=Split(())))
         outcome = self._done.get()
         assert not outcome.error, outcome.error
         return outcome

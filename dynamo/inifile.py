@@ -18,7 +18,7 @@ _UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _COMMENT = re.compile(r"(^|\s)[#;].*")
 
 
-class Entry(NamedTuple):
+class Setting(NamedTuple):
     """The value of a key as text, and its line."""
 
     text: str
@@ -30,7 +30,7 @@ class Section(NamedTuple):
 
     header: str
     line: int
-    entries: Mapping[str, Entry]
+    entries: Mapping[str, Setting]
 
 
 def read(path: Path, keys: Collection[str] = ()) -> list[Section]:
@@ -48,7 +48,7 @@ def read(path: Path, keys: Collection[str] = ()) -> list[Section]:
         Section(
             header,
             lines[header, None],
-            {key: Entry(value, lines[header, key]) for key, value in parser.items(header)},
+            {key: Setting(value, lines[header, key]) for key, value in parser.items(header)},
         )
         for header in parser.sections()
     ]

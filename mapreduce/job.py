@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, get_args
 
 import msgspec
 
+from mapreduce import checks
 from mapreduce.api import (
     Given,
     Input,
@@ -26,9 +27,10 @@ from mapreduce.api import (
 )
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
+from mapreduce.environments import masking, variables
+from mapreduce.environments import requirements as requirements_file
 from mapreduce.errors import InputMissing, JobError
-from mapreduce.jobs import checks, graph, masking, options, variables
-from mapreduce.jobs import requirements as requirements_file
+from mapreduce.jobs import graph, options
 from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
 from mapreduce.runners import bars

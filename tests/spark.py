@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from mapreduce.cluster.launch.ports import free_ports
-from mapreduce.runners.spark.usage_reports import UsageFolder
 from tests.waiting import DEADLINE_S, wait_until
 
 _has_java = bool(shutil.which("java") or os.environ.get("JAVA_HOME"))
@@ -30,22 +29,6 @@ def stop_java() -> None:
     gateway.shutdown()
     gateway.proc.stdin.close()
     gateway.proc.wait(DEADLINE_S)
-
-
-def wait_for_usage_report(output: Path, peak_bytes: int = 0) -> None:
-    """In a map task of a job of one step: wait until the attempt has reported a record, and a peak
-    of at least `peak_bytes`."""
-    from pyspark import TaskContext
-
-    [folder] = output.glob("_temporary/*/usage/*")
-
-    def is_reported() -> bool:
-        report = UsageFolder(str(folder)).read(TaskContext.get().taskAttemptId())
-        return bool(
-            report and report.usage.records and report.usage.peak_memory_bytes >= peak_bytes
-        )
-
-    wait_until(is_reported, "the attempt to report its usage")
 
 
 @contextlib.contextmanager

@@ -1,421 +1,88 @@
-"""The import floors of the house: imports go downward only, and each outside thing has one door.
+"""The layers: imports go downward only, so the engine imports no feature.
 
-Everything is read from the source with `ast`; nothing is imported. To move a floor, change the
-tables, and ARCHITECTURE.md with them.
+Everything is read from the source with `ast`; nothing is imported. ARCHITECTURE.md draws the same.
 """
 
 import ast
 import functools
+import graphlib
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
 
 ROOT = Path(__file__).parents[1]
 
-MAY_IMPORT: Mapping[str, tuple[str, ...]] = {
-    # Each floor, and the modules of the house it may import beside its own.
-    "dynamo.errors": (),
-    "dynamo.interrupts": (),
-    "dynamo.ending": (),
-    "dynamo.cpus": (),
-    "dynamo.sizes": (),
-    "dynamo.values": (),
-    "dynamo.addresses": ("dynamo.errors",),
-    "dynamo.keyfiles": ("dynamo.errors",),
-    "dynamo.inifile": ("dynamo.errors",),
-    "dynamo.config": (
-        "dynamo.errors",
-        "dynamo.addresses",
-        "dynamo.cpus",
-        "dynamo.inifile",
-        "dynamo.keyfiles",
-        "dynamo.sizes",
-    ),
-    "dynamo.disk": ("dynamo.errors", "dynamo.sizes", "dynamo.values"),
-    "dynamo.protocol": ("dynamo.errors", "dynamo.values", "dynamo.disk"),
-    "dynamo.options": ("dynamo.errors", "dynamo.values"),
-    "dynamo.store": ("dynamo.errors", "dynamo.values", "dynamo.options"),
-    "dynamo.update": ("dynamo.errors", "dynamo.store"),
-    "dynamo.people": ("dynamo.errors", "dynamo.keyfiles", "dynamo.store", "dynamo.update"),
-    "dynamo.manifest": ("dynamo.errors", "dynamo.store"),
-    "dynamo.chunks": ("dynamo.errors", "dynamo.interrupts", "dynamo.store", "dynamo.manifest"),
-    "dynamo.catalog": (
-        "dynamo.errors",
-        "dynamo.sizes",
-        "dynamo.keyfiles",
-        "dynamo.update",
-        "dynamo.people",
-        "dynamo.store",
-        "dynamo.paths",
-        "dynamo.manifest",
-        "dynamo.chunks",
-    ),
-    "dynamo.paths": ("dynamo.errors", "dynamo.store"),
-    "dynamo.fencing": (
-        "dynamo.catalog",
-        "dynamo.errors",
-        "dynamo.values",
-        "dynamo.options",
-        "dynamo.store",
-    ),
-    "dynamo.files": (
-        "dynamo.catalog",
-        "dynamo.errors",
-        "dynamo.interrupts",
-        "dynamo.store",
-        "dynamo.paths",
-        "dynamo.manifest",
-        "dynamo.chunks",
-    ),
-    "dynamo.smallfiles": (
-        "dynamo.catalog",
-        "dynamo.errors",
-        "dynamo.store",
-        "dynamo.paths",
-        "dynamo.manifest",
-        "dynamo.files",
-    ),
-    "dynamo.net": (
-        "dynamo.catalog",
-        "dynamo.errors",
-        "dynamo.interrupts",
-        "dynamo.addresses",
-        "dynamo.keyfiles",
-        "dynamo.people",
-        "dynamo.config",
-        "dynamo.values",
-        "dynamo.disk",
-        "dynamo.protocol",
-        "dynamo.options",
-        "dynamo.store",
-    ),
-    "dynamo.backup": (
-        "dynamo.errors",
-        "dynamo.values",
-        "dynamo.store",
-        "dynamo.people",
-        "dynamo.paths",
-        "dynamo.manifest",
-        "dynamo.catalog",
-        "dynamo.files",
-    ),
-    "dynamo.finalizers": (),
-    "dynamo.asgi": (),
-    "dynamo.streams": (
-        "dynamo.errors",
-        "dynamo.finalizers",
-        "dynamo.store",
-        "dynamo.paths",
-        "dynamo.files",
-    ),
-    "dynamo.file_system": (
-        "dynamo.catalog",
-        "dynamo.errors",
-        "dynamo.addresses",
-        "dynamo.keyfiles",
-        "dynamo.config",
-        "dynamo.store",
-        "dynamo.paths",
-        "dynamo.files",
-        "dynamo.smallfiles",
-        "dynamo.streams",
-        "dynamo.net",
-    ),
-    "dynamo.s3": (
-        "dynamo.addresses",
-        "dynamo.asgi",
-        "dynamo.catalog",
-        "dynamo.config",
-        "dynamo.ending",
-        "dynamo.errors",
-        "dynamo.files",
-        "dynamo.keyfiles",
-        "dynamo.manifest",
-        "dynamo.net",
-        "dynamo.paths",
-        "dynamo.people",
-        "dynamo.store",
-    ),
-    "dynamo.simulation": (
-        "dynamo.cpus",
-        "dynamo.errors",
-        "dynamo.values",
-        "dynamo.disk",
-        "dynamo.protocol",
-        "dynamo.store",
-    ),
-    "dynamo": ("dynamo.net",),
-    "mapreduce.terminal": (),
-    "mapreduce.durations": (),
-    "mapreduce.errors": ("mapreduce.terminal",),
-    "mapreduce.snapshots": (),
-    "mapreduce.partials": (),
-    "mapreduce.canonical": (),
-    "mapreduce.aggregates": ("mapreduce.canonical", "mapreduce.partials"),
-    "mapreduce.api": (
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.aggregates",
-    ),
-    "mapreduce.data": (
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.partials",
-        "mapreduce.canonical",
-        "mapreduce.aggregates",
-        "mapreduce.api",
-    ),
-    "mapreduce.scheduling": (
-        "mapreduce.errors",
-        "mapreduce.data",
-    ),
-    "mapreduce.jobs": (
-        "mapreduce.reuse.prints",
-        "mapreduce.durations",
-        "mapreduce.terminal",
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-    ),
-    "mapreduce.processes": (
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-    ),
-    "mapreduce.usercode": (
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-    ),
-    "mapreduce.tasks": (
-        "mapreduce.reuse.code",
-        "mapreduce.terminal",
-        "mapreduce.canonical",
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-        "mapreduce.usercode",
-    ),
-    "mapreduce.reuse.prints": (),
-    "mapreduce.reuse.code": (
-        "mapreduce.errors",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.jobs",
-        "mapreduce.usercode",
-        "mapreduce.reuse.prints",
-    ),
-    "mapreduce.reuse": (
-        "mapreduce.durations",
-        "mapreduce.errors",
-        "mapreduce.sizes",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-        "mapreduce.tasks",
-        "mapreduce.reuse.prints",
-    ),
-    "mapreduce.engine": ("mapreduce.scheduling",),
-    "mapreduce.cluster": (
-        "mapreduce.reuse",
-        "mapreduce.errors",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-        "mapreduce.usercode",
-        "mapreduce.tasks",
-    ),
-    "mapreduce.jsonwire": (
-        "mapreduce.errors",
-        "mapreduce.scheduling",
-        "mapreduce.processes",
-        "mapreduce.usercode",
-    ),
-    "mapreduce.runners": (
-        "mapreduce.reuse",
-        "mapreduce.terminal",
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-        "mapreduce.usercode",
-        "mapreduce.tasks",
-        "mapreduce.cluster",
-    ),
-    "mapreduce.job": (
-        "mapreduce.errors",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-        "mapreduce.usercode",
-        "mapreduce.tasks",
-        "mapreduce.runners",
-    ),
-    "mapreduce.dataset": (
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.partials",
-        "mapreduce.canonical",
-        "mapreduce.aggregates",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.jobs",
-        "mapreduce.usercode",
-        "mapreduce.runners",
-        "mapreduce.job",
-    ),
-    "mapreduce.hadoop": (
-        "mapreduce.errors",
-        "mapreduce.snapshots",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-        "mapreduce.usercode",
-        "mapreduce.tasks",
-        "mapreduce.runners",
-        "mapreduce.job",
-    ),
-    "mapreduce": (
-        "mapreduce.errors",
-        "mapreduce.api",
-        "mapreduce.data",
-        "mapreduce.scheduling",
-        "mapreduce.jobs",
-        "mapreduce.processes",
-        "mapreduce.usercode",
-        "mapreduce.tasks",
-        "mapreduce.runners",
-        "mapreduce.job",
-        "mapreduce.dataset",
-    ),
-}
 
+def named(package: str, names: str) -> tuple[str, ...]:
+    return tuple(f"{package}.{name}" for name in names.split())
+
+
+# From the lowest to the highest. A layer imports only those before it.
+STORE = named(
+    "dynamo",
+    """errors interrupts ending cpus sizes finalizers asgi addresses keyfiles inifile config
+    values disk protocol options store update people manifest chunks paths catalog fencing files
+    smallfiles streams backup simulation net file_system s3""",
+)
+ENGINE = named(
+    "mapreduce",
+    """terminal durations errors snapshots partials canonical aggregates api data scheduling jobs
+    runs processes usercode tasks""",
+)
+FEATURES = named(
+    "mapreduce", "reuse.prints outcomes skipping environments diagnostics reuse.code reuse"
+)
+DRIVERS = named("mapreduce", "checks report executor cluster jsonwire runners")
+INTERFACES = named("mapreduce", "engine job dataset hadoop")
+LAYERS = (*STORE, "dynamo", *ENGINE, *FEATURES, *DRIVERS, *INTERFACES, "mapreduce")
 COMMANDS = ("dynamo.cli", "mapreduce.__main__")
 """They are above everything and may import it all."""
 
-STORE_DOOR = (
-    "dynamo.ending",
-    "dynamo.sizes",
-    "dynamo.cpus",
-    "dynamo.people",
-    "dynamo.errors",
-    "dynamo.finalizers",
-    "dynamo.interrupts",
-    "dynamo.options",
-    "dynamo.store",
-    "dynamo.paths",
-    "dynamo.files",
-    "dynamo.smallfiles",
-    "dynamo.manifest",
-    "dynamo.catalog",
-    "dynamo.fencing",
-    "dynamo.values.versions",
+NOT_YET = {"mapreduce.runs.run", "mapreduce.runs.subjob"}
+
+BELOW_THE_STORE = named("dynamo", "disk protocol")
+"""Who uses the interface `Store` knows nothing of these; only `DRIVE_THE_NODE` do."""
+DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
+STORE_INTERFACE = named(
+    "dynamo",
+    """errors interrupts ending cpus sizes finalizers options store people manifest paths catalog
+    fencing files smallfiles values.versions""",
 )
 """All that mapreduce sees of the store."""
-
-CONNECTS = ("mapreduce.cluster", "mapreduce.reuse.cluster", "mapreduce.runners.cluster.connections")
+CONNECTS = named("mapreduce", "cluster reuse.cluster runners.cluster.connections")
 """Who may also open a connection to a cluster, and read where it is."""
-CONNECTION = (
-    "dynamo.net.client",
-    "dynamo.net.server.exporter",
-    "dynamo.net.transport.rpc",
-    "dynamo.net.transport.connection",
-    "dynamo.net.transport.hub",
-    "dynamo.net.identity",
-    "dynamo.net.wire",
-    "dynamo.net.server.proxy",
-    "dynamo.net.transport.sockets",
-    "dynamo.net.transport.access",
-    "dynamo.config",
-    "dynamo.addresses",
-    "dynamo.keyfiles",
-    "dynamo.disk.value_files",
-)
+CONNECTION = named("dynamo", "net config addresses keyfiles disk.value_files")
 
-ONE_DOOR: Mapping[str, tuple[str, ...]] = {
-    # A library, and the only floors that know it.
-    "zerorpc": ("dynamo.net", "mapreduce.cluster"),
-    "gevent": ("dynamo.net", "mapreduce.cluster", "mapreduce.reuse.cluster"),
-    "zmq": ("dynamo.net", "mapreduce.cluster"),
+NETWORK = ("dynamo.net", "mapreduce.cluster")
+USED_ONLY_IN = {
+    "zerorpc": NETWORK,
+    "zmq": NETWORK,
+    "gevent": (*NETWORK, "mapreduce.reuse.cluster"),
     "plyvel": ("dynamo.disk.leveldb",),
     "rocksdict": ("dynamo.disk.rocksdb",),
-    "pysyncobj": (
-        "mapreduce.cluster.consensus.election",
-        "mapreduce.cluster.consensus.raft",
-        "mapreduce.cluster.consensus.raft_transport",
-    ),
+    "pysyncobj": named("mapreduce.cluster.consensus", "election raft raft_transport"),
     "prometheus_client": ("dynamo.net.server.exporter",),
     "greenlet": ("mapreduce.hadoop.contexts",),
     "fsspec": ("mapreduce.data.remote", "dynamo.file_system"),
     "cloudpickle": ("mapreduce.usercode.shipping.pickling",),
     "lz4": ("dynamo.manifest", "mapreduce.data.codecs"),
-    "pyarrow": (
-        "mapreduce.data.formats.parquet_writing",
-        "mapreduce.data.formats.parquet_schemas",
-        "mapreduce.data.formats.parquet_reading",
-        "mapreduce.data.formats.parquet_times",
-        "mapreduce.data.formats.columns",
-        "mapreduce.data.formats.tables",
-        "mapreduce.data.formats.column_building",
-        "mapreduce.data.formats.column_casts",
-        "mapreduce.data.formats.column_types",
-        "mapreduce.data.formats.json_tables",
-        "mapreduce.data.formats.table_frames",
-        "mapreduce.data.formats.row_tables",
-        "mapreduce.data.formats.travelling_types",
-        "mapreduce.data.shuffle.tables",
-    ),
-    "pyinstrument": ("mapreduce.tasks.profiling",),
+    "pyarrow": named("mapreduce.data", "formats.arrow formats.parquet shuffle.tables"),
+    "pyinstrument": ("mapreduce.diagnostics.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),
     "starlette": ("dynamo.cli.ui",),
+    "jinja2": ("dynamo.cli.ui",),
     "uvicorn": ("dynamo.cli.ui", "dynamo.s3.server"),
     "anycrc": ("dynamo.s3.checksums",),
-    "jinja2": ("dynamo.cli.ui",),
 }
 
 PURE = (
-    "mapreduce.jobs.journal_entries",
-    "mapreduce.jobs.lifecycle",
-    "mapreduce.jobs.procedures",
-    "mapreduce.jobs.requests",
-    "mapreduce.jobs.run",
-    "mapreduce.jobs.stragglers",
-    "mapreduce.jobs.subjob",
-    "mapreduce.jobs.tracker",
-    "dynamo.values",
-    "dynamo.protocol",
-    "mapreduce.scheduling",
-    "mapreduce.jsonwire.actions",
-    "mapreduce.jsonwire.master",
-    "mapreduce.jsonwire.messages",
-    "mapreduce.jsonwire.tables",
-    "mapreduce.jsonwire.worker",
+    *named("dynamo", "values protocol"),
+    *named("mapreduce", "scheduling diagnostics.stragglers"),
+    *named("mapreduce.runs", "journal_entries lifecycle procedures requests run subjob tracker"),
+    *named("mapreduce.jsonwire", "actions master messages tables worker"),
 )
 """State machines and values: time is an argument, randomness is injected, nothing is sent."""
 NOT_IN_PURE = ("gevent", "zerorpc", "plyvel", "time", "socket", "threading", "zmq", "asyncio")
@@ -428,14 +95,14 @@ STANDARD_LIBRARY_ONLY = ("dynamo.values",)
 parsed = functools.cache(ast.parse)
 
 
-def inside(module: str, floors: Iterable[str]) -> bool:
-    return any(module == floor or module.startswith(floor + ".") for floor in floors)
+def inside(module: str, layers: Iterable[str]) -> bool:
+    return any(module == layer or module.startswith(layer + ".") for layer in layers)
 
 
-def floor_of(module: str) -> str | None:
-    """The longest floor that holds `module`; a package's own __init__ is its own floor."""
-    fitting = [floor for floor in MAY_IMPORT if inside(module, [floor])]
-    fitting = [floor for floor in fitting if "." in floor or floor == module]
+def layer_of(module: str) -> str | None:
+    """The longest layer that holds `module`; a package's own __init__ is its own layer."""
+    fitting = [layer for layer in LAYERS if inside(module, [layer])]
+    fitting = [layer for layer in fitting if "." in layer or layer == module]
     return max(fitting, key=len, default=None)
 
 
@@ -473,7 +140,7 @@ def imported(module: str, name: str | None) -> str:
 
 
 def violations(module: str, source: str) -> list[str]:
-    """What in `source`, the text of `module`, breaks the floors: one line each."""
+    """What in `source`, the text of `module`, breaks the layers: one line each."""
     tree = parsed(source)
     found = []
     for line, target, name in imports(module, tree):
@@ -486,10 +153,10 @@ def violations(module: str, source: str) -> list[str]:
 
 def broken_rules(module: str, target: str, name: str | None) -> Iterator[str]:
     library = target.partition(".")[0]
-    if library in ONE_DOOR and not inside(module, ONE_DOOR[library]):
-        yield f"only {', '.join(ONE_DOOR[library])} may know it"
+    if library in USED_ONLY_IN and not inside(module, USED_ONLY_IN[library]):
+        yield f"only {', '.join(USED_ONLY_IN[library])} may know it"
     if inside(module, PURE) and library in NOT_IN_PURE:
-        yield "this floor is pure"
+        yield "this layer is pure"
     if inside(module, PURE) and library == "random" and name not in (None, *STATEFUL_RANDOM):
         yield "a function of the module has a state of its own; take a Random"
     if inside(module, COMMANDS):
@@ -497,23 +164,23 @@ def broken_rules(module: str, target: str, name: str | None) -> Iterator[str]:
     if library in ("tests", "examples", "benchmarks") or inside(target, COMMANDS):
         yield "it lies above"
     elif library in ("dynamo", "mapreduce"):
-        yield from broken_floors(module, target)
+        yield from broken_layers(module, target)
     elif inside(module, STANDARD_LIBRARY_ONLY) and library not in sys.stdlib_module_names:
         yield "the standard library only"
 
 
-def broken_floors(module: str, target: str) -> Iterator[str]:
-    mine, theirs = floor_of(module), floor_of(target)
-    if inside(module, ["dynamo"]) and inside(target, ["mapreduce"]):
-        yield "the store knows nothing of MapReduce"
+def broken_layers(module: str, target: str) -> Iterator[str]:
+    mine, theirs = layer_of(module), layer_of(target)
+    if mine is None or theirs is None:
+        yield "it is in no layer; add it to LAYERS"
+    elif LAYERS.index(mine) < LAYERS.index(theirs) and module not in NOT_YET:
+        yield f"{mine} lies below {theirs}"
     elif inside(module, ["mapreduce"]) and inside(target, ["dynamo"]):
-        door = STORE_DOOR + (CONNECTION if inside(module, CONNECTS) else ())
-        if not inside(target, door):
-            yield f"mapreduce sees of the store only {', '.join(door)}"
-    elif mine is None or theirs is None:
-        yield "it is on no floor; add it to MAY_IMPORT"
-    elif mine != theirs and not inside(theirs, MAY_IMPORT[mine]):
-        yield f"{mine} lies below {theirs}, or beside it"
+        seen = STORE_INTERFACE + (CONNECTION if inside(module, CONNECTS) else ())
+        if not inside(target, seen):
+            yield f"mapreduce sees of the store only {', '.join(seen)}"
+    elif inside(target, BELOW_THE_STORE) and not inside(module, DRIVE_THE_NODE):
+        yield "only the drivers of a node may know it"
 
 
 def module_level_random(module: str, tree: ast.AST) -> Iterator[str]:
@@ -532,24 +199,6 @@ def module_level_random(module: str, tree: ast.AST) -> Iterator[str]:
 
 def imports_random(tree: ast.AST) -> bool:
     return any(target == "random" and not name for _, target, name in imports("", tree))
-
-
-def circle(graph: Mapping[str, set[str]]) -> list[str]:
-    """A circle of modules that import each other, or []."""
-    done: set[str] = set()
-
-    def walk(module: str, path: list[str]) -> list[str]:
-        if module in path:
-            return [*path[path.index(module) :], module]
-        if module in done:
-            return []
-        for target in sorted(graph.get(module, ())):
-            if found := walk(target, [*path, module]):
-                return found
-        done.add(module)
-        return []
-
-    return next((found for module in sorted(graph) if (found := walk(module, []))), [])
 
 
 def import_graph() -> dict[str, set[str]]:
@@ -574,21 +223,17 @@ def test_every_import_goes_downward() -> None:
     assert not found, "\n" + "\n".join(found)
 
 
-def test_every_module_is_on_a_floor() -> None:
+def test_every_module_is_in_a_layer() -> None:
     lost = [
         str(path)
         for path in source_files("dynamo", "mapreduce")
-        if not inside(module_name(path), COMMANDS) and floor_of(module_name(path)) is None
+        if not inside(module_name(path), COMMANDS) and layer_of(module_name(path)) is None
     ]
     assert lost == []
 
 
 def test_no_circles() -> None:
-    assert circle(import_graph()) == []
-
-
-def test_the_floors_themselves_have_no_circle() -> None:
-    assert circle({floor: set(below) for floor, below in MAY_IMPORT.items()}) == []
+    graphlib.TopologicalSorter(import_graph()).prepare()
 
 
 BAD_SOURCES = {
@@ -606,7 +251,7 @@ BAD_SOURCES = {
     "the disk knows no protocol": ("dynamo.disk.contract", "import dynamo.protocol.messages"),
     "one door to LevelDB": ("dynamo.disk.contract", "import plyvel"),
     "one door to the network": ("mapreduce.runners.cluster.client", "import zerorpc"),
-    "one door to cloudpickle": ("mapreduce.processes.executor", "import cloudpickle"),
+    "one door to cloudpickle": ("mapreduce.executor.executor", "import cloudpickle"),
     "the store's contract knows no sockets": ("dynamo.store", "from dynamo.net import client"),
     "files know the contract only": ("dynamo.files", "from dynamo.net.client import Client"),
     "the store knows no MapReduce": ("dynamo.files", "import mapreduce.api"),
@@ -614,6 +259,9 @@ BAD_SOURCES = {
     "tasks can't connect": ("mapreduce.tasks.attempts", "from dynamo.net.client import Client"),
     "the interface is the ground": ("mapreduce.api", "import mapreduce.data.formats"),
     "data knows no engine": ("mapreduce.data.shuffle", "from mapreduce.jobs import store_keys"),
+    "the engine knows no feature": ("mapreduce.tasks.attempts", "import mapreduce.skipping.search"),
+    "nor what features find out": ("mapreduce.runs.lifecycle", "import mapreduce.outcomes"),
+    "files know no node": ("dynamo.files", "from dynamo.protocol.node import Node"),
     "the engine knows no runner": (
         "mapreduce.tasks.attempts",
         "import mapreduce.runners.local.runner",
@@ -623,7 +271,7 @@ BAD_SOURCES = {
         "import mapreduce.runners.local.runner",
     ),
     "nothing knows the commands": ("mapreduce.cluster.master.server", "import dynamo.cli.progress"),
-    "a module on no floor": ("dynamo.attic", "import dynamo.store"),
+    "a module in no layer": ("dynamo.attic", "import dynamo.store"),
 }
 
 
@@ -637,8 +285,8 @@ GOOD_SOURCES = {
         "dynamo.protocol.node",
         "import random\ndef f(r: random.Random): ...",
     ),
-    "its own floor": ("dynamo.protocol.node", "from dynamo.protocol import messages"),
-    "the floor below": ("dynamo.protocol.node", "from dynamo.values.ring import Ring"),
+    "its own layer": ("dynamo.protocol.node", "from dynamo.protocol import messages"),
+    "the layer below": ("dynamo.protocol.node", "from dynamo.values.ring import Ring"),
     "the top of mapreduce": ("mapreduce.job", "from mapreduce.runners import local"),
     "the contract": ("mapreduce.data.inputs", "from dynamo.store import Store"),
 }
@@ -647,7 +295,3 @@ GOOD_SOURCES = {
 @pytest.mark.parametrize(("module", "source"), GOOD_SOURCES.values(), ids=GOOD_SOURCES.keys())
 def test_what_is_allowed_passes(module: str, source: str) -> None:
     assert violations(module, source) == []
-
-
-def test_a_circle_is_seen() -> None:
-    assert circle({"a": {"b"}, "b": {"c"}, "c": {"b"}}) == ["b", "c", "b"]

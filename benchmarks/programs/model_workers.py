@@ -16,10 +16,9 @@ import gevent
 from dynamo.net.transport.connection import Connection
 from dynamo.net.transport.sockets import shared
 from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode
-from mapreduce.jobs.progress import AttemptProgress
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.processes.executor import Outcome
+from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.scheduling.events import AttemptId
+from mapreduce.tasks.progress import AttemptProgress
 
 SLOTS = 4
 TIMEOUT_S = 60.0
@@ -70,9 +69,9 @@ class ModelWorker:
         return decode_reply(self._master("report", encode(report)))
 
 
-def _result(seconds: float) -> TaskResult:
+def _result(seconds: float) -> FullResult:
     """That of a small map task without output."""
-    return TaskResult(counters=COUNTERS, seconds=seconds, records=100)
+    return FullResult(counters=COUNTERS, seconds=seconds, records=100)
 
 
 def main(master: str, workers: str, quick_tasks: str, task_s: str) -> None:

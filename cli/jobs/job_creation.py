@@ -22,9 +22,10 @@ from dynamo.errors import DynamoError, RequestError
 from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
-from mapreduce.cluster.master import replacement
+from mapreduce.cluster.master.calls import replacement
 from mapreduce.data.locations import is_uploaded
-from mapreduce.jobs import store_keys, variables
+from mapreduce.environments import variables
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster import input_copies, outages, submission, transfers
 from mapreduce.terminal import safe_name

@@ -26,8 +26,8 @@ from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection, Record
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
-from mapreduce.jobs import masking
-from mapreduce.processes.masked_output import data_output, masked_output
+from mapreduce.environments import masking
+from mapreduce.environments.masked_output import data_output, masked_output
 from mapreduce.runners.cluster import input_copies, local_inputs, outages
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
@@ -168,9 +168,9 @@ def replay(
       mapreduce replay wc map-00003
       mapreduce replay wc map-00003 --pdb
     """
+    from mapreduce.executor.child import describe
     from mapreduce.runners.cluster.replay import replay as pairs_of
     from mapreduce.runners.cluster.replay import variables_here
-    from mapreduce.tasks.child import describe
 
     record = open_master(config).job_status(name)
     if not trust:

@@ -11,7 +11,7 @@ import msgspec
 from dynamo import files, keyfiles
 from dynamo.backup import space
 from dynamo.backup.comparing import Found
-from dynamo.backup.format import Backup, Entry, Value
+from dynamo.backup.format import Backup, SavedKey, Value
 from dynamo.backup.restoring import Plan, Restore
 from dynamo.backup.saving import SUCCESS
 from dynamo.catalog.folders import RULES, top_of
@@ -268,7 +268,7 @@ def _remove_output(store: Store, folder: str) -> None:
         transfers.for_each(lambda path: files.remove(store, path), chosen)
 
 
-def _adapted(backup: Backup, entry: Entry) -> Entry:
+def _adapted(backup: Backup, entry: SavedKey) -> SavedKey:
     if restored_jobs.is_record(entry.key):
         values = (value.data for value in entry.values)
         if record := restored_jobs.restored_record(values, backup.began_at):

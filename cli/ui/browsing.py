@@ -17,7 +17,7 @@ INTERNAL = ("access:", "file-meta:", "file:", "job:", "piece:")
 """The store and the jobs keep their own data at keys that begin with one of these."""
 
 
-class Entry(NamedTuple):
+class FolderItem(NamedTuple):
     """A folder, whose name ends with "/", or a key."""
 
     key: str
@@ -30,7 +30,7 @@ class Entry(NamedTuple):
 class Page(NamedTuple):
     """Some entries below a prefix. The next page begins after `next_after`; "" on the last."""
 
-    entries: Sequence[Entry]
+    entries: Sequence[FolderItem]
     next_after: str
 
 
@@ -64,7 +64,9 @@ def page(store: Store, prefix: str, after: str = "") -> Page:
     for name in shown:
         entry = described.get(name, {})
         short = name.removeprefix(prefix[: prefix.rfind("/") + 1])
-        entries.append(Entry(name, short, *map(entry.get, ("size_bytes", "modified_at", "writer"))))
+        entries.append(
+            FolderItem(name, short, *map(entry.get, ("size_bytes", "modified_at", "writer")))
+        )
     has_more = len(names) > PAGE_ENTRIES
     return Page(entries, shown[-1] if has_more else "")
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from dynamo.cli.views import show
-from mapreduce.jobs.profiles import HotLine
+from mapreduce.outcomes import HotLine
 from mapreduce.terminal import safe_name
 
 COLUMNS = "cpu", "memory", "records"

@@ -14,7 +14,7 @@ import msgspec
 
 from dynamo.backup import format
 from dynamo.backup.folder import Folder
-from dynamo.backup.format import Entry
+from dynamo.backup.format import SavedKey
 from dynamo.catalog import damage
 from dynamo.manifest import Manifest, digest_of, restored
 from dynamo.store import Reading, Store
@@ -39,14 +39,14 @@ class Compared(NamedTuple):
 class Comparison:
     """`adapt` returns an entry as the store must have it. Thread-safe."""
 
-    def __init__(self, store: Store, folder: Folder, adapt: Callable[[Entry], Entry]) -> None:
+    def __init__(self, store: Store, folder: Folder, adapt: Callable[[SavedKey], SavedKey]) -> None:
         self._store = store
         self._folder = folder
         self._adapt = adapt
         self._refuted: dict[tuple[str, bytes], Found] = {}
         """By path and manifest, the files in the store that only seemed to be the same."""
 
-    def by_contents(self, entries: Sequence[Entry]) -> Compared:
+    def by_contents(self, entries: Sequence[SavedKey]) -> Compared:
         """Reads the files in the store that seem to be the same."""
         found, readings = self.by_manifests(entries)
         same = [entry for entry in entries if found[entry.key] is Found.SAME and entry.manifest]
@@ -55,12 +55,12 @@ class Comparison:
         self._refuted |= {(path, readings[path].values[0]): verdicts[path] for path in verdicts}
         return Compared(found | verdicts, readings)
 
-    def by_manifests(self, entries: Sequence[Entry]) -> Compared:
+    def by_manifests(self, entries: Sequence[SavedKey]) -> Compared:
         """Reads no chunk: relies on what `by_contents` has found for the same entries."""
         readings = self._store.multi_get([entry.key for entry in entries])
         return Compared({one.key: self._found(one, readings[one.key]) for one in entries}, readings)
 
-    def _found(self, entry: Entry, reading: Reading) -> Found:
+    def _found(self, entry: SavedKey, reading: Reading) -> Found:
         if not reading.values:
             return Found.NOTHING
         if manifest := entry.manifest:
@@ -74,7 +74,7 @@ class Comparison:
                 return Found.SAME if len(values) == len(reading.values) else Found.NOTHING
         return Found.OTHER
 
-    def _read(self, present: Mapping[Entry, Manifest]) -> dict[str, Found]:
+    def _read(self, present: Mapping[SavedKey, Manifest]) -> dict[str, Found]:
         """The verdicts on those files in the store that don't have the contents of their entry."""
         wanted = {
             entry.key: msgspec.structs.replace(file, digests=self._digests(entry))
@@ -92,7 +92,7 @@ class Comparison:
                 verdicts[path] = Found.OTHER if differs else Found.NOTHING
         return verdicts
 
-    def _digests(self, entry: Entry) -> bytes:
+    def _digests(self, entry: SavedKey) -> bytes:
         """Those of a file in the backup. They are computed if its manifest has none."""
         manifest = entry.manifest
         assert manifest is not None

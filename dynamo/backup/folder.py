@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Literal, TypeVar
 
 from dynamo.backup import format
-from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, Entry
+from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, SavedKey
 from dynamo.errors import CorruptData, DynamoError, RequestError
 
 LOCKS = "locks"
@@ -92,7 +92,7 @@ class Folder:
         self.write(format.backup_name(backup.number), format.encode_backup(backup))
         self.sync(BACKUPS, "", "..")
 
-    def segment(self, name: str) -> list[Entry]:
+    def segment(self, name: str) -> list[SavedKey]:
         return self._object(name, format.decode_segment)
 
     def extent(self, name: str) -> list[bytes]:

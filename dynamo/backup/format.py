@@ -1,7 +1,7 @@
 """The files of a backup, in version 1 of the format; docs/backup-format.md describes it.
 
     backups/NUMBER.json     a `Backup`; it is written last
-    segments/NAME           the `Entry` of each key in a range, with the contents of small files
+    segments/NAME           the `SavedKey` of each key in a range, with the contents of small files
     extents/NAME            the chunks of one extent of a larger file
 
 The NAME of an object follows from what the store says about its contents, without any chunk being
@@ -41,7 +41,7 @@ class Value(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Seconds since 1970; 0 for never."""
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class SavedKey(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A key with its live values, the newest first. A file has one value, its manifest."""
 
     key: str
@@ -102,10 +102,10 @@ def own_extents(manifest: Manifest | None) -> list[Extent]:
     return [extent for extent in manifest.extents if extent.chunk_keys]
 
 
-def in_segments(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
+def in_segments(entries: Iterable[SavedKey]) -> Iterator[list[SavedKey]]:
     """Cut sorted entries into segments. Whether one ends a segment depends on that entry alone, by
     the hash of its key, so a change leaves the other segments as they are."""
-    segment: list[Entry] = []
+    segment: list[SavedKey] = []
     length = 0.0
     for entry in entries:
         segment.append(entry)
@@ -121,7 +121,7 @@ def in_segments(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
         yield segment
 
 
-def _share(entry: Entry) -> float:
+def _share(entry: SavedKey) -> float:
     """The part of a mean segment that an entry takes."""
     share = 1 / SEGMENT_KEYS + sum([len(value.data) for value in entry.values]) / SEGMENT_BYTES
     if manifest := entry.manifest:
@@ -133,7 +133,7 @@ def _share(entry: Entry) -> float:
 # Objects -----------------------------------------------------------------------------------------
 
 
-def segment_name(entries: Sequence[Entry]) -> str:
+def segment_name(entries: Sequence[SavedKey]) -> str:
     """For entries without `chunks`: these never change, so a manifest stands for them."""
     return f"{SEGMENTS}/{hashlib.sha256(msgspec.msgpack.encode(entries)).hexdigest()}"
 
@@ -143,11 +143,11 @@ def extent_name(extent: Extent) -> str:
     return f"{EXTENTS}/{hashlib.sha256(described).hexdigest()}"
 
 
-def encode_segment(entries: Sequence[Entry]) -> bytes:
+def encode_segment(entries: Sequence[SavedKey]) -> bytes:
     return zstandard.compress(msgspec.msgpack.encode(entries), 1)
 
 
-def decode_segment(contents: memoryview) -> list[Entry]:
+def decode_segment(contents: memoryview) -> list[SavedKey]:
     try:
         return _entries.decode(zstandard.decompress(contents))
     except (zstandard.ZstdError, *UNDECODABLE) as error:
@@ -221,5 +221,5 @@ def decode_backup(name: str, stored: bytes) -> Backup:
 _MIX = 2654435761
 """Knuth's multiplier: the CRCs of numbered keys alone are not spread evenly enough."""
 _manifest = msgspec.msgpack.Decoder(Manifest)
-_entries = msgspec.msgpack.Decoder(list[Entry])
+_entries = msgspec.msgpack.Decoder(list[SavedKey])
 _chunks = msgspec.msgpack.Decoder(list[bytes])

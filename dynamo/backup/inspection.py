@@ -6,14 +6,14 @@ from typing import NamedTuple
 
 from dynamo.backup import format
 from dynamo.backup.folder import Damaged, Folder
-from dynamo.backup.format import Entry, Segment
+from dynamo.backup.format import SavedKey, Segment
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.catalog.damage import Expected, expected_of
 from dynamo.manifest import Extent, Manifest
 
 OTHER_CONTENTS = "has other contents than its file had"
 
-Choice = Callable[[list[Entry]], list[Entry]]
+Choice = Callable[[list[SavedKey]], list[SavedKey]]
 
 
 @dataclass
@@ -39,7 +39,7 @@ class Damage:
 class Inspected(NamedTuple):
     """The entries of a segment that can be restored, and the damage of the others."""
 
-    entries: list[Entry]
+    entries: list[SavedKey]
     damage: Damage
 
 
@@ -71,7 +71,7 @@ class Inspector:
                 damage.add(self._damage_of(segment, entry, manifests[entry.key]))
         return Inspected([entry for entry in entries if entry.key not in damage.files], damage)
 
-    def stored_bytes(self, entry: Entry) -> int:
+    def stored_bytes(self, entry: SavedKey) -> int:
         """The size of one replica of an entry that `inspect` has returned."""
         names = map(format.extent_name, format.own_extents(entry.manifest))
         inline = (*entry.chunks, *(value.data for value in entry.values))
@@ -86,7 +86,7 @@ class Inspector:
                 self._problems[name] = damaged.problem
         self._progress(extent.size_bytes)
 
-    def _damage_of(self, segment: Segment, entry: Entry, manifest: Manifest) -> Damage:
+    def _damage_of(self, segment: Segment, entry: SavedKey, manifest: Manifest) -> Damage:
         names = map(format.extent_name, format.own_extents(manifest))
         objects = {name: self._problems[name] for name in names if name in self._problems}
         if not has_intact_chunks(entry):
@@ -115,7 +115,7 @@ def checked_extent(folder: Folder, extent: Extent, expected: Sequence[Expected])
     return chunks
 
 
-def has_intact_chunks(entry: Entry) -> bool:
+def has_intact_chunks(entry: SavedKey) -> bool:
     """False for a small file whose chunks in the segment are not those of its manifest."""
     manifest = entry.manifest
     if manifest is None or not format.is_inline(manifest):

@@ -21,7 +21,7 @@ import msgspec
 from dynamo.backup import format
 from dynamo.backup.comparing import Comparison, Found
 from dynamo.backup.folder import Folder
-from dynamo.backup.format import Backup, Entry, Segment, Value
+from dynamo.backup.format import Backup, SavedKey, Segment, Value
 from dynamo.backup.inspection import Damage, Inspector
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.saving import JOBS, SUCCESS, is_saved
@@ -73,7 +73,7 @@ class Restore:
         folder: Folder,
         backup: Backup,
         prefixes: Sequence[str] = ("",),
-        adapt: Callable[[Entry], Entry] = lambda entry: entry,
+        adapt: Callable[[SavedKey], SavedKey] = lambda entry: entry,
     ) -> None:
         self._store = store
         self._folder = folder
@@ -140,7 +140,7 @@ class Restore:
         except DynamoError:  # perhaps for a corrupt chunk, whose file this restore can mend
             return False
 
-    def _compare(self, entries: Sequence[Entry]) -> dict[str, Found]:
+    def _compare(self, entries: Sequence[SavedKey]) -> dict[str, Found]:
         found, readings = self._comparison.by_contents(entries)
         new = {one.key for one in entries if not readings[one.key].values and one.manifest}
         check_writable(self._store, new.difference(*map(parents, new)))
@@ -173,10 +173,10 @@ class Restore:
     ) -> Counter[str]:
         """Write the intact keys that differ, if `is_wanted`. Returns how many "files" and other
         "keys" were written, were the "same", and were "kept" as the store has them."""
-        copies: list[Entry] = []
-        completing: list[Entry] = []
+        copies: list[SavedKey] = []
+        completing: list[SavedKey] = []
 
-        def write(entries: Sequence[Entry]) -> Counter[str]:
+        def write(entries: Sequence[SavedKey]) -> Counter[str]:
             found, readings = self._comparison.by_manifests(entries)
             differing = [entry for entry in entries if found[entry.key] is not Found.SAME]
             wanted = [
@@ -193,7 +193,7 @@ class Restore:
 
         def write_group(group: Sequence[Segment]) -> Counter[str]:
             entries = self._restorable(group, plan)
-            now: list[Entry] = []
+            now: list[SavedKey] = []
             for entry in entries:
                 is_copy = entry.key in plan.originals
                 (completing if _unit_of(entry.key) else copies if is_copy else now).append(entry)
@@ -210,7 +210,10 @@ class Restore:
         return counts
 
     def _link(
-        self, entries: Iterable[Entry], originals: Mapping[str, str], before: Mapping[str, Reading]
+        self,
+        entries: Iterable[SavedKey],
+        originals: Mapping[str, str],
+        before: Mapping[str, Reading],
     ) -> set[str]:
         """Write the copies among `entries` whose originals the store has, and return their paths.
         They take no space, as in the cluster of the backup."""
@@ -232,7 +235,7 @@ class Restore:
         moves.link(self._store, links)
         return set(links)
 
-    def _restorable(self, group: Iterable[Segment], plan: Plan) -> list[Entry]:
+    def _restorable(self, group: Iterable[Segment], plan: Plan) -> list[SavedKey]:
         intact = (segment for segment in group if segment not in plan.damage.segments)
         return [
             entry
@@ -241,7 +244,7 @@ class Restore:
             if entry.key not in plan.damage.files and entry.key not in plan.held_back
         ]
 
-    def _chosen(self, entries: Iterable[Entry]) -> list[Entry]:
+    def _chosen(self, entries: Iterable[SavedKey]) -> list[SavedKey]:
         now = time.time()
         return [
             entry
@@ -270,7 +273,7 @@ def _size_bytes(segments: Iterable[Segment]) -> int:
     return sum(segment.size_bytes for segment in segments)
 
 
-def _extent_bytes(entries: Iterable[Entry]) -> int:
+def _extent_bytes(entries: Iterable[SavedKey]) -> int:
     return sum(extent.size_bytes for extent in extents_of(entries))
 
 
@@ -285,7 +288,7 @@ def _unit_of(key: str) -> str:
     return key.removesuffix(ending[1:]) if key.endswith(ending) else ""
 
 
-def _chunks_of(entry: Entry) -> bytes:
+def _chunks_of(entry: SavedKey) -> bytes:
     manifest = entry.manifest
     if not (manifest and format.own_extents(manifest)):
         return b""
@@ -293,7 +296,7 @@ def _chunks_of(entry: Entry) -> bytes:
     return hashlib.sha256(msgspec.msgpack.encode(described)).digest()
 
 
-def _link_to(source: str, reading: Reading, copy: Entry) -> moves.Link:
+def _link_to(source: str, reading: Reading, copy: SavedKey) -> moves.Link:
     """`copy` with the chunks of the file that was read at `source`."""
     file, saved = (
         msgspec.msgpack.decode(value, type=Manifest)
@@ -303,7 +306,7 @@ def _link_to(source: str, reading: Reading, copy: Entry) -> moves.Link:
     return moves.Link(source, reading, linked)
 
 
-def _as_of(entry: Entry, now: float) -> Entry:
+def _as_of(entry: SavedKey, now: float) -> SavedKey:
     """Without the values that have expired."""
     live: list[Value] = [value for value in entry.values if not 0 < value.expires_at <= now]
     if len(live) == len(entry.values):

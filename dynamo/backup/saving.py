@@ -23,7 +23,7 @@ import msgspec
 from dynamo import files, people
 from dynamo.backup import format, inspection
 from dynamo.backup.folder import Damaged, Folder
-from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, Entry, Segment, Value
+from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, SavedKey, Segment, Value
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.quorum import Quorum
 from dynamo.catalog import damage, folders
@@ -195,11 +195,11 @@ class _Saver:
             count = BATCH_BYTES // (largest + 1)
             yield from (listed[start : start + count] for start in range(0, len(listed), count))
 
-    def _entries(self, keys: Sequence[str]) -> list[Entry]:
+    def _entries(self, keys: Sequence[str]) -> list[SavedKey]:
         copies = self._store.multi_get_versions(keys, r=self._r)
         return list(filter(None, map(entry_of, copies, copies.values())))
 
-    def _save_segment(self, entries: list[Entry]) -> tuple[Segment, list[str]] | None:
+    def _save_segment(self, entries: list[SavedKey]) -> tuple[Segment, list[str]] | None:
         """None if all its keys are gone by now."""
         for _ in range(REREADS):
             try:
@@ -217,7 +217,7 @@ class _Saver:
             "cluster.ini, and the same command continues the backup"
         )
 
-    def _write_segment(self, entries: list[Entry]) -> tuple[Segment, list[str]]:
+    def _write_segment(self, entries: list[SavedKey]) -> tuple[Segment, list[str]]:
         manifests = {entry: manifest for entry in entries if (manifest := entry.manifest)}
         extents = [
             (entry, extent, expected)
@@ -241,8 +241,8 @@ class _Saver:
     # Chunks --------------------------------------------------------------------------------------
 
     def _with_chunks(
-        self, entries: list[Entry], manifests: Mapping[Entry, Manifest]
-    ) -> list[Entry]:
+        self, entries: list[SavedKey], manifests: Mapping[SavedKey, Manifest]
+    ) -> list[SavedKey]:
         wanted = {
             entry: inspection.keyed_chunks(manifest)
             for entry, manifest in manifests.items()
@@ -253,7 +253,7 @@ class _Saver:
         stored = self._read_chunks(wanted)
         return [msgspec.structs.replace(one, chunks=stored.get(one, ())) for one in entries]
 
-    def _save_extent(self, entry: Entry, extent: Extent, expected: Sequence[Expected]) -> None:
+    def _save_extent(self, entry: SavedKey, extent: Extent, expected: Sequence[Expected]) -> None:
         name = format.extent_name(extent)
         if not self._has(name, lambda: inspection.checked_extent(self._folder, extent, expected)):
             chunks: list[bytes] = []
@@ -264,8 +264,8 @@ class _Saver:
         self._progress(extent.size_bytes)
 
     def _read_chunks(
-        self, wanted: Mapping[Entry, Sequence[Expected]]
-    ) -> dict[Entry, tuple[bytes, ...]]:
+        self, wanted: Mapping[SavedKey, Sequence[Expected]]
+    ) -> dict[SavedKey, tuple[bytes, ...]]:
         """The chunks of each file as the store has them, checked against its manifest."""
         found, problems = damage.read(self._store, [*chain(*wanted.values())], self._r)
         for entry, chunks in wanted.items():
@@ -292,7 +292,7 @@ class _Saver:
         self.written[name] = len(contents)
 
 
-def entry_of(key: str, copy: versions.Siblings) -> Entry | None:
+def entry_of(key: str, copy: versions.Siblings) -> SavedKey | None:
     """None if the key has no value. Of files that were written at once, readers see the newest."""
     live = [version for version in copy.versions if version.value is not None]
     if not live:
@@ -301,7 +301,7 @@ def entry_of(key: str, copy: versions.Siblings) -> Entry | None:
         live.sort(key=lambda version: (version.written_at, version.dot), reverse=True)
         live = live[:1] if format.manifest_of(key, live[0].value or b"") else live
     values = tuple([Value(version.value or b"", version.expires_at) for version in live])
-    return Entry(key, values, versions.is_ephemeral(copy))
+    return SavedKey(key, values, versions.is_ephemeral(copy))
 
 
 def _end_of(prefix: str) -> str:

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from dynamo.backup import format
 from dynamo.backup.folder import Damaged, Folder
-from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, Entry, Segment
+from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, SavedKey, Segment
 from dynamo.backup.inspection import Damage, Inspector
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.errors import DynamoError
@@ -36,7 +36,7 @@ def verify(folder: Folder, numbers: Iterable[int], progress: Progress = int) -> 
         return {number: check_backup(number) for number in numbers}
 
 
-def extents_of(entries: Iterable[Entry]) -> list[Extent]:
+def extents_of(entries: Iterable[SavedKey]) -> list[Extent]:
     """The extents of these entries that are objects."""
     return [extent for entry in entries for extent in format.own_extents(entry.manifest)]
 

@@ -13,7 +13,7 @@ import msgspec
 
 from dynamo.backup import format
 from dynamo.backup.folder import Folder
-from dynamo.backup.format import Entry
+from dynamo.backup.format import SavedKey
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.catalog import calls, keys, leases, naming
 from dynamo.errors import BatchFailed, RequestError
@@ -36,7 +36,7 @@ class Writer:
         self._extents = extents
         self._progress = progress
 
-    def write(self, entries: Sequence[Entry], before: Mapping[str, Reading]) -> int:
+    def write(self, entries: Sequence[SavedKey], before: Mapping[str, Reading]) -> int:
         """Returns how many of them are files."""
         manifests = {entry.key: manifest for entry in entries if (manifest := entry.manifest)}
         if manifests:
@@ -77,7 +77,7 @@ class Writer:
         self._store.multi_put(dict(zip(new.chunk_keys, chunks, strict=True)))
         self._progress(saved.size_bytes)
 
-    def _write_values(self, entries: Iterable[Entry]) -> None:
+    def _write_values(self, entries: Iterable[SavedKey]) -> None:
         """The oldest value of each key replaces what is there; its siblings replace nothing."""
         alike: dict[tuple[float, bool], dict[str, bytes]] = defaultdict(dict)
         with_siblings = []
@@ -96,7 +96,7 @@ class Writer:
                 return
         self._store.multi_put(items, ttl_s=_ttl_s(expires_at))
 
-    def _put_siblings(self, entry: Entry) -> None:
+    def _put_siblings(self, entry: SavedKey) -> None:
         for value in reversed(entry.values[:-1]):
             ttl_s = _ttl_s(value.expires_at)
             self._store.put(entry.key, value.data, context=NOTHING_SEEN, ttl_s=ttl_s)

@@ -8,7 +8,7 @@ from typing import Any
 from dynamo import inifile
 from dynamo.config.keys import KEYS, REQUIRED, name_of
 from dynamo.errors import ConfigError
-from dynamo.inifile import Entry
+from dynamo.inifile import Setting
 
 
 @dataclass(eq=False)
@@ -19,7 +19,7 @@ class Section:
     kind: str
     name: str
     line: int
-    _entries: Mapping[str, Entry]
+    _entries: Mapping[str, Setting]
 
     @property
     def title(self) -> str:
@@ -65,7 +65,7 @@ def read_sections(path: Path) -> dict[str, list[Section]]:
     return sections
 
 
-def _section(path: Path, header: str, line: int, entries: Mapping[str, Entry]) -> Section:
+def _section(path: Path, header: str, line: int, entries: Mapping[str, Setting]) -> Section:
     kind, name = [*header.split(maxsplit=1), "", ""][:2]
     name = name.strip()
     if kind not in KEYS or (kind == "cluster") != (name == ""):

@@ -11,7 +11,7 @@ from dynamo.store import Store
 LAST = chr(0x10FFFF)
 
 
-class Entry(NamedTuple):
+class ListedKey(NamedTuple):
     """A key, or the common prefix of a group of keys."""
 
     name: str
@@ -20,16 +20,16 @@ class Entry(NamedTuple):
 
 def entries(
     store: Store, bucket: str, prefix: str = "", delimiter: str = "", after: str = ""
-) -> Iterator[Entry]:
+) -> Iterator[ListedKey]:
     """The entries that sort after `after`. Most keys of a large group are never read."""
     group, repeats = group_of(after, prefix, delimiter), 0
     keys = _keys(store, bucket, prefix, group + LAST if group else after)
     while key := next(keys, ""):
         if not (common := group_of(key, prefix, delimiter)):
-            yield Entry(key, False)
+            yield ListedKey(key, False)
         elif common != group:
             group, repeats = common, 0
-            yield Entry(group, True)
+            yield ListedKey(group, True)
         elif (repeats := repeats + 1) == SKIPPED_KEYS:
             keys = _keys(store, bucket, prefix, group + LAST)
 

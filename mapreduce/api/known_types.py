@@ -2,7 +2,7 @@
 
 Rows travel as Python objects, which don't tell int32 from int64. So the types of the tables that
 they come from travel beside them, as text: in each frame of a pickled file, and with the pieces of
-a shuffle. `mapreduce.data.formats.travelling_types` writes and reads that text.
+a shuffle. `mapreduce.data.formats.arrow.travelling_types` writes and reads that text.
 """
 
 

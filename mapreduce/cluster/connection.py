@@ -72,9 +72,10 @@ class Connection:
     call goes to the current leader, through a standby if the leader can't be reached. `key` and
     `cluster` are as for `dynamo.net.client.Client`. Raises `RequestError` for an invalid address.
 
-    The calls are those of `mapreduce.cluster.master.client_service.ClientService`; plain dicts have
-    the fields of its results. They raise `Unreachable` if no leader answers within `timeout_s`.
-    Errors of the master are raised as `JobError` if the request is wrong, else as `DynamoError`.
+    The calls are those of `mapreduce.cluster.master.calls.client_service.ClientService`; plain
+    dicts have the fields of its results. They raise `Unreachable` if no leader answers within
+    `timeout_s`. Errors of the master are raised as `JobError` if the request is wrong, else as
+    `DynamoError`.
     """
 
     def __init__(

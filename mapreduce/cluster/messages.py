@@ -12,11 +12,12 @@ import msgspec
 from dynamo.errors import UNDECODABLE, RequestError
 from dynamo.net import wire
 from dynamo.net.identity import SAME_RELEASE
-from mapreduce.jobs.progress import AttemptProgress
-from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
-from mapreduce.processes.executor import Outcome
+from mapreduce.executor.messages import AnyTask
+from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec
+from mapreduce.outcomes import Outcome
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.resources import Capacity
+from mapreduce.tasks.progress import AttemptProgress
 
 HOLD_S = 0.5
 """How long the master holds a report while it has nothing for the worker."""
@@ -47,7 +48,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     unanswered: tuple[int, ...] = ()
     """The numbers of its last reports whose replies it has not carried out, and never will."""
     prefetch: int = 0
-    """How many attempts may wait there for a slot: see `mapreduce.processes.prefetch`."""
+    """How many attempts may wait there for a slot: see `mapreduce.executor.prefetch`."""
     progress: tuple[AttemptProgress, ...] = ()
     kept_for: tuple[str, ...] = ()
     """The runs for which it keeps results of `per_process`, until a reply has them as `ended`."""
@@ -59,7 +60,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """True if it has no section in cluster.ini: nobody misses it when it is gone."""
     capacity: Capacity = Capacity()
     installed: str = ""
-    """A digest of its libraries: see `mapreduce.jobs.library_versions`."""
+    """A digest of its libraries: see `mapreduce.environments.library_versions`."""
     python: str = ""
     version: str = ""
     """As in `WorkerStatus`."""
@@ -79,7 +80,7 @@ class ReportReply(msgspec.Struct, frozen=True, kw_only=True):
     kill: tuple[AttemptId, ...] = ()
     phases: tuple[SubjobSpec, ...] = ()
     """The subjobs of the attempts in `run`, each once."""
-    run: tuple[TaskSpec, ...] = ()
+    run: tuple[AnyTask, ...] = ()
     map_output_updates: tuple[MapOutputUpdate, ...] = ()
     """Further pieces for reduce attempts that started early."""
     ended: tuple[str, ...] = ()

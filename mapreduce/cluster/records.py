@@ -18,15 +18,16 @@ from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.keyfiles import Role
 from dynamo.store import Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
+from mapreduce import checks
 from mapreduce.data import inputs, outputs
 from mapreduce.data.inputs.publishing import check_listing
 from mapreduce.data.locations import KEYS, PUBLISHING, RUNS
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
-from mapreduce.jobs import checks, store_keys
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.outcomes import HotLine
 from mapreduce.reuse.cluster import eviction
 from mapreduce.reuse.cluster.entries import has_cached
 from mapreduce.scheduling.events import JobState
@@ -115,7 +116,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     backups: int = 0
     """How many backups of slow tasks were started."""
     told: tuple[dict[str, Any], ...] = ()
-    """Summaries of all steps so far, by `mapreduce.jobs.summary.step`."""
+    """Summaries of all steps so far, by `mapreduce.report.summary.step`."""
     counters: dict[str, int] = {}
     skipped: tuple[dict[str, Any], ...] = ()
     """Skipped records (`skip_bad_records`): step, input, position and error."""

@@ -62,7 +62,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     """The size of the file, if its format finds the records of a slice by the file's own index.
     `splittable` is False for these files, too, because they can't be read from just any place."""
     hive_columns: tuple[tuple[str, str], ...] = ()
-    """The name and type of each partition column in the path (`mapreduce.data.formats.hive`)."""
+    """The name and type of each partition column in the path
+    (`mapreduce.data.formats.parquet.hive`)."""
     missing: Missing = COMPLETE
     """Positions are those of the whole file, also after these bytes."""
     in_ranges: bool = False

@@ -21,7 +21,7 @@ def check(method: str, batch_format: str) -> None:
 
 
 def _tables() -> Any:
-    from mapreduce.data.formats import row_tables  # it needs pyarrow
+    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
 
     return row_tables
 

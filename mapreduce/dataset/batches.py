@@ -154,6 +154,6 @@ class TablesToParquet(Operation):
 
 
 def _tables() -> Any:
-    from mapreduce.data.formats import row_tables  # it needs pyarrow
+    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
 
     return row_tables

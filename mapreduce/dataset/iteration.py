@@ -33,7 +33,7 @@ class Batching:
             yield from ([window[at] for at in batch] for batch in self._places(len(window), order))
 
     def of_tables(self, tables: Iterable[Any], batch_format: str) -> Iterator[Any]:
-        from mapreduce.data.formats import row_tables  # it needs pyarrow
+        from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
 
         order, convert = random.Random(self.seed), CONVERSIONS[batch_format]
         for window in row_tables.cut_anew(tables, self._window):

@@ -1,1 +1,1 @@
-"""Job specifications, and the state of a run from step to step."""
+"""The description of a job: its options, its plan of steps, and the specs of its tasks."""

@@ -1,6 +1,6 @@
 """The options of jobs and steps, each with its type, default, range and help.
 
-The stored form (`mapreduce.jobs.specs`), the checks (`mapreduce.jobs.checks`) and the command line
+The stored form (`mapreduce.jobs.specs`), the checks (`mapreduce.checks`) and the command line
 (`dynamo.cli.jobs.job_options`) follow from these classes. For a new option add a field here, and a
 parameter of the same name to `mapreduce.Job`, or a field to `mapreduce.Step`. Jobs that were stored
 without it get its default. An option counts in the fingerprints of tasks unless

@@ -3,22 +3,19 @@
 All of it can be encoded as msgpack or JSON. Nothing here holds a class, a function or a pickle.
 """
 
-from typing import Literal
+from collections.abc import Sequence
+from typing import Literal, TypeGuard
 
 import msgspec
 
-from mapreduce.data.inputs import Files, InputSpec, Split
+from mapreduce.data.inputs import InputSpec, Split
 from mapreduce.data.outputs import Part
 from mapreduce.data.pieces import Piece, with_updates
 from mapreduce.data.slices import Slice
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.options import JobOptions, LineOptions, StepOptions
-from mapreduce.jobs.profiles import HotLine
-from mapreduce.jobs.worker_limits import WorkerLimits
-from mapreduce.reuse.prints import Reads, StepPrints
-from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.resources import Resources
-from mapreduce.scheduling.usage import Usage
 
 INTERMEDIATE_FORMAT = "pickle"
 """The file format of the data between two steps."""
@@ -106,9 +103,10 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     files: tuple[SideFile, ...] = ()
     modules: tuple[SideFile, ...] = ()
     env: dict[str, str] = msgspec.field(default_factory=dict)
-    """Environment variables of its tasks. Never show or store them: `mapreduce.jobs.variables`."""
+    """Environment variables of its tasks. Never show or store them:
+    `mapreduce.environments.variables`."""
     requirements: str = ""
-    """The libraries that workers install for it: see `mapreduce.jobs.requirements`."""
+    """The libraries that workers install for it: see `mapreduce.environments.requirements`."""
     python: str = ""
     """The version of Python that pickled the code, such as "3.11"."""
     owner: str = ""
@@ -156,7 +154,8 @@ class SubjobSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     first_slice: Slice | None = None
     """The beginning of the step's input. A Parquet output can take its column types from there."""
     compares_libraries: bool = False
-    """True if the workers have not all installed the same: `mapreduce.jobs.library_versions`."""
+    """True if the workers have not all installed the same:
+    `mapreduce.environments.library_versions`."""
     partitions: int = 0
     """See `Layout.partitions`."""
     broadcast: tuple[tuple[str, dict[str, bytes]], ...] = ()
@@ -190,40 +189,44 @@ class MapOutputUpdate(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """How many finished maps the attempt knows after this update."""
 
 
-class TaskSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_defaults=True):
-    """One attempt, as assigned to a worker. A map task has a split, a reduce task has pieces."""
+class Task(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_defaults=True):
+    """One attempt, as assigned to a worker. Each kind is a subclass, whose name is its tag."""
 
     attempt: AttemptId
-    split: Split | None = None
+    failures: int = 0
+    """How often the task has failed before."""
+
+    @property
+    def share_name(self) -> str:
+        """See `Context.split`."""
+        return f"{self.attempt.task.kind} {self.attempt.task.index}"
+
+
+class MapTask(Task, frozen=True, kw_only=True):
+    """Map the records of a split."""
+
+    split: Split
+    limit: int | None = None
+    """The number of records to map, for a test run; None: all."""
+    digests: dict[str, bytes] = {}
+    """Those of the split's files, by path, if they are data between steps at a URL."""
+
+    @property
+    def share_name(self) -> str:
+        """The number of a map task changes when a file is added before it."""
+        return f"map {self.split.name or self.attempt.task.index}"
+
+
+class ReduceTask(Task, frozen=True, kw_only=True):
+    """Reduce the pieces of a partition."""
+
     pieces: tuple[Piece, ...] = ()
     maps_left: int = 0
     """How many maps have not finished yet. Their pieces follow in a `MapOutputUpdate`."""
     known_maps: int = 0
     """How many finished maps `pieces` covers, counted as in `MapOutputUpdate`."""
-    limit: int | None = None
-    """The number of records to map, for a test run; None: all."""
-    skipping: bool = False
-    """True: find the records that make the task fail, and skip them."""
-    probe: tuple[int, int] | None = None
-    """Process only this range of records, or of groups in a reduce task, and keep no output."""
-    without: tuple[int, ...] = ()
-    """The indexes of records to skip, in reading order."""
-    digests: dict[str, bytes] = {}
-    """Those of the split's files, by path, if they are data between steps at a URL."""
-    fingerprinting: bool = False
-    """True: read no input, and only return the fingerprints of the job's code."""
-    look_at: tuple[str, ...] = ()
-    """With `fingerprinting`: return the versions of these files instead, as its `reads`."""
-    installing: bool = False
-    """True: only install the job's requirements. A worker asks this of a sandbox."""
 
-    @property
-    def share_name(self) -> str:
-        """See `Context.split`. The number of a map task changes when a file is added before it."""
-        task = self.attempt.task
-        return f"{task.kind} {(self.split and self.split.name) or task.index}"
-
-    def with_update(self, update: MapOutputUpdate) -> "TaskSpec":
+    def with_update(self, update: MapOutputUpdate) -> "ReduceTask":
         """A copy that includes the pieces of `update`, which may replace earlier ones."""
         pieces = with_updates(self.pieces, update.pieces)
         return msgspec.structs.replace(
@@ -231,24 +234,18 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_default
         )
 
 
-class Skipped(msgspec.Struct, frozen=True, kw_only=True):
-    """A skipped record, or in a reduce task a skipped key with its values."""
-
-    number: int
-    """Its index in the task, from 0."""
-    input: str = ""
-    position: str = ""
-    """The `repr` of its key, shortened."""
-    error: str = ""
+TaskSpec = MapTask | ReduceTask
+"""The tasks of the engine. Features add theirs in `mapreduce.executor.messages`."""
 
 
-class HeavyKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A key with more pairs than one partition of a total order should have."""
+def slices_of(task: Task) -> Sequence[Slice]:
+    """What a task reads of input files."""
+    return task.split.slices if isinstance(task, MapTask) else ()
 
-    key: str
-    """The `repr` of the key, shortened."""
-    share: float
-    """The estimated fraction of all pairs that have this key."""
+
+def is_early(task: Task) -> TypeGuard[ReduceTask]:
+    """True for a reduce task that still waits for maps."""
+    return isinstance(task, ReduceTask) and task.maps_left > 0
 
 
 class IsolationCost(msgspec.Struct, frozen=True):
@@ -260,20 +257,13 @@ class IsolationCost(msgspec.Struct, frozen=True):
     was_reloaded: bool = False
 
 
-class LargestKey(msgspec.Struct, frozen=True, array_like=True):
-    """The key with the most values in a reduce task."""
-
-    key: str
-    """The `repr` of the key, shortened."""
-    values: int
-
-
 class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     """What a successful attempt has stored.
 
     A map task of a step with reducers has pieces, at most one for each partition and sorted run. A
     reduce task, and a map task of a step without reducers, has a part of the output. Both may have
-    parts of named outputs.
+    parts of named outputs. Features add fields in a subclass, which the engine carries unread
+    (`mapreduce.outcomes`).
     """
 
     pieces: tuple[Piece, ...] = ()
@@ -282,72 +272,10 @@ class TaskResult(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
     waited_seconds: float = 0.0
     """The part of `seconds` in which an early reduce has waited for maps."""
-    usage: Usage = Usage()
-    largest_key: LargestKey | None = None
-    profile: tuple[HotLine, ...] = ()
-    records: int = 0
-    """How many records, or groups in a reduce task, it has read, skipped ones included."""
-    skipped: tuple[Skipped, ...] = ()
     notes: tuple[Note, ...] = ()
-    isolation: IsolationCost | None = None
     is_async: bool = False
     """True if its mapper was async. Only tasks see that of a mapper that a function returns."""
-    heavy_keys: tuple[HeavyKey, ...] = ()
-    """Set by the task that computes the split points of a total order; heaviest first."""
-    shuffle_core: str = ""
-    """What the task's process has for the shuffle: "compiled" or "python"."""
-    libraries: dict[str, str] = {}
-    """With `SubjobSpec.compares_libraries`: the versions of the job's libraries on `worker`."""
-    worker: str = ""
-    code_prints: tuple[StepPrints, ...] = ()
-    """For each step, from a task that was `fingerprinting`."""
-    reads: Reads = Reads()
-    reused_as: str = ""
-    """The fingerprint under which the result was in the cache; "" if the task has run."""
-    despite_changes: bool = False
-    """True if it is reused although it is from other code."""
 
     @property
     def busy_seconds(self) -> float:
         return self.seconds - self.waited_seconds
-
-
-class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """How an attempt ended. If it failed, `result` is None and `error` has the reason."""
-
-    attempt: AttemptId
-    result: TaskResult | None = None
-    error: str = ""
-    """For people: the traceback of user code, or how the process ended."""
-    lost: tuple[TaskId, ...] = ()
-    """Map tasks whose output this reduce attempt could not read."""
-    is_input_changed: bool = False
-    """True: it has failed because what it reads was changed or damaged, so no record is bad."""
-    usage: Usage | None = None
-    """None if it has ended before anything was measured."""
-    process_cpu_seconds: float = 0.0
-    """The processor time of its process so far, from which that of the next attempt counts."""
-    output: str = ""
-    """The last 64 KiB that user code printed."""
-    spent: bool = False
-    """True: its process can't run further attempts. If there is neither a result nor an error, the
-    attempt has not begun and must run in another process."""
-    keeps_results: bool = False
-    """True: its process has results of `per_process`, which later tasks of the run will need."""
-
-
-# Messages to a child process ---------------------------------------------------------------------
-
-
-class ChildConfig(msgspec.Struct, frozen=True):
-    """The first message. `open_store` is a pickled function."""
-
-    open_store: bytes
-    files: Files
-    place: str
-    """The name of the machine or worker in error messages."""
-    allowance: WorkerLimits = WorkerLimits()
-
-
-Message = SubjobSpec | TaskSpec | MapOutputUpdate
-"""All later messages."""

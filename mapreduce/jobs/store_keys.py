@@ -4,7 +4,7 @@
     job:NAME:code                    its source file or its pickled classes; job:RUN:code of a run
     job:NAME:spec:REVISION, job:NAME:code:REVISION
                                      the same of a job that has replaced another one
-    job:NAME:replaced                the rest of that one: `mapreduce.cluster.master.replacement`
+    job:NAME:replaced                the rest of that one: `cluster.master.calls.replacement`
     job:NAME:status                  its current record
     job:NAME:history:RUN:record      the record of an ended run, as JSON
     job:NAME:history:RUN:tasks:STEP:PART
@@ -16,17 +16,17 @@
                                      `mapreduce.data.outputs.store_backup`
     job:RUN.keys                     marks the commit of an output keys:PREFIX as complete
     job:SUBJOB:begun:TERM            stored when the subjob begins: see
-                                     `mapreduce.cluster.master.saved_subjobs`
+                                     `mapreduce.cluster.master.stored.saved_subjobs`
     job:RUN.whole:begun:TERM, job:RUN.whole:journal:TERM:SEQ
                                      the results of the subjobs that are reused as a whole
     job:SUBJOB:result                its `SubjobResult` as msgpack, once it has finished
     job:SUBJOB:plan:TERM:SEQ         the splits of its map tasks as msgpack, in parts; the highest
                                      term is valid
-    job:SUBJOB:journal:TERM:SEQ      the progress of its tasks: `mapreduce.cluster.master.journal`
+    job:SUBJOB:journal:TERM:SEQ      the progress of its tasks: `cluster.master.stored.journal`
     job:SUBJOB:log:KIND-INDEX.ATTEMPT
                                      the output that an attempt printed
     job:.workers                     the names of the live workers: see
-                                     `mapreduce.cluster.master.takeover`
+                                     `mapreduce.cluster.master.stored.takeover`
     job:RUN.servers:SERVER:INCARNATION:SEQ
                                      a server's log of the run: see `mapreduce.cluster.serverlog`
     piece:{SUBJOB:REDUCER}:MAP.ATTEMPT.RUN:BLOCK

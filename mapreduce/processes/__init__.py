@@ -1,1 +1,1 @@
-"""Child processes that run attempts: how they start, their limits, and how they are killed."""
+"""Processes on this machine: their limits, sandboxes and folders; measuring and killing them."""

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from dynamo.cpus import usable_cpus, usable_memory_bytes
-from mapreduce.jobs.worker_limits import WorkerLimits
+from mapreduce.processes.worker_limits import WorkerLimits
 
 VISIBLE_DEVICES = "CUDA_VISIBLE_DEVICES"
 _INDEX = re.compile(r"\+?[0-9]+")

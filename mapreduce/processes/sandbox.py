@@ -25,8 +25,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mapreduce.errors import SandboxFailed
-from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.processes import scratch, syscalls
+from mapreduce.processes.worker_limits import WorkerLimits
 
 BWRAP = "bwrap"
 INSIDE = "/tmp"

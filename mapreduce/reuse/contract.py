@@ -8,7 +8,7 @@ block, can be repeated, and may raise `OSError` or `DynamoError`: then the run d
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, Protocol
 
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.scheduling.events import AttemptId
 
 KEPT_S = 24 * 3600.0
@@ -20,7 +20,7 @@ class Finished(NamedTuple):
 
     fingerprint: str
     attempt: AttemptId
-    result: TaskResult
+    result: FullResult
     is_published: bool = False
     """True if its part of the main output is already visible in the folder of its step."""
 
@@ -36,10 +36,10 @@ class Wanted(NamedTuple):
 
 
 class Cache(Protocol):
-    def find(self, fingerprints: Iterable[str]) -> dict[str, TaskResult]:
+    def find(self, fingerprints: Iterable[str]) -> dict[str, FullResult]:
         """The results of those tasks that have an entry. Changes nothing, and checks no data."""
 
-    def restore(self, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
+    def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
         """For each the saved result without what is not needed; None if that is missing or damaged.
 
         The run can use, publish and delete these pieces and parts like its own, whatever happens to

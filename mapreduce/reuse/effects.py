@@ -13,12 +13,15 @@ from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.data.outputs import Output, Part
 from mapreduce.data.pieces import Piece
-from mapreduce.jobs import effects, store_keys
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import SubjobSpec
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.contract import Finished, Wanted
 from mapreduce.reuse.ingredients import digest
+from mapreduce.reuse.prints import FingerprintTask, LookTask
 from mapreduce.reuse.requests import Resources
+from mapreduce.runs import effects
+from mapreduce.runs.run import Run
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.usage import Usage
 
@@ -29,11 +32,13 @@ _TASK_NUMBER = re.compile(r"\d{5,}(?=(\.[^/]*)?$)")
 
 def fingerprinting(
     run: Run, name: str, look_at: tuple[str, ...] = ()
-) -> tuple[SubjobSpec, TaskSpec]:
+) -> tuple[SubjobSpec, FingerprintTask | LookTask]:
     """The task that answers `FingerprintCode` or `LookAtFiles`, alone in a subjob of this name."""
     subjob = SubjobSpec(name=name, spec=run.spec, run=run.id, code=run.code)
     attempt = AttemptId(TaskId(name, "map", 0), 1)
-    return subjob, TaskSpec(attempt=attempt, fingerprinting=True, look_at=look_at)
+    return subjob, LookTask(attempt=attempt, paths=look_at) if look_at else FingerprintTask(
+        attempt=attempt
+    )
 
 
 def read_record(using: Resources, key: str, kind: type[T]) -> T | None:
@@ -63,7 +68,7 @@ def save(using: Resources, finished: Sequence[Finished], ttl_s: float | None) ->
     return using.cache.save(finished, ttl_s)
 
 
-def restore(using: Resources, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
+def restore(using: Resources, wanted: Sequence[Wanted]) -> list[FullResult | None]:
     """The results of the wanted attempts; None for those that have to run."""
     results = using.cache.restore(wanted) if wanted else []
     return [
@@ -72,7 +77,7 @@ def restore(using: Resources, wanted: Sequence[Wanted]) -> list[TaskResult | Non
     ]
 
 
-def as_reused(result: TaskResult, wanted: Wanted) -> TaskResult:
+def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
     """A saved result with the numbers of its new attempt, and without measures of the old one."""
     index, number = wanted.attempt.task.index, wanted.attempt.number
     return replace(
@@ -119,7 +124,7 @@ def differs(using: Resources, fresh: Finished, spare: AttemptId) -> bool:
         effects.delete(using.store, using.run, [(spare, saved)])
 
 
-def _contents(using: Resources, attempt: AttemptId, result: TaskResult) -> list[bytes]:
+def _contents(using: Resources, attempt: AttemptId, result: FullResult) -> list[bytes]:
     store, run = using.store, using.run
     return [
         *(_hashed(blocks_of(store, attempt, piece)) for piece in result.pieces),

@@ -20,12 +20,13 @@ from msgspec.structs import asdict, astuple, replace
 from mapreduce.data.formats.by_ending import format_of
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.data.locations import KEYS
-from mapreduce.jobs import options, variables
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Layout, Subjob
+from mapreduce.environments import variables
+from mapreduce.jobs import options
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.prints import CodePrint, StepPrints
 from mapreduce.reuse.versions import FileVersion
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Layout, Subjob
 
 HARMLESS = {
     *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),
@@ -172,7 +173,7 @@ def _print(values: Mapping[str, Any]) -> CodePrint:
     return CodePrint({name: digest(value)[:32] for name, value in encoded.items()})
 
 
-def is_allowed(result: TaskResult, run: Run) -> bool:
+def is_allowed(result: FullResult, run: Run) -> bool:
     """False if the task has skipped more records than this run lets it."""
     return result.counters.get("skipped_records", 0) <= run.spec.skip_bad_records
 

@@ -16,17 +16,17 @@ import msgspec
 from msgspec.structs import replace
 
 from mapreduce.data.outputs import is_main
-from mapreduce.jobs import effects as run_effects
-from mapreduce.jobs.procedures import Steps
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse import effects, ingredients, reasons, versions
 from mapreduce.reuse.contract import Wanted
 from mapreduce.reuse.ingredients import Recipe, TaskPrints, digest
 from mapreduce.reuse.prints import Reads, StepPrints
 from mapreduce.reuse.reads import Checker
 from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.runs import effects as run_effects
+from mapreduce.runs.procedures import Steps
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Layout, Subjob, WholeSubjob
 from mapreduce.scheduling.events import AttemptId, TaskId
 
 CHECKED_SHARE = 0.05
@@ -54,7 +54,7 @@ class Found(NamedTuple):
 
     fingerprints: dict[TaskId, str]
     """Under these the tasks that run are saved."""
-    results: dict[TaskId, TaskResult]
+    results: dict[TaskId, FullResult]
     """Those that need not run."""
     checked: set[TaskId]
     """Those that run only to be compared with their entries."""
@@ -67,7 +67,7 @@ class Found(NamedTuple):
 class Record(msgspec.Struct, frozen=True):
     """Of a subjob that has finished."""
 
-    results: WholeSubjob
+    results: WholeSubjob[FullResult]
     reads: Reads
     """Of its tasks, and of the subjobs that it needs."""
 
@@ -119,7 +119,7 @@ class Lookup:
         self._refusals[self._run.subjobs[subjob]] |= changes
         return not changes
 
-    def _restore(self, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
+    def _restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
         """Another run may have replaced an entry by one that has read other files."""
         results = effects.restore(self._using, wanted)
         for index, (one, result) in enumerate(zip(wanted, results)):
@@ -130,7 +130,7 @@ class Lookup:
 
     # Whole subjobs -------------------------------------------------------------------------------
 
-    def whole(self, number: int | None) -> dict[Subjob, WholeSubjob]:
+    def whole(self, number: int | None) -> dict[Subjob, WholeSubjob[FullResult]]:
         """The subjobs of which no task has to run. Their results are restored as the attempts with
         this number; with None nothing is changed."""
         run, whole, read = self._run, {}, {self._run.last}
@@ -143,7 +143,9 @@ class Lookup:
                 read.update(subjob.needs, map(run.of_step, run.plan.needs(subjob.step)))
         return whole
 
-    def _whole(self, subjob: Subjob, number: int | None, is_read: bool) -> WholeSubjob | None:
+    def _whole(
+        self, subjob: Subjob, number: int | None, is_read: bool
+    ) -> WholeSubjob[FullResult] | None:
         using, key = self._using, self.fingerprints[subjob]
         stored = effects.read_record(using, key, Record) if key else None
         if stored is None or not self._holds(subjob.name, stored.reads):
@@ -178,7 +180,7 @@ class Lookup:
 
     # Single tasks --------------------------------------------------------------------------------
 
-    def own(self, subjob: Subjob, layout: Layout, done: Mapping[TaskId, TaskResult]) -> Found:
+    def own(self, subjob: Subjob, layout: Layout, done: Mapping[TaskId, FullResult]) -> Found:
         """Only the fingerprints, for a subjob that has begun with the tasks `done`."""
         prints, code = self._task_prints(subjob, layout), self.recipes[subjob].code
         maps = _by_task(subjob, "map", prints.maps(code))
@@ -233,7 +235,7 @@ class Lookup:
                 found.checked.update(_sample(hits, salt))
             taken = [task for task in hits if self._run.reuses_tasks and task not in found.checked]
             wanted = [Wanted(left[task], AttemptId(task, number or 0)) for task in taken]
-            results: Sequence[TaskResult | None] = (
+            results: Sequence[FullResult | None] = (
                 [effects.as_reused(there[one.fingerprint], one) for one in wanted]
                 if number is None
                 else self._restore(wanted)
@@ -269,7 +271,7 @@ class Lookup:
         return began_ns is None or all(versions.change_stamp(path, began_ns) for path in paths)
 
 
-def _has_data(task: TaskId, result: TaskResult, is_read: bool) -> bool:
+def _has_data(task: TaskId, result: FullResult, is_read: bool) -> bool:
     """True if the run needs more of a task than its counters."""
     is_output = is_read and (task.kind == "reduce" or bool(result.parts))
     return is_output or not all(is_main(part.name) for part in result.parts)

@@ -1,13 +1,13 @@
 """A dry run: what a run would reuse, and why the rest would run. It changes nothing."""
 
 from mapreduce.durations import duration
-from mapreduce.jobs import effects
-from mapreduce.jobs.procedures import Steps
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.subjob import Subjob
 from mapreduce.reuse import report
 from mapreduce.reuse.lookup import Lookup, prepared
 from mapreduce.reuse.requests import Resources, UseCache
+from mapreduce.runs import effects
+from mapreduce.runs.procedures import Steps
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Subjob
 
 
 def preview(run: Run) -> Steps[list[str]]:

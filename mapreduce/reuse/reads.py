@@ -13,11 +13,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from mapreduce.jobs.run import Run
 from mapreduce.reuse import effects
 from mapreduce.reuse.ingredients import digest
 from mapreduce.reuse.prints import COPIED, MOST_READ, TOO_MANY, CodePrint, Reads, StepPrints
 from mapreduce.reuse.requests import Resources
+from mapreduce.runs.run import Run
 
 MOST_PATHS = 100_000
 """Of one code's record. Tasks that have read other files run again."""

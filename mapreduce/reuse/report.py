@@ -6,8 +6,8 @@ from typing import Any
 
 from mapreduce.durations import duration
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Subjob
+from mapreduce.outcomes import FullResult
+from mapreduce.runs.subjob import Subjob
 from mapreduce.scheduling.events import TaskId
 
 CONTINUE = "to continue, run the job again with --reuse (in Python: reuse=True)"
@@ -22,7 +22,7 @@ class Report:
     checked: int = 0
     """How many of its tasks run only to be compared with the cache."""
 
-    def stage(self, results: Sequence[TaskResult]) -> dict[str, Any]:
+    def stage(self, results: Sequence[FullResult]) -> dict[str, Any]:
         """The saved time is that of the tasks, added up."""
         reused = [result for result in results if result.reused_as]
         despite = sum(result.despite_changes for result in reused)

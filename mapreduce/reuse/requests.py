@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeVar
 
 from dynamo.store import Store
-from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.run import Run
 from mapreduce.reuse.contract import Cache
 from mapreduce.reuse.prints import StepPrints
+from mapreduce.runs.procedures import Request
+from mapreduce.runs.run import Run
 
 T = TypeVar("T")
 

@@ -1,4 +1,4 @@
-"""The hooks (`mapreduce.jobs.hooks`) with which a run takes and saves finished work.
+"""The hooks (`mapreduce.runs.hooks`) with which a run takes and saves finished work.
 
 A run that reuses saves its tasks while it goes on. Any other run only remembers them, and saves
 them if it fails after much work. A cache that fails never fails a run.
@@ -12,18 +12,18 @@ from functools import partial
 from msgspec.structs import replace
 
 from mapreduce.errors import JobError
-from mapreduce.jobs.hooks import Hooks, as_won
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.procedures import Procedure, Steps
-from mapreduce.jobs.run import End, Run
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse import effects, report
 from mapreduce.reuse.contract import KEPT_S, Finished
 from mapreduce.reuse.lookup import Found, LastRun, Lookup, Record, label, prepared
 from mapreduce.reuse.prints import Reads
 from mapreduce.reuse.reads import Paths, Total
 from mapreduce.reuse.requests import Resources, UseCache
+from mapreduce.runs.hooks import Hooks, as_won
+from mapreduce.runs.procedures import Procedure, Steps
+from mapreduce.runs.run import End, Run
+from mapreduce.runs.subjob import Layout, Subjob, WholeSubjob
 from mapreduce.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
 
 WORTH_KEEPING_S = 60.0
@@ -80,9 +80,11 @@ class Reuser(Hooks):
             self._warn("nothing is reused or saved, as the job has no fingerprint", error)
         self._is_busy = False
 
-    def run_begins(self, spare: int, *, is_settled: bool) -> Steps[dict[str, WholeSubjob]]:
+    def run_begins(
+        self, spare: int, *, is_settled: bool
+    ) -> Steps[dict[str, WholeSubjob[FullResult]]]:
         yield from self._prepare()
-        whole: dict[Subjob, WholeSubjob] = {}
+        whole: dict[Subjob, WholeSubjob[FullResult]] = {}
         if (lookup := self._lookup) and not (is_settled or self._run.ending):
             try:
                 whole = yield from UseCache(lambda _: lookup.whole(spare))
@@ -203,8 +205,8 @@ class Reuser(Hooks):
         found, batch = work.found, dict(work.unsaved)
         of_maps = work.of_maps.reads()
 
-        def settled(won: AttemptWon) -> TaskResult:
-            result: TaskResult = won.result
+        def settled(won: AttemptWon) -> FullResult:
+            result: FullResult = won.result
             reads = result.reads
             if won.attempt.task.kind == "reduce":
                 reads = Total([of_maps, reads]).reads()

@@ -20,7 +20,7 @@ from mapreduce.data.inputs import InputSpec, Slice, uploads
 from mapreduce.data.locations import is_url, links
 from mapreduce.data.slices import Source
 from mapreduce.jobs import provenance
-from mapreduce.jobs.run import Run
+from mapreduce.runs.run import Run
 
 _UNCUT_BYTES = 1 << 40
 _UPLOADED = re.compile(r"^/uploads/\w+/")

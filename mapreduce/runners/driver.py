@@ -14,24 +14,27 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
+from mapreduce import checks
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part
 from mapreduce.errors import JobError, JobFailed
-from mapreduce.jobs import checks, effects, lifecycle, requests, schemas, store_keys, tracker
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.procedures import Request, carry_out
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult, TaskSpec
-from mapreduce.jobs.tracker import RunEvent, TaskScheduler, Tracker
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.effects import fingerprinting
 from mapreduce.reuse.local.cache import LocalCache
 from mapreduce.reuse.local.cache_folder import CacheFolder
-from mapreduce.reuse.local.fingerprinting import in_a_process
 from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 from mapreduce.reuse.reuser import Reuser
+from mapreduce.runners.local.fingerprinting import in_a_process
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runs import effects, lifecycle, requests, schemas, tracker
+from mapreduce.runs.procedures import Request, carry_out
+from mapreduce.runs.run import Run
+from mapreduce.runs.tracker import RunEvent, TaskScheduler, Tracker
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId, JobState
 from mapreduce.terminal import safe_name
@@ -46,7 +49,7 @@ class Driver:
     folder or URL for the data between steps; the default is `scratch`.
     """
 
-    start: Callable[[SubjobSpec, TaskSpec], None]
+    start: Callable[[SubjobSpec, Task], None]
     kill: Callable[[AttemptId], None]
 
     def __init__(
@@ -69,7 +72,7 @@ class Driver:
         self._is_partial = limit is not None
         self._cache_folder = CacheFolder.default() if spec.reuses else None
         self._code = code
-        self.fingerprint: Callable[[SubjobSpec, TaskSpec], TaskResult] = in_a_process
+        self.fingerprint: Callable[[SubjobSpec, Task], FullResult] = in_a_process
         """Runs the task that takes the fingerprints of the code."""
         sidefiles.check_files(spec)
         self.spec = modules.zipped(spec, scratch)
@@ -181,7 +184,7 @@ class Driver:
             self._summary = {}  # nothing of this run is visible
             return lifecycle.Answer(request, error=error)
 
-    def _fingerprinted(self, look_at: tuple[str, ...] = ()) -> TaskResult:
+    def _fingerprinted(self, look_at: tuple[str, ...] = ()) -> FullResult:
         subjob_spec, task_spec = fingerprinting(self.run, f"{self.run.id}.code", look_at)
         return self.fingerprint(msgspec.structs.replace(subjob_spec, code=self._code), task_spec)
 

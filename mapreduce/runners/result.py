@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any, overload
 
 from mapreduce.api import Pair
-from mapreduce.data.formats import hive
+from mapreduce.data.formats.parquet import hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.profiles import HotLine
+from mapreduce.outcomes import HotLine
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.terminal import safe_name
@@ -54,7 +54,7 @@ class RunResult:
         self.output = output
         """The output folder."""
         self.summary = summary
-        """See `mapreduce.jobs.summary.summarise`."""
+        """See `mapreduce.report.summary.summarise`."""
         self.parts = tuple(parts)
         """The names of the output's parts, in order of partition."""
         self.output_format = output_format

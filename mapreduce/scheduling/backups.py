@@ -12,7 +12,7 @@ from statistics import median
 from mapreduce.scheduling import reservations, slow_start
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.policy import Policy
-from mapreduce.scheduling.stages import Job, Stage
+from mapreduce.scheduling.stages import ScheduledSubjob, Stage
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.scheduling.workers import Workers
 
@@ -21,7 +21,11 @@ MAX_PROGRESS = 0.9
 
 
 def choose(
-    job: Job, workers: Workers, now: float, policy: Policy, reserved: reservations.Reserved
+    job: ScheduledSubjob,
+    workers: Workers,
+    now: float,
+    policy: Policy,
+    reserved: reservations.Reserved,
 ) -> tuple[Task, Worker] | None:
     """The next task of `job` that should get a backup, and a worker for it; or None."""
     for task in _candidates(job, now, policy) if job.has_room else ():
@@ -31,7 +35,9 @@ def choose(
     return None
 
 
-def to_preempt(job: Job, workers: Workers, now: float, policy: Policy) -> Attempt | None:
+def to_preempt(
+    job: ScheduledSubjob, workers: Workers, now: float, policy: Policy
+) -> Attempt | None:
     """The early reduce to preempt for the backup of a map, when `choose` finds no worker. The
     reduce waits for that map anyway; without this rule it could block the map's backup."""
     if job.paused or job.is_recovering:
@@ -44,7 +50,7 @@ def to_preempt(job: Job, workers: Workers, now: float, policy: Policy) -> Attemp
     return None
 
 
-def _candidates(job: Job, now: float, policy: Policy) -> Iterator[Task]:
+def _candidates(job: ScheduledSubjob, now: float, policy: Policy) -> Iterator[Task]:
     """Tasks of `job` that should get a backup, slowest first. None while the stage has tasks that
     have not started, or has its share of backups."""
     stage = job.current
@@ -57,7 +63,9 @@ def _candidates(job: Job, now: float, policy: Policy) -> Iterator[Task]:
         yield stage.tasks[attempt.id.task.index]
 
 
-def _slow(job: Job, stage: Stage, usual_s: float, now: float, policy: Policy) -> Iterator[Attempt]:
+def _slow(
+    job: ScheduledSubjob, stage: Stage, usual_s: float, now: float, policy: Policy
+) -> Iterator[Attempt]:
     """Attempts that a backup would probably overtake, longest time left first."""
     least_age_s = max(policy.backup_after_s, policy.backup_after_medians * usual_s)
     left: dict[AttemptId, float] = {}
@@ -78,7 +86,7 @@ def _has_backup(stage: Stage, attempt: Attempt) -> bool:
     return running > 1 or any(a.backup and a.state is not AttemptState.LOST for a in attempts)
 
 
-def began_at(attempt: Attempt, job: Job) -> float:
+def began_at(attempt: Attempt, job: ScheduledSubjob) -> float:
     """When the attempt could work on all its input: for an early reduce, the end of the maps."""
     if attempt.early:
         return max(attempt.given_at, job.maps.ended_at or attempt.given_at)
@@ -105,7 +113,7 @@ def seconds_left(attempt: Attempt, began_at: float, now: float) -> float:
 
 
 def _place(
-    job: Job, task: Task, workers: Workers, reserved: reservations.Reserved
+    job: ScheduledSubjob, task: Task, workers: Workers, reserved: reservations.Reserved
 ) -> Worker | None:
     """A worker with an idle slot that has had no attempt of the task, near its data if possible."""
     barred = _barred(job, task)
@@ -114,7 +122,7 @@ def _place(
     return next(near, free[0] if free else None)
 
 
-def _barred(job: Job, task: Task) -> set[str]:
+def _barred(job: ScheduledSubjob, task: Task) -> set[str]:
     """The workers that must not get a backup of `task`."""
     return job.excluded.keys() | {a.worker for a in task.attempts.values()}
 

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from mapreduce.scheduling import reservations
-from mapreduce.scheduling.stages import Job, Person
+from mapreduce.scheduling.stages import Person, ScheduledSubjob
 from mapreduce.scheduling.workers import Workers
 
 LEAST_PRIORITY = 1e-3
@@ -19,14 +19,16 @@ SHORT_S = 1.0
 """A stage whose last task took less, with its wait at the worker, has short tasks."""
 
 
-def in_turn(jobs: Iterable[Job]) -> list[Job]:
+def in_turn(jobs: Iterable[ScheduledSubjob]) -> list[ScheduledSubjob]:
     """The jobs that may have another slot, in the order in which they should get one. Equal jobs of
     a person keep the order that they have in `jobs`."""
     ready = [job for job in jobs if job.has_room]
     return _sorted(ready, {}) if len(ready) > 1 else ready
 
 
-def reserving(jobs: list[Job], workers: Workers, reserved: reservations.Reserved) -> Iterator[Job]:
+def reserving(
+    jobs: list[ScheduledSubjob], workers: Workers, reserved: reservations.Reserved
+) -> Iterator[ScheduledSubjob]:
     """`jobs`, which are in turn. What each one keeps free is added to `reserved` before the next.
 
     These slots count for the job's person from then on. Otherwise that person's small tasks would
@@ -43,8 +45,8 @@ def reserving(jobs: list[Job], workers: Workers, reserved: reservations.Reserved
             left = _sorted(left[::-1], kept)[::-1]
 
 
-def _sorted(jobs: list[Job], kept: Mapping[str, int]) -> list[Job]:
-    def rank(job: Job) -> tuple[int, int, str, float, bool]:
+def _sorted(jobs: list[ScheduledSubjob], kept: Mapping[str, int]) -> list[ScheduledSubjob]:
+    def rank(job: ScheduledSubjob) -> tuple[int, int, str, float, bool]:
         person = job.person
         slots = person.slots + kept.get(person.name, 0) if kept else person.slots
         return slots, -1 if person.places else person.served, person.name, share(job), not job.place
@@ -52,7 +54,7 @@ def _sorted(jobs: list[Job], kept: Mapping[str, int]) -> list[Job]:
     return sorted(jobs, key=rank)
 
 
-def not_prefetched(jobs: list[Job], slots: int) -> Collection[Job]:
+def not_prefetched(jobs: list[ScheduledSubjob], slots: int) -> Collection[ScheduledSubjob]:
     """Those of `jobs` that get only idle slots: their tasks may be long, and such tasks already
     take their person's share of all `slots`.
 
@@ -68,25 +70,25 @@ def not_prefetched(jobs: list[Job], slots: int) -> Collection[Job]:
     return {job for job in long if held[job.person] * people >= slots}
 
 
-def _has_short_tasks(job: Job) -> bool:
+def _has_short_tasks(job: ScheduledSubjob) -> bool:
     durations = job.current.durations
     return bool(durations) and durations[-1] < SHORT_S
 
 
-def admitted(new: Job, jobs: dict[str, Job]) -> dict[str, Job]:
+def admitted(new: ScheduledSubjob, jobs: dict[str, ScheduledSubjob]) -> dict[str, ScheduledSubjob]:
     """`jobs` with a new one, which comes first among equals. It does not overtake a job with a
     request that has no slot: a stream of new jobs could keep that waiting for ever."""
     large = {id: job for id, job in jobs.items() if job.options.request and not job.slots}
     return {**large, new.id: new, **jobs}
 
 
-def has_less(job: Job, other: Job) -> bool:
+def has_less(job: ScheduledSubjob, other: ScheduledSubjob) -> bool:
     """True if `job` is further below its share than `other`."""
     if job.person is other.person:
         return share(job) < share(other)
     return job.person.slots < other.person.slots
 
 
-def share(job: Job) -> float:
+def share(job: ScheduledSubjob) -> float:
     """The job's slots divided by its priority."""
     return job.slots / (job.options.priority or LEAST_PRIORITY)

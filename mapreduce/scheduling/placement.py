@@ -14,7 +14,7 @@ from mapreduce.scheduling import reservations
 from mapreduce.scheduling.events import Locality
 from mapreduce.scheduling.pending_tasks import PendingTasks, Queue
 from mapreduce.scheduling.policy import Policy
-from mapreduce.scheduling.stages import Job, Stage
+from mapreduce.scheduling.stages import ScheduledSubjob, Stage
 from mapreduce.scheduling.task_table import Task, Worker
 from mapreduce.scheduling.workers import Workers
 
@@ -39,7 +39,7 @@ def queue(stage: Stage, task: Task, workers: Workers, now: float, policy: Policy
 
 
 def choose(
-    job: Job,
+    job: ScheduledSubjob,
     stage: Stage,
     workers: Workers,
     now: float,

@@ -10,27 +10,27 @@ job comes first among equals (`fairness`); whoever has less still gets the slot.
 
 from collections.abc import Iterator
 
-from mapreduce.scheduling.stages import Job
+from mapreduce.scheduling.stages import ScheduledSubjob
 
 
 class Places:
-    """The jobs that have a kept place: one at most of each group. Sets their `Job.place`."""
+    """The jobs that have a kept place: one at most of each group. Sets their `place`."""
 
     def __init__(self) -> None:
-        self._by_group: dict[str, tuple[Job, float]] = {}
+        self._by_group: dict[str, tuple[ScheduledSubjob, float]] = {}
         """Group -> the job, and the time at which it loses the place."""
 
     def __bool__(self) -> bool:
         return bool(self._by_group)
 
-    def stage_ended(self, job: Job, worker: str, until: float) -> None:
+    def stage_ended(self, job: ScheduledSubjob, worker: str, until: float) -> None:
         """The last task of a stage of `job` has ended on `worker`."""
         has_more = job.options.is_followed or not job.current.complete
         if has_more and not job.slots:
             waiting = (one for one in (job, *job.siblings) if len(one.current.waiting))
             self._keep(next(waiting, job), worker, until)
 
-    def step_started(self, job: Job) -> None:
+    def step_started(self, job: ScheduledSubjob) -> None:
         """`job` inherits the place that an earlier step of its group has kept."""
         if kept := self._by_group.get(job.group):
             earlier, until = kept
@@ -48,11 +48,11 @@ class Places:
             if until <= now:
                 self.give_up(group)
 
-    def between_steps(self) -> Iterator[Job]:
+    def between_steps(self) -> Iterator[ScheduledSubjob]:
         """The jobs that have ended, and keep a place for the next step of their group."""
         return (job for job, _ in self._by_group.values() if job.state.ended)
 
-    def _keep(self, job: Job, worker: str, until: float) -> None:
+    def _keep(self, job: ScheduledSubjob, worker: str, until: float) -> None:
         self.give_up(job.group)
         self._by_group[job.group] = job, until
         job.place = worker

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from mapreduce.scheduling import fairness, placement, reservations
 from mapreduce.scheduling.policy import Policy
-from mapreduce.scheduling.stages import Job, Person
+from mapreduce.scheduling.stages import Person, ScheduledSubjob
 from mapreduce.scheduling.task_table import Attempt, Task, Worker
 from mapreduce.scheduling.workers import Workers
 
@@ -21,14 +21,14 @@ from mapreduce.scheduling.workers import Workers
 class Preemption(NamedTuple):
     """Kill `victims`, and start `task` of `job` on their `worker`."""
 
-    job: Job
+    job: ScheduledSubjob
     task: Task
     worker: Worker
     victims: list[Attempt]
 
 
 def choose(
-    jobs: Mapping[str, Job], workers: Workers, now: float, policy: Policy
+    jobs: Mapping[str, ScheduledSubjob], workers: Workers, now: float, policy: Policy
 ) -> Preemption | None:
     """The next preemption among the running `jobs`, or None."""
     most = max((job.person.slots for job in jobs.values()), default=0)
@@ -48,7 +48,7 @@ def choose(
 
 
 def _possible(
-    job: Job, task: Task, workers: Iterable[Worker], jobs: Mapping[str, Job]
+    job: ScheduledSubjob, task: Task, workers: Iterable[Worker], jobs: Mapping[str, ScheduledSubjob]
 ) -> Iterator[Preemption]:
     for worker in workers:
         # Where tasks are prefetched they are short, and a slot is free soon.
@@ -56,7 +56,9 @@ def _possible(
             yield Preemption(job, task, worker, victims)
 
 
-def _victims(job: Job, worker: Worker, jobs: Mapping[str, Job]) -> list[Attempt]:
+def _victims(
+    job: ScheduledSubjob, worker: Worker, jobs: Mapping[str, ScheduledSubjob]
+) -> list[Attempt]:
     """The attempts whose end makes room for a task of `job` on `worker`; none if the shares don't
     allow that."""
     claim, free = worker.claim(job.options.request), worker.free
@@ -80,7 +82,7 @@ def _victims(job: Job, worker: Worker, jobs: Mapping[str, Job]) -> list[Attempt]
     return victims
 
 
-def _preference(attempt: Attempt, jobs: Mapping[str, Job]) -> tuple[int, int, float]:
+def _preference(attempt: Attempt, jobs: Mapping[str, ScheduledSubjob]) -> tuple[int, int, float]:
     """Highest for the youngest attempt of the person with the most slots. Of attempts that an
     earlier leader has started only the progress is known."""
     slots = jobs[attempt.id.task.job].person.slots

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from mapreduce.scheduling.resources import NOTHING, ONE_SLOT, Claim
-from mapreduce.scheduling.stages import Job
+from mapreduce.scheduling.stages import ScheduledSubjob
 from mapreduce.scheduling.task_table import Worker
 from mapreduce.scheduling.workers import Workers
 
@@ -27,7 +27,7 @@ class Reservation(NamedTuple):
     claim: Claim
 
 
-def capable(job: Job, workers: Workers) -> list[Worker]:
+def capable(job: ScheduledSubjob, workers: Workers) -> list[Worker]:
     """The workers that are large enough for the tasks of `job`, and do not drain. Excluded ones
     count only if there is no other."""
     request = job.options.request
@@ -35,7 +35,9 @@ def capable(job: Job, workers: Workers) -> list[Worker]:
     return [worker for worker in large if worker.name not in job.excluded] or large
 
 
-def with_room(job: Job, workers: Workers, reserved: Reserved, least_idle: float) -> list[Worker]:
+def with_room(
+    job: ScheduledSubjob, workers: Workers, reserved: Reserved, least_idle: float
+) -> list[Worker]:
     """The workers that may get a task of `job` now, most idle slots first. Only tasks without a
     request are prefetched."""
     if job.options.request:
@@ -48,7 +50,7 @@ def with_room(job: Job, workers: Workers, reserved: Reserved, least_idle: float)
     ]
 
 
-def wanted(job: Job, workers: Workers, reserved: Reserved) -> Reservation | None:
+def wanted(job: ScheduledSubjob, workers: Workers, reserved: Reserved) -> Reservation | None:
     """What to keep free for the next task of `job`; None if it needs no reservation, or if no
     worker is large enough."""
     if not job.options.request or not len(job.current.waiting):
@@ -62,7 +64,7 @@ def wanted(job: Job, workers: Workers, reserved: Reserved) -> Reservation | None
     return Reservation(worker.name, claim._replace(slots=0) if needs_more_than_slots else claim)
 
 
-def add(reserved: Reserved, job: Job, workers: Workers) -> int:
+def add(reserved: Reserved, job: ScheduledSubjob, workers: Workers) -> int:
     """Add the reservation of `job`, if it wants one. Returns the number of its slots."""
     new = wanted(job, workers, reserved)
     if new is None:
@@ -71,7 +73,9 @@ def add(reserved: Reserved, job: Job, workers: Workers) -> int:
     return new.claim.slots
 
 
-def _lacks(job: Job, workers: Workers, reserved: Reserved) -> Iterator[tuple[Worker, Claim]]:
+def _lacks(
+    job: ScheduledSubjob, workers: Workers, reserved: Reserved
+) -> Iterator[tuple[Worker, Claim]]:
     for worker in capable(job, workers):
         if worker.takes_tasks:
             free = worker.free.minus(reserved.get(worker.name, NOTHING))

@@ -1,7 +1,7 @@
 """After a failure: how long the task pauses, which workers are excluded, and when the job fails."""
 
 from mapreduce.scheduling.policy import Policy
-from mapreduce.scheduling.stages import Job
+from mapreduce.scheduling.stages import ScheduledSubjob
 from mapreduce.scheduling.task_table import Task, Worker
 from mapreduce.scheduling.workers import Workers
 
@@ -35,7 +35,9 @@ def backoff_s(failures: int, policy: Policy) -> float:
     return min(policy.longest_backoff_s, policy.backoff_s * 2.0 ** min(failures - 2, 60))
 
 
-def exclude_worker(job: Job, task: Task, worker: str, workers: Workers, policy: Policy) -> None:
+def exclude_worker(
+    job: ScheduledSubjob, task: Task, worker: str, workers: Workers, policy: Policy
+) -> None:
     """Count a failure of `task` on `worker`, and exclude the worker from `job` if it has too many.
 
     At most half of the workers are excluded. If tasks fail everywhere, the job is at fault, and it
@@ -50,7 +52,7 @@ def exclude_worker(job: Job, task: Task, worker: str, workers: Workers, policy: 
             del job.excluded[worker]
 
 
-def readmit_workers(job: Job, workers: Workers, gone: Worker) -> None:
+def readmit_workers(job: ScheduledSubjob, workers: Workers, gone: Worker) -> None:
     """Readmit excluded workers, oldest exclusion first, until at most half of the workers are
     excluded. Called when the worker `gone` is lost, has left or drains."""
     job.excluded.pop(gone.name, None)

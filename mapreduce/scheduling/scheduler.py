@@ -48,7 +48,7 @@ from mapreduce.scheduling import (
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.policy import Policy
 from mapreduce.scheduling.scheduler_tables import SchedulerTables
-from mapreduce.scheduling.stages import Job, Person, Stage
+from mapreduce.scheduling.stages import Person, ScheduledSubjob, Stage
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 
 __all__ = ["Policy", "Scheduler"]
@@ -117,7 +117,7 @@ class Scheduler(SchedulerTables):
         if event.job in self._jobs or event.job in self._forgotten:
             return
         person = self._people.setdefault(event.person, Person(event.person))
-        job = Job.of(event, person, self._now)
+        job = ScheduledSubjob.of(event, person, self._now)
         self._places.step_started(job)
         for other in self._active.values():
             if event.group and other.options.group == event.group:
@@ -138,14 +138,14 @@ class Scheduler(SchedulerTables):
         else:
             self._begin(job)
 
-    def _begin(self, job: Job) -> None:
+    def _begin(self, job: ScheduledSubjob) -> None:
         """From now on tasks of `job` may be assigned."""
         if not job.state.ended:
             job.is_recovering = False
             self._open(job.maps)
             self._advance(job)
 
-    def _recovered(self, job: Job) -> None:
+    def _recovered(self, job: ScheduledSubjob) -> None:
         """The workers have reported their attempts of a job that an earlier leader started."""
         if job.is_recovering:
             self._begin(job)
@@ -185,7 +185,7 @@ class Scheduler(SchedulerTables):
         elif job and job.committing:
             self._end(job, JobState.FAILED, f"the output could not be committed: {event.error}")
 
-    def _advance(self, job: Job) -> None:
+    def _advance(self, job: ScheduledSubjob) -> None:
         """Start the reduces when all maps are done, and the commit when all reduces are."""
         if not job.maps.complete:
             return
@@ -198,7 +198,7 @@ class Scheduler(SchedulerTables):
             job.committing = True
             self._actions.append(events.CommitJob(job.id))
 
-    def _end(self, job: Job, state: JobState, error: str = "") -> None:
+    def _end(self, job: ScheduledSubjob, state: JobState, error: str = "") -> None:
         for stage in job.stages:
             for attempt in list(stage.running.values()):
                 self._kill(attempt)
@@ -287,7 +287,7 @@ class Scheduler(SchedulerTables):
             winner = events.AttemptWon(won.id, won.worker, won.locality, task.result)
         self._actions.append(events.DiscardResult(event.attempt, event.result, winner))
 
-    def _win(self, job: Job, task: Task, attempt: Attempt, result: Any) -> None:
+    def _win(self, job: ScheduledSubjob, task: Task, attempt: Attempt, result: Any) -> None:
         self._close(attempt, AttemptState.SUCCEEDED)
         stage = job.stage(task.id.kind)
         stage.win(task, attempt, result)
@@ -320,7 +320,7 @@ class Scheduler(SchedulerTables):
             if map_task.winner and map_task.winner.ended <= attempt.began and not job.state.ended:
                 self._output_unreadable(job, map_task, attempt.worker, again, event.error)
 
-    def _fail(self, job: Job, task: Task, attempt: Attempt, error: str) -> None:
+    def _fail(self, job: ScheduledSubjob, task: Task, attempt: Attempt, error: str) -> None:
         """An attempt has failed: count it, and retry its task after a pause."""
         self._close(attempt, AttemptState.FAILED)
         self._count_failure(job, task, attempt)
@@ -336,7 +336,7 @@ class Scheduler(SchedulerTables):
             self._try_again(job, task, "")
 
     def _output_unreadable(
-        self, job: Job, map_task: Task, worker: str, again: bool, error: str
+        self, job: ScheduledSubjob, map_task: Task, worker: str, again: bool, error: str
     ) -> None:
         """A reduce on `worker` can't read the output of a finished map. The output is lost if a
         second worker can't read it either, or if the reduce came to this worker `again` because no
@@ -346,7 +346,7 @@ class Scheduler(SchedulerTables):
         if again or len(unread_by) > 1 or not self._workers.any_but(unread_by):
             self._rerun_map(job, map_task, error)
 
-    def _rerun_map(self, job: Job, map_task: Task, error: str) -> None:
+    def _rerun_map(self, job: ScheduledSubjob, map_task: Task, error: str) -> None:
         """Run a finished map again, as its output is lost."""
         map_task.unread_by = ()
         job.maps.lose_output(map_task)
@@ -367,7 +367,9 @@ class Scheduler(SchedulerTables):
             task.losses += 1
             self._try_again(job, task, error)
 
-    def _try_again(self, job: Job, task: Task, error: str, backoff_s: float = 0.0) -> None:
+    def _try_again(
+        self, job: ScheduledSubjob, task: Task, error: str, backoff_s: float = 0.0
+    ) -> None:
         if job.state.ended or task.winner:
             return
         max_losses = self.policy.max_losses
@@ -399,7 +401,7 @@ class Scheduler(SchedulerTables):
         while self._workers.any_free and (start := self._next()):
             self._start(*start)
 
-    def _next(self) -> tuple[Job, Task, Worker] | None:
+    def _next(self) -> tuple[ScheduledSubjob, Task, Worker] | None:
         """The next task to start, and its worker. Maps go before early reduces."""
         jobs = self._in_turn()
         reserved: reservations.Reserved = {}
@@ -417,7 +419,7 @@ class Scheduler(SchedulerTables):
         return None
 
     def _choose(
-        self, job: Job, stage: Stage, reserved: reservations.Reserved, least_idle: float
+        self, job: ScheduledSubjob, stage: Stage, reserved: reservations.Reserved, least_idle: float
     ) -> tuple[Task, Worker] | None:
         return placement.choose(
             job, stage, self._workers, self._now, self.policy, least_idle, reserved
@@ -447,7 +449,9 @@ class Scheduler(SchedulerTables):
                 self._start(job, *backup, backup=True)
                 job.backups_started += 1
 
-    def _next_backup(self, job: Job, reserved: reservations.Reserved) -> tuple[Task, Worker] | None:
+    def _next_backup(
+        self, job: ScheduledSubjob, reserved: reservations.Reserved
+    ) -> tuple[Task, Worker] | None:
         """The next task that gets a backup, and its worker. Preempts an early reduce if no slot is
         free."""
         arguments = job, self._workers, self._now, self.policy

@@ -13,7 +13,7 @@ from mapreduce.scheduling import events, placement, retry
 from mapreduce.scheduling.events import AttemptId, Locality
 from mapreduce.scheduling.places import Places
 from mapreduce.scheduling.policy import Policy
-from mapreduce.scheduling.stages import Job, Person, Stage
+from mapreduce.scheduling.stages import Person, ScheduledSubjob, Stage
 from mapreduce.scheduling.status import StatusViews
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.scheduling.workers import Workers
@@ -24,9 +24,9 @@ class SchedulerTables(StatusViews):
 
     def __init__(self, policy: Policy | None = None) -> None:
         self.policy = policy or Policy()
-        self._jobs: dict[str, Job] = {}
+        self._jobs: dict[str, ScheduledSubjob] = {}
         self._forgotten: set[str] = set()
-        self._active: dict[str, Job] = {}
+        self._active: dict[str, ScheduledSubjob] = {}
         """The running jobs. A new job comes first, the job that got the last slot comes last."""
         self._people: dict[str, Person] = {}
         """Everyone who has run a job under this leader, by name."""
@@ -58,12 +58,14 @@ class SchedulerTables(StatusViews):
 
     # Operations ----------------------------------------------------------------------------------
 
-    def _find(self, attempt: AttemptId) -> tuple[Job | None, Task | None, Attempt | None]:
+    def _find(
+        self, attempt: AttemptId
+    ) -> tuple[ScheduledSubjob | None, Task | None, Attempt | None]:
         job = self._jobs.get(attempt.task.job)
         task = job.task(attempt.task) if job else None
         return job, task, task.attempts.get(attempt.number) if task else None
 
-    def _restore(self, job: Job, done: events.AttemptWon) -> None:
+    def _restore(self, job: ScheduledSubjob, done: events.AttemptWon) -> None:
         """Record a task that finished under an earlier leader."""
         task = job.task(done.attempt.task)
         if task and not task.winner:
@@ -73,7 +75,7 @@ class SchedulerTables(StatusViews):
             stage.end(attempt, AttemptState.SUCCEEDED)
             stage.win(task, attempt, done.result)
 
-    def _remember_failure(self, job: Job, failure: events.FailureCounted) -> None:
+    def _remember_failure(self, job: ScheduledSubjob, failure: events.FailureCounted) -> None:
         """Record a failure under an earlier leader. If its worker reports it again, it is not
         counted twice. One attempt remains: a job fails with an error that its leader knows."""
         task = job.task(failure.attempt.task)
@@ -88,7 +90,7 @@ class SchedulerTables(StatusViews):
             self._count_failure(job, task, attempt)
             task.failures = min(task.failures, job.options.max_attempts - 1)
 
-    def _count_failure(self, job: Job, task: Task, attempt: Attempt) -> None:
+    def _count_failure(self, job: ScheduledSubjob, task: Task, attempt: Attempt) -> None:
         task.failures += 1
         retry.exclude_worker(job, task, attempt.worker, self._workers, self.policy)
 
@@ -106,7 +108,7 @@ class SchedulerTables(StatusViews):
         self._register(job, task, attempt)
         return attempt
 
-    def _register(self, job: Job, task: Task, attempt: Attempt) -> None:
+    def _register(self, job: ScheduledSubjob, task: Task, attempt: Attempt) -> None:
         """The attempt begins and takes a slot."""
         attempt.early = task.id.kind == "reduce" and not job.maps.complete
         if worker := self._workers.get(attempt.worker):
@@ -159,7 +161,9 @@ class SchedulerTables(StatusViews):
             del stage.backing_off[task.id.index]
             self._queue(stage, task)
 
-    def _start(self, job: Job, task: Task, worker: Worker, backup: bool = False) -> None:
+    def _start(
+        self, job: ScheduledSubjob, task: Task, worker: Worker, backup: bool = False
+    ) -> None:
         attempt = Attempt(
             id=AttemptId(task.id, job.options.first_attempt + task.attempts_started),
             worker=worker.name,

@@ -13,12 +13,12 @@ from collections.abc import Iterable, Iterator
 
 from mapreduce.scheduling import reservations
 from mapreduce.scheduling.fairness import has_less
-from mapreduce.scheduling.stages import Job
+from mapreduce.scheduling.stages import ScheduledSubjob
 from mapreduce.scheduling.task_table import Attempt
 from mapreduce.scheduling.workers import Workers
 
 
-def may_start(job: Job, jobs: Iterable[Job]) -> bool:
+def may_start(job: ScheduledSubjob, jobs: Iterable[ScheduledSubjob]) -> bool:
     """True if reduces of `job` may start before all its maps are done."""
     maps = job.maps
     if maps.complete or maps.has_unstarted or not job.reduces.tasks or job.options.request:
@@ -28,7 +28,7 @@ def may_start(job: Job, jobs: Iterable[Job]) -> bool:
     return not any(j.current.has_unstarted and j.has_room for j in jobs if j is not job)
 
 
-def to_preempt(jobs: Iterable[Job], workers: Workers) -> Attempt | None:
+def to_preempt(jobs: Iterable[ScheduledSubjob], workers: Workers) -> Attempt | None:
     """The youngest early reduce that blocks a task with a right to its slot, or None."""
     holding = [job for job in jobs if job.reduces.running and any(job.early_reduces)]
     for wanting in jobs if holding else ():
@@ -39,7 +39,9 @@ def to_preempt(jobs: Iterable[Job], workers: Workers) -> Attempt | None:
     return None
 
 
-def _in_the_way(wanting: Job, holding: list[Job], workers: Workers) -> Iterable[Attempt]:
+def _in_the_way(
+    wanting: ScheduledSubjob, holding: list[ScheduledSubjob], workers: Workers
+) -> Iterable[Attempt]:
     """The early reduces of the jobs `holding` that a pending task of `wanting` may preempt."""
     if wanting.has_room and wanting.options.request:
         wanted = reservations.wanted(wanting, workers, {})
@@ -50,7 +52,7 @@ def _in_the_way(wanting: Job, holding: list[Job], workers: Workers) -> Iterable[
     return _on_usable_workers((job for job in holding if _is_preemptible(job, wanting)), workers)
 
 
-def _on_usable_workers(jobs: Iterable[Job], workers: Workers) -> Iterator[Attempt]:
+def _on_usable_workers(jobs: Iterable[ScheduledSubjob], workers: Workers) -> Iterator[Attempt]:
     """Early reduces on workers that can run another task instead."""
     for attempt in (attempt for job in jobs for attempt in job.early_reduces):
         worker = workers.get(attempt.worker)
@@ -58,7 +60,7 @@ def _on_usable_workers(jobs: Iterable[Job], workers: Workers) -> Iterator[Attemp
             yield attempt
 
 
-def _is_preemptible(job: Job, wanting: Job) -> bool:
+def _is_preemptible(job: ScheduledSubjob, wanting: ScheduledSubjob) -> bool:
     """True if a pending task of `wanting` may preempt early reduces of `job`."""
     if wanting.paused or wanting.is_recovering:
         return False

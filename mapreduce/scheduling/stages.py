@@ -121,8 +121,8 @@ class Person:
 
 
 @dataclass(slots=True, eq=False)
-class Job:
-    """One run of a job."""
+class ScheduledSubjob:
+    """A subjob as the scheduler sees it. Its events and tables call it a job."""
 
     id: str
     options: JobStarted
@@ -149,13 +149,13 @@ class Job:
     """Worker -> the tasks that failed on it."""
     excluded: dict[str, None] = field(default_factory=dict)
     """The workers that get no more tasks of this job, oldest exclusion first."""
-    siblings: "list[Job]" = field(default_factory=list, repr=False)
+    siblings: "list[ScheduledSubjob]" = field(default_factory=list, repr=False)
     """The other running jobs of its group."""
     place: str = ""
     """The worker on which a slot is kept for its next stage (`mapreduce.scheduling.places`)."""
 
     @classmethod
-    def of(cls, event: JobStarted, person: Person, now: float) -> "Job":
+    def of(cls, event: JobStarted, person: Person, now: float) -> "ScheduledSubjob":
         maps = Stage(event.job, "map", event.map_nodes)
         reduces = Stage(event.job, "reduce", event.reduce_nodes)
         return cls(event.job, event, person, maps, reduces, now, paused=event.paused)

@@ -11,7 +11,7 @@ from mapreduce.scheduling.events import AttemptId, JobState, Locality, TaskId
 from mapreduce.scheduling.places import Places
 from mapreduce.scheduling.policy import Policy
 from mapreduce.scheduling.resources import NOTHING, Capacity
-from mapreduce.scheduling.stages import Job, Person, Stage
+from mapreduce.scheduling.stages import Person, ScheduledSubjob, Stage
 from mapreduce.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.scheduling.usage import Usage
 from mapreduce.scheduling.workers import Workers
@@ -163,8 +163,8 @@ class StatusViews:
     """What drivers see of the scheduler's tables, which `SchedulerTables` has."""
 
     policy: Policy
-    _jobs: dict[str, Job]
-    _active: dict[str, Job]
+    _jobs: dict[str, ScheduledSubjob]
+    _active: dict[str, ScheduledSubjob]
     _people: dict[str, Person]
     _places: Places
     _workers: Workers
@@ -234,20 +234,20 @@ class StatusViews:
             gone=self._worker_statuses(self._workers.gone(), gone=True),
         )
 
-    def _in_turn(self) -> list[Job]:
+    def _in_turn(self) -> list[ScheduledSubjob]:
         """The jobs that may get a slot or keep one free, in turn."""
         if self._places:
             return fairness.in_turn((*self._active.values(), *self._places.between_steps()))
         return fairness.in_turn(self._active.values())
 
-    def _waits(self, job: Job, stage: Stage) -> dict[str, int]:
+    def _waits(self, job: ScheduledSubjob, stage: Stage) -> dict[str, int]:
         """How many tasks of `stage` wait for each reason."""
         backing_off = len(stage.backing_off)
         waiting = len(stage.tasks) - stage.done - stage.running_tasks - backing_off
         counts = {self._reason(job, stage): waiting} if waiting > 0 and not job.state.ended else {}
         return counts | ({"for another try after it failed": backing_off} if backing_off else {})
 
-    def _reason(self, job: Job, stage: Stage) -> str:
+    def _reason(self, job: ScheduledSubjob, stage: Stage) -> str:
         """The first reason why pending tasks can't start."""
         workers, request = self._workers, job.options.request
         if job.is_recovering:
@@ -267,7 +267,7 @@ class StatusViews:
         wanted = f"for {request} to be free on one worker" if request else "for a free slot"
         return wanted + _holders(job, self._people.values())
 
-    def _could_start(self, job: Job) -> bool:
+    def _could_start(self, job: ScheduledSubjob) -> bool:
         """True if a worker has room for a task of `job` that no job before it keeps free."""
         if not self._workers.any_free:
             return False
@@ -300,7 +300,9 @@ class StatusViews:
         ]
 
 
-def stage_status(job: Job, stage: Stage, waits: dict[str, int], now: float) -> StageStatus:
+def stage_status(
+    job: ScheduledSubjob, stage: Stage, waits: dict[str, int], now: float
+) -> StageStatus:
     rate = recent_rate(stage, now)
     ended_at = now if stage.ended_at is None else stage.ended_at
     return StageStatus(
@@ -322,7 +324,7 @@ def stage_status(job: Job, stage: Stage, waits: dict[str, int], now: float) -> S
     )
 
 
-def _holders(job: Job, people: Iterable[Person]) -> str:
+def _holders(job: ScheduledSubjob, people: Iterable[Person]) -> str:
     """Whom `job` waits for, as the end of a reason; "" if nobody else has a slot."""
     held = {
         person.name or "users without a name": person.slots
@@ -365,7 +367,7 @@ def _underway(stage: Stage) -> float:
     return sum(attempt.progress for attempt in stage.running.values() if not attempt.backup)
 
 
-def _activity(worker: Worker, jobs: Mapping[str, Job], gone: bool) -> str:
+def _activity(worker: Worker, jobs: Mapping[str, ScheduledSubjob], gone: bool) -> str:
     """What a worker is doing, as `WorkerStatus.state`."""
     if gone:
         return "lost" if worker.strikes else "stopped"
@@ -376,7 +378,7 @@ def _activity(worker: Worker, jobs: Mapping[str, Job], gone: bool) -> str:
     return ", ".join(activities) or "idle"
 
 
-def _activity_of(attempt: Attempt, job: Job) -> str:
+def _activity_of(attempt: Attempt, job: ScheduledSubjob) -> str:
     if attempt.id.task.kind == "map":
         return "mapping"
     return "waiting for maps" if attempt.early and not job.maps.complete else "reducing"

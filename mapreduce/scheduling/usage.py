@@ -1,4 +1,4 @@
-"""What an attempt has used. `mapreduce.tasks.metering` measures it."""
+"""What an attempt has used. `mapreduce.diagnostics.metering` measures it."""
 
 from collections.abc import Iterable
 

@@ -1,19 +1,21 @@
 """The context of one attempt at a task."""
 
+import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from dynamo.store import Store
 from mapreduce.api import Context, Step
+from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.ordering import Ordering
 from mapreduce.data.pieces import Piece
-from mapreduce.data.shuffle import ReduceProgress
-from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, TaskSpec
+from mapreduce.data.shuffle import Group, ReduceProgress
+from mapreduce.jobs.specs import MapOutputUpdate, MapTask, SubjobSpec, TaskSpec, slices_of
 from mapreduce.tasks.attempt_output import AttemptOutput
-from mapreduce.tasks.record_selection import Selection
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 
@@ -37,7 +39,35 @@ class AttemptEnvironment(NamedTuple):
     """Local inputs and outputs are relative to this folder, as user code may call `chdir`."""
 
 
-class AttemptContext(NamedTuple):
+class Selection:
+    """The records that an attempt processes: all of them. `mapreduce.skipping` selects fewer."""
+
+    is_whole = True
+    keeps_output = True
+
+    @property
+    def is_done(self) -> bool:
+        """True if no further record will be selected."""
+        return False
+
+    def of_batch(self, batch: Batch, input: str) -> Iterator[Batch]:
+        """The selected records of a batch from the file `input`."""
+        yield batch
+
+    def of_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
+        """The selected groups of a partition."""
+        return groups
+
+    def again(self) -> "Selection":
+        """The same selection for a second pass over the records."""
+        return self
+
+
+ALL_RECORDS = Selection()
+
+
+@dataclass(slots=True)
+class AttemptContext:
     """Everything that the functions of one attempt share."""
 
     subjob: SubjobSpec
@@ -45,12 +75,29 @@ class AttemptContext(NamedTuple):
     program: Program
     environment: AttemptEnvironment
     context: Context
-    counters: Counter[str]
     output: AttemptOutput
     selection: Selection
-    fetched: list[Piece]
+    counters: Counter[str] = field(default_factory=Counter)
+    fetched: list[Piece] = field(default_factory=list)
     """The pieces of a reduce task, once it has all."""
-    progress: ReduceProgress
+    waited_s: float = 0.0
+    """How long an early reduce has waited for maps."""
+    progress: ReduceProgress = field(default_factory=ReduceProgress)
+    heavy_keys: Iterable[tuple[Any, float]] = ()
+    """Keys of a total order that are too large for one partition, with their share of all pairs."""
+
+    @property
+    def map_task(self) -> MapTask:
+        assert isinstance(self.task_spec, MapTask)
+        return self.task_spec
+
+    def next_update(self) -> MapOutputUpdate:
+        """Wait for further pieces of an early reduce."""
+        assert self.environment.next_update is not None
+        began = time.perf_counter()
+        update = self.environment.next_update()
+        self.waited_s += time.perf_counter() - began
+        return update
 
     @property
     def step(self) -> Step:
@@ -69,8 +116,8 @@ class AttemptContext(NamedTuple):
     @property
     def _input_index(self) -> int:
         """An empty split counts as one of the first input."""
-        split = self.task_spec.split
-        return split.slices[0].input if split and split.slices else 0
+        slices = slices_of(self.task_spec)
+        return slices[0].input if slices else 0
 
     def input_records(self) -> int:
         """The records that a map task has read so far, or the pairs that a reduce task has got."""

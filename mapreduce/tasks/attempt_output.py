@@ -228,7 +228,7 @@ class _PartStream:
     def add_results(self, results: Results) -> None:
         """Add what `map_table` returns. A later step, and a format with columns, get tables with
         their types."""
-        from mapreduce.data.formats.tables import TablePairs  # it needs pyarrow
+        from mapreduce.data.formats.arrow.tables import TablePairs  # it needs pyarrow
 
         add_batch = getattr(self._encoder, "add_batch", None)
         if add_batch is None and not isinstance(self._encoder, StepEncoder):

@@ -10,10 +10,8 @@ import functools
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
-
-import msgspec
 
 from mapreduce.api import Pair, Reducer, check_partition_reducer, is_partition_reducer
 from mapreduce.data import outputs, shuffle
@@ -21,106 +19,68 @@ from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
-from mapreduce.jobs import masking
-from mapreduce.jobs.progress import ProgressReporter
-from mapreduce.jobs.specs import ITEMS_FILE, SubjobSpec, TaskResult, TaskSpec
-from mapreduce.reuse.code import watching
-from mapreduce.scheduling.usage import Usage
-from mapreduce.tasks import (
-    broadcast,
-    input_types,
-    mapping,
-    metering,
-    shuffle_io,
-    table_types,
-    totalorder,
+from mapreduce.jobs.specs import ITEMS_FILE, MapTask, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.tasks import broadcast, input_types, mapping, shuffle_io, table_types, totalorder
+from mapreduce.tasks.attempt_context import (
+    ALL_RECORDS,
+    AttemptContext,
+    AttemptEnvironment,
+    Selection,
 )
-from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
-from mapreduce.tasks.metering import Meter
-from mapreduce.tasks.record_selection import Selection
 from mapreduce.usercode import calling, current, error_context, functions
 from mapreduce.usercode.executables.streaming import ExecutableTask
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.task_context import RunningContext
 
 
-def run(
-    subjob: SubjobSpec,
-    task_spec: TaskSpec,
-    program: Program,
-    environment: AttemptEnvironment,
-    meter: Meter,
-    reporter: ProgressReporter | None = None,
-) -> TaskResult:
-    """Run one attempt at a map or reduce task. `meter` measures it, also if it fails, and
-    `reporter` reports its progress.
-
-    Errors of user code are raised unchanged. Raises `PieceLost` for pieces that can't be read, and
-    `BadRecord` for input in a wrong format.
-    """
-    if task_spec.fingerprinting:
-        from mapreduce.reuse.code import task as fingerprinting  # few runs need it
-
-        if task_spec.look_at:
-            return fingerprinting.look_at(task_spec.look_at)
-        return fingerprinting.run(subjob.spec, program, environment.side_files, environment.scratch)
-    started = time.perf_counter()
-    if wait := environment.next_update:
-        environment = environment._replace(next_update=functools.partial(meter.waiting, wait))
-    with _output(subjob, task_spec, environment) as output:
-        task = opened(subjob, task_spec, program, environment, output)
-        reporting = (
-            reporter.over(task_spec.attempt, task.context, task.input_records)
-            if reporter
-            else contextlib.nullcontext()
-        )
-        with (
-            watching.watched(
-                subjob, task_spec, environment.scratch, environment.side_files
-            ) as watch,
-            reporting,
-            meter.measuring(task),
-            explained(task),
-            counting_second_passes(task.counters),
-        ):
-            result = _run_task(task)
-            parts = output.close()
-    if task_spec.probe is not None:
-        return TaskResult(records=task.selection.records)
-    counters = +task.counters
-    users_counters, warnings = masking.counters(task.context.counters, subjob.spec.env)
-    counters.update(users_counters)  # they are kept even if 0 or negative
-    if task.selection.skipped:
-        counters["skipped_records"] = len(task.selection.skipped)
-    _count_output(task_spec, counters, parts)
-    result = msgspec.structs.replace(
-        result,
-        parts=parts,
-        counters=dict(counters),
-        seconds=time.perf_counter() - started,
-        waited_seconds=meter.waited_s,
-        usage=meter.usage or Usage(),
-        largest_key=metering.largest_key(task.progress),
-        profile=meter.profile,
-        notes=(*result.notes, *meter.notes, *warnings, *input_types.warnings(task)),
-        records=task.selection.records,
-        skipped=tuple(task.selection.skipped),
-        shuffle_core=shuffle.CORE,
-        is_async=task.context.is_async,
-        reads=watch.reads(task.context),
-    )
-    return masking.result(result, subjob.spec.env)
-
-
+@contextlib.contextmanager
 def opened(
     subjob: SubjobSpec,
     task_spec: TaskSpec,
     program: Program,
     environment: AttemptEnvironment,
+    selection: Selection = ALL_RECORDS,
+) -> Iterator[AttemptContext]:
+    """An attempt that is about to run. If the block raises, its output is discarded."""
+    with _output(subjob, task_spec, environment, is_kept=selection.keeps_output) as output:
+        yield context_of(subjob, task_spec, program, environment, output, selection)
+
+
+def run(task: AttemptContext, rename: Callable[[str], str] = lambda name: name) -> TaskResult:
+    """Run an attempt at a map or reduce task. `rename` changes the names of the user's counters.
+
+    Errors of user code are raised unchanged. Raises `PieceLost` for pieces that can't be read, and
+    `BadRecord` for input in a wrong format.
+    """
+    started = time.perf_counter()
+    with explained(task), counting_second_passes(task.counters):
+        pieces = _run_task(task)
+        parts = task.output.close()
+    counters = +task.counters
+    for name, count in task.context.counters.items():  # they are kept even if 0 or negative
+        counters[rename(name)] += count
+    _count_output(task.task_spec, counters, parts)
+    return TaskResult(
+        pieces=pieces,
+        parts=parts,
+        counters=dict(counters),
+        seconds=time.perf_counter() - started,
+        waited_seconds=task.waited_s,
+        notes=input_types.warnings(task),
+        is_async=task.context.is_async,
+    )
+
+
+def context_of(
+    subjob: SubjobSpec,
+    task_spec: TaskSpec,
+    program: Program,
+    environment: AttemptEnvironment,
     output: AttemptOutput,
+    selection: Selection = ALL_RECORDS,
 ) -> AttemptContext:
-    """The context of an attempt that is about to run."""
+    """The context of an attempt that writes to `output`."""
     context = RunningContext(
         subjob.spec.name,
         str(task_spec.attempt),
@@ -135,11 +95,7 @@ def opened(
         find_broadcast=functools.partial(broadcast.table, subjob, environment),
         write_named=output.emit,
     )
-    selection = Selection(task_spec)
-    progress = shuffle.ReduceProgress()
-    return AttemptContext(
-        subjob, task_spec, program, environment, context, Counter(), output, selection, [], progress
-    )
+    return AttemptContext(subjob, task_spec, program, environment, context, output, selection)
 
 
 @contextlib.contextmanager
@@ -162,7 +118,14 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     is_about, found = error.is_about, list[str]()
     if is_about is None or task.task_spec.attempt.task.kind != "map":
         return ""
-    again = opened(task.subjob, task.task_spec, task.program, task.environment, task.output)
+    again = context_of(
+        task.subjob,
+        task.task_spec,
+        task.program,
+        task.environment,
+        task.output,
+        task.selection.again(),
+    )
 
     def check(pair: Any, output: str = "") -> None:
         if output == error.output and not found and is_about(pair) and again.context.where:
@@ -180,14 +143,14 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
 
 @contextlib.contextmanager
 def _output(
-    subjob: SubjobSpec, task_spec: TaskSpec, environment: AttemptEnvironment
+    subjob: SubjobSpec, task_spec: TaskSpec, environment: AttemptEnvironment, *, is_kept: bool
 ) -> Iterator[AttemptOutput]:
-    """The output of the attempt. That of a probe is not used, so it goes to a temporary folder."""
+    """The output of the attempt. One that is not kept goes to a temporary folder."""
     files, paths = environment.files, (subjob.output, subjob.spec.output)
     if files == "local":
         paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
     with contextlib.ExitStack() as stack:
-        if task_spec.probe is not None:
+        if not is_kept:
             unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
             files, paths = "local", (stack.enter_context(unused),) * 2
         folder, named = (
@@ -198,18 +161,15 @@ def _output(
         )
 
 
-def _run_task(task: AttemptContext) -> TaskResult:
-    match task.task_spec.attempt.task.kind, task.subjob.sampling:
-        case "map", False:
-            return TaskResult(pieces=map_task(task))
-        case "map", True:
-            return TaskResult(pieces=totalorder.sample_keys(task))
-        case _, False:
-            pairs, make_encoder = table_types.typed(task, reduced(task))
-            task.output.write(pairs, make_encoder or input_types.encoder_factory(task))
-            return TaskResult()
-        case _:
-            return TaskResult(heavy_keys=totalorder.store_split_points(task))
+def _run_task(task: AttemptContext) -> tuple[Piece, ...]:
+    if isinstance(task.task_spec, MapTask):
+        return totalorder.sample_keys(task) if task.subjob.sampling else map_task(task)
+    if task.subjob.sampling:
+        totalorder.store_split_points(task)
+    else:
+        pairs, make_encoder = table_types.typed(task, reduced(task))
+        task.output.write(pairs, make_encoder or input_types.encoder_factory(task))
+    return ()
 
 
 def _count_output(
@@ -272,6 +232,6 @@ def _reduced_in_columns(pairs: Iterable[Pair], subjob: SubjobSpec) -> Iterator[P
     """Pairs that are a table stay one for later steps."""
     if subjob.is_last_step or not hasattr(pairs, "table"):
         return iter(pairs)
-    from mapreduce.data.formats import table_frames  # it needs pyarrow
+    from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
 
     return shuffle.Results(iter([table_frames.with_plain_types(pairs.table)]))

@@ -17,6 +17,7 @@ from mapreduce.data.formats import typed_output
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Slice
 from mapreduce.jobs.notes import Note
+from mapreduce.jobs.specs import MapTask
 from mapreduce.tasks.attempt_context import AttemptContext
 
 
@@ -28,7 +29,7 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
     if first is None or subjob.step or not subjob.output_format.startswith("parquet"):
         return None
     from mapreduce.data.formats.parquet import WriteParquet
-    from mapreduce.data.formats.parquet_reading import ReadParquet
+    from mapreduce.data.formats.parquet.reading import ReadParquet
 
     written = formats.writing(subjob.output_format)
     assert isinstance(written, WriteParquet)
@@ -51,11 +52,12 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
 def warnings(task: AttemptContext) -> tuple[Note, ...]:
     """Of times in the user's files that have become texts on their way into a dataset's shuffle."""
     is_compared = task.context.output_types is not None and task.step.reducer is not None
-    if not is_compared or task.task_spec.split is None or task.input.format.startswith("pickle"):
+    is_map = isinstance(task.task_spec, MapTask)
+    if not is_compared or not is_map or task.input.format.startswith("pickle"):
         return ()
     if not (known := task.context.input_types.text):
         return ()
-    from mapreduce.data.formats.travelling_types import preferences  # it needs pyarrow
+    from mapreduce.data.formats.arrow.travelling_types import preferences  # it needs pyarrow
 
     schema, texts = preferences(known)
     return tuple(

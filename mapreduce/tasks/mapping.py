@@ -9,20 +9,19 @@ from mapreduce.data.formats import Batch, ReadFormat, table_reader
 from mapreduce.data.inputs import Reader, Slice, Split
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.data.locations import ITEMS
-from mapreduce.jobs.progress import ProgressReader
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT
 from mapreduce.tasks import pickled_input
 from mapreduce.tasks.attempt_context import AttemptContext
+from mapreduce.tasks.progress import ProgressReader
 from mapreduce.usercode import async_mappers, calling, functions
 from mapreduce.usercode.executables.streaming import ExecutableTask
 
 
 def mapped(task: AttemptContext) -> Iterator[Pair]:
     """All pairs that the mapper returns for the split."""
-    assert task.task_spec.split is not None
     mapper = mapper_of(task)
     records = _records(task, as_tables=calling.maps_tables(mapper))
-    return call_mapper(task, mapper, records, task.task_spec.split)
+    return call_mapper(task, mapper, records, task.map_task.split)
 
 
 def mapper_of(task: AttemptContext) -> Any:
@@ -49,9 +48,9 @@ def read(task: AttemptContext, split: Split, *, as_tables: bool) -> Iterator[Bat
     """The records of `split`, which is the task's split or a sample of it. Sets `context.input` to
     the file of the current records. With `as_tables` each batch is a `TableBatch`."""
     input_format = task.input.format
-    whole = task.task_spec.split
-    fetches = whole is not None and split is not whole and sampling.is_fetched_whole(whole, split)
-    read_split = whole if whole is not None and fetches else split
+    whole = task.map_task.split
+    fetches = split is not whole and sampling.is_fetched_whole(whole, split)
+    read_split = whole if fetches else split
     sources = Sources(task.environment.store, task.environment.folder)
     # With the option `trust` the format has another name, and the user has decided.
     is_pickle = input_format == INTERMEDIATE_FORMAT
@@ -87,8 +86,7 @@ def _reading(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
 
 def _records(task: AttemptContext, *, as_tables: bool) -> Iterator[Batch]:
     """The selected records of the task's split. Counts them."""
-    split, left = task.task_spec.split, task.task_spec.limit
-    assert split is not None
+    split, left = task.map_task.split, task.map_task.limit
     task.counters["map_input_bytes"] += split.size_bytes
     if left == 0:
         return

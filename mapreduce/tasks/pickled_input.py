@@ -27,7 +27,7 @@ def protect(task: AttemptContext, slices: Sequence[Slice], sources: Sources) -> 
         return set()
     paths, source = {part.path for part in slices}, slices[0].source
     shared = _shared_store(task, slices[0])
-    digests = task.task_spec.digests
+    digests = task.map_task.digests
     # The owner may edit an input that nobody else can write, but never the data between steps.
     if task.input_step is not None and source == "store":
         digests = _digests(task, paths, task.environment.store, task.subjob.spec.owner)

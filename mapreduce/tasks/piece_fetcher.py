@@ -16,7 +16,7 @@ from typing import BinaryIO, NamedTuple
 from mapreduce.data.pieces import BlockId, Fetch, Piece, with_updates
 from mapreduce.data.shuffle.blocks import is_intact
 from mapreduce.data.shuffle.piece_reader import windows
-from mapreduce.jobs.specs import MapOutputUpdate, TaskSpec
+from mapreduce.jobs.specs import MapOutputUpdate, ReduceTask
 
 
 class FetchedPieces(NamedTuple):
@@ -28,8 +28,8 @@ class FetchedPieces(NamedTuple):
 
 @contextlib.contextmanager
 def fetched_pieces(
-    task_spec: TaskSpec,
-    next_update: Callable[[], MapOutputUpdate] | None,
+    task_spec: ReduceTask,
+    next_update: Callable[[], MapOutputUpdate],
     fetch: Fetch,
     scratch: Path,
 ) -> Iterator[FetchedPieces]:
@@ -38,7 +38,6 @@ def fetched_pieces(
     if not task_spec.maps_left:
         yield FetchedPieces(task_spec.pieces, fetch)
         return
-    assert next_update is not None  # a runner that starts reduces early sends updates
     with tempfile.TemporaryFile(dir=scratch, prefix="arrived-") as file:
         blocks = _LocalBlocks(file, fetch)
         pieces = with_updates((), task_spec.pieces)

@@ -16,6 +16,7 @@ from mapreduce.data.shuffle import Gather as Gather
 from mapreduce.data.shuffle import Piece, blocks, can_be_sorted, contract
 from mapreduce.data.shuffle.lines.collector import LineCollector
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.jobs.specs import ReduceTask
 from mapreduce.tasks import piece_fetcher
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.tasks.piece_store import PieceSink, piece_fetch
@@ -31,7 +32,7 @@ def store_map_output(
 ) -> tuple[Piece, ...]:
     """Store a map task's pairs as pieces."""
     attempt = task.task_spec.attempt
-    store = task.environment.pieces if task.task_spec.probe is None else None
+    store = task.environment.pieces if task.selection.keeps_output else None
     sink = PieceSink(store, attempt, for_reuse=task.subjob.spec.reuses)
     writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _collector(task, pairs, writer, partitioning, combiner)
@@ -100,8 +101,7 @@ def _preserves_form(combiner: Any, form: shuffle.LineForm) -> bool:
 def aggregate_of(task: AttemptContext) -> str | None:
     """The name of Arrow's function that reduces the task's groups, or None. It gets all groups, in
     the plain order."""
-    is_whole = task.task_spec.probe is None and not task.task_spec.without
-    is_plain = is_whole and task.ordering == PLAIN
+    is_plain = task.selection.is_whole and task.ordering == PLAIN
     return shuffle.aggregate_of(task.step.reducer) if is_plain else None
 
 
@@ -114,9 +114,10 @@ def reduce_groups(
 
 def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
     """The groups of the partition. Waits for its pieces now."""
+    assert isinstance(task.task_spec, ReduceTask)
     fetch = piece_fetch(task.environment.pieces, task.task_spec.attempt.task.job)
     pieces = piece_fetcher.fetched_pieces(
-        task.task_spec, task.environment.next_update, fetch, task.environment.scratch
+        task.task_spec, task.next_update, fetch, task.environment.scratch
     )
     fetched = task.context.ending.enter_context(pieces)
     for column_types in {piece.column_types for piece in fetched.pieces}:

@@ -29,8 +29,8 @@ def stored(
     """The pieces that `store` makes of a map task's pairs, with the types of its tables."""
     if not isinstance(pairs, shuffle.Results) or not _has_open_types(task):
         return tuple(store(pairs))
-    from mapreduce.data.formats.column_types import canonical, type_name
-    from mapreduce.data.formats.tables import TablePairs
+    from mapreduce.data.formats.arrow.column_types import canonical, type_name
+    from mapreduce.data.formats.arrow.tables import TablePairs
 
     types: list[str] = []
 
@@ -56,9 +56,9 @@ def typed(
     pairs = itertools.chain(first, pairs)
     pieces = sorted(task.fetched, key=lambda piece: piece.map_index)
     text = next((piece.column_types for piece in pieces if piece.column_types), "")
-    from mapreduce.data.formats.column_types import parse_types
-    from mapreduce.data.formats.parquet_options import ParquetOptions
-    from mapreduce.data.formats.parquet_writing import ParquetEncoder
+    from mapreduce.data.formats.arrow.column_types import parse_types
+    from mapreduce.data.formats.parquet.options import ParquetOptions
+    from mapreduce.data.formats.parquet.writing import ParquetEncoder
 
     form = formats.writing(task.subjob.output_format)
     assert isinstance(form, ParquetOptions)
@@ -79,7 +79,7 @@ def _has_open_types(task: AttemptContext) -> bool:
 
 def _after(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
     """Column -> the type that it should have after the reducer."""
-    from mapreduce.data.formats.column_types import parse_types, type_name
+    from mapreduce.data.formats.arrow.column_types import parse_types, type_name
 
     if reducer is Listed:
         return _by_column(form, key, *parse_types(f"list<{type_name(value)}>"))
@@ -93,7 +93,7 @@ def _after(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
 
 
 def _by_column(form: Any, key: Any, value: Any) -> dict[str, Any]:
-    from mapreduce.data.formats.column_types import family
+    from mapreduce.data.formats.arrow.column_types import family
 
     columns = {form.names[0]: key} if form.keys and form.key_fields == 1 else {}
     if value is None:

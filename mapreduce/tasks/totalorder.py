@@ -7,9 +7,8 @@ for. The reduce task stores the split points.
 
 import math
 import pickle
-import reprlib
 from collections.abc import Iterable, Iterator
-from itertools import groupby, islice
+from itertools import groupby
 from operator import itemgetter
 from typing import Any
 
@@ -21,7 +20,6 @@ from mapreduce.data.reservoir import Record, Reservoir
 from mapreduce.data.shuffle import Partitioning, Piece
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import HeavyKey
 from mapreduce.tasks import mapping, shuffle_io
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.usercode import calling
@@ -35,13 +33,11 @@ FEWER = 5
 """A sample with 1/5 of the wanted keys is enough; with fewer, more is read."""
 LARGEST = 4
 """One place may have at most 1/4 as many records as a partition."""
-HEAVY_KEYS_LISTED = 5
 
 
 def sample_keys(task: AttemptContext) -> tuple[Piece, ...]:
     """Map a sample of the split, and store the resulting keys with their weights."""
-    split = task.task_spec.split
-    assert split is not None
+    split = task.map_task.split
     sample = None
     for times in LARGER_PLACES:
         number = task.task_spec.attempt.task.index
@@ -108,7 +104,7 @@ class _Sample:
     def _joined(self, records: list[Pair]) -> Iterable[Batch]:
         if not self._maps_tables:
             return [Batch(records)]
-        from mapreduce.data.formats.tables import joined
+        from mapreduce.data.formats.arrow.tables import joined
 
         return joined(records)
 
@@ -124,8 +120,8 @@ class _Sample:
         return self._share * records_per_mapped / sampling.size_of(self._part)
 
 
-def store_split_points(task: AttemptContext) -> tuple[HeavyKey, ...]:
-    """Compute and store the split points from the sampled keys. Returns the heavy keys."""
+def store_split_points(task: AttemptContext) -> None:
+    """Compute and store the split points from the sampled keys."""
     keys, weights = [], []
     for key, values in shuffle_io.reduce_groups(task):
         keys.append(key)
@@ -134,8 +130,7 @@ def store_split_points(task: AttemptContext) -> tuple[HeavyKey, ...]:
     split_points = borders.borders(keys, weights, partitions)
     at = store_keys.split_points(task.subjob.run, task.subjob.step)
     task.environment.pieces.put(at, pickle.dumps(split_points, protocol=5))
-    heavy = islice(borders.heavy(keys, weights, partitions), HEAVY_KEYS_LISTED)
-    return tuple(HeavyKey(key=reprlib.repr(key), share=round(share, 3)) for key, share in heavy)
+    task.heavy_keys = borders.heavy(keys, weights, partitions)
 
 
 def range_partitioner(task: AttemptContext) -> borders.RangePartitioner:

@@ -235,7 +235,7 @@ def _of_table(returned: Any) -> Iterable[Pair]:
     """The pairs of a table. Raises `BadPair` for any other object."""
     if not _is_table(returned):
         raise BadPair(f"{shown(returned)} is not a list of pairs: return pairs, or None")
-    from mapreduce.data.formats.tables import TablePairs
+    from mapreduce.data.formats.arrow.tables import TablePairs
 
     return TablePairs(returned)
 

@@ -27,7 +27,7 @@ from dynamo.protocol.messages import (
     Put,
     Reply,
 )
-from mapreduce.cluster.master import plain_spec
+from mapreduce.cluster.master.calls import plain_spec
 from mapreduce.cluster.messages import decode_report
 from tests.dynamo.protocol.bench import SETTINGS, Bench, ring_of
 

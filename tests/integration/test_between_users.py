@@ -26,8 +26,8 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.subjob import Subjob
 from mapreduce.runners.spark import context as spark_context
+from mapreduce.runs.subjob import Subjob
 from tests.integration.test_keys import Keyed
 from tests.mapreduce.data.formats.reads import encoded
 from tests.mapreduce.sandboxes import needs_bwrap

@@ -7,9 +7,10 @@ from queue import SimpleQueue
 from typing import Any
 
 from dynamo.store import Store
-from mapreduce.jobs.specs import SubjobSpec, TaskSpec
-from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
-from mapreduce.processes.executor import Executor, Outcome
+from mapreduce.executor.executor import Executor
+from mapreduce.jobs.specs import MapTask, SubjobSpec
+from mapreduce.outcomes import Outcome
+from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import DEADLINE_S, wait_until
@@ -31,7 +32,7 @@ class Bench:
 
     def order(
         self, setup: str, *, job: str = "job", number: int = 1, index: int = 0, **fields: Any
-    ) -> tuple[SubjobSpec, TaskSpec]:
+    ) -> tuple[SubjobSpec, MapTask]:
         """A task, with its phase, whose mapper runs `setup`, some statements, and then nothing.
         `fields` are those of its `JobSpec`."""
         body = "\n        ".join(setup.splitlines())

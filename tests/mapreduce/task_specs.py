@@ -6,7 +6,7 @@ from typing import Any
 from dynamo.store import Store
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import Code, StepSpec, SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import Code, MapTask, StepSpec, SubjobSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.usercode.shipping import source_check
 from tests.mapreduce.specs import job_spec
@@ -23,7 +23,7 @@ def map_order(
     slices: tuple[Slice, ...] = (),
     output: str = "/out",
     **fields: Any,
-) -> tuple[SubjobSpec, TaskSpec]:
+) -> tuple[SubjobSpec, MapTask]:
     """A map task over `slices`, by default over nothing: `setup` and `cleanup` still run.
     Another source is another run; `fields` are those of `JobSpec`."""
     [step] = source_check.check_source(
@@ -44,4 +44,4 @@ def map_order(
         output=output,
         output_format="text",
     )
-    return phase, TaskSpec(attempt=attempt, split=Split(slices))
+    return phase, MapTask(attempt=attempt, split=Split(slices))

@@ -7,9 +7,9 @@ from itertools import chain, count
 
 import pytest
 
-from mapreduce.jobs import journal_entries, requests
-from mapreduce.jobs.lifecycle import Lifecycle
-from mapreduce.jobs.run import Run as JobRun
+from mapreduce.runs import journal_entries, requests
+from mapreduce.runs.lifecycle import Lifecycle
+from mapreduce.runs.run import Run as JobRun
 from tests.simulation.jobs.plan import Plan, diamond
 from tests.simulation.jobs.world import Run, World, simulate
 

@@ -10,9 +10,9 @@ from dynamo.errors import Unreachable
 from dynamo.fencing import FencedStore
 from dynamo.store import MemoryStore, Store
 from mapreduce.cluster import records
-from mapreduce.cluster.master import runs
+from mapreduce.cluster.master.stored import runs
 from mapreduce.data.outputs.store_backup import StoreBackup
-from mapreduce.jobs.specs import Outcome, TaskResult
+from mapreduce.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     TaskServer,
@@ -53,11 +53,11 @@ class View(Store):
 
 @pytest.fixture
 def masters(tmp_path, monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.002)
-    monkeypatch.setattr("mapreduce.cluster.master.client_service.POLL_S", 0.002)
-    monkeypatch.setattr("mapreduce.cluster.master.journal.LINGER_S", 0.002)
-    monkeypatch.setattr("mapreduce.cluster.master.runs.COMMIT_TRIES", 1)
-    monkeypatch.setattr("mapreduce.jobs.lifecycle.CLEANUP_RETRY_S", 0)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.002)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.client_service.POLL_S", 0.002)
+    monkeypatch.setattr("mapreduce.cluster.master.stored.journal.LINGER_S", 0.002)
+    monkeypatch.setattr("mapreduce.cluster.master.stored.runs.COMMIT_TRIES", 1)
+    monkeypatch.setattr("mapreduce.runs.lifecycle.CLEANUP_RETRY_S", 0)
     with succession(MemoryStore(), tmp_path) as masters:
         yield masters
 
@@ -70,7 +70,7 @@ def work(term, store, text, is_paused=lambda: False):
         if record.output != OUTPUT:
             return ended(store, attempt, text)
         part = part_of(store, record.run, [(attempt.task.index, text)])
-        return Outcome(attempt=attempt, result=TaskResult(parts=(part,)))
+        return Outcome(attempt=attempt, result=FullResult(parts=(part,)))
 
     def step():
         worker.number = term.dispatcher.mailbox("w1").number

@@ -11,13 +11,13 @@ from typing import NamedTuple
 import pytest
 
 from dynamo.catalog import jobs, sharing
-from mapreduce.cluster.master import runs
-from mapreduce.jobs.requests import SaveWhole
+from mapreduce.cluster.master.stored import runs
 from mapreduce.reuse import effects
 from mapreduce.reuse.cluster import eviction
 from mapreduce.reuse.cluster.store_cache import StoreCache
 from mapreduce.reuse.ingredients import TaskPrints
 from mapreduce.reuse.prints import CodePrint
+from mapreduce.runs.requests import SaveWhole
 from mapreduce.scheduling.events import JobState
 from tests.simulation.jobs.plan import DIAMOND, diamond
 from tests.simulation.jobs.reuse.plan import BAD_FILE, ReusePlan, drawn, first_version

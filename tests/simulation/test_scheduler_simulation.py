@@ -15,7 +15,7 @@ from collections.abc import Iterable
 import pytest
 
 from mapreduce.scheduling import fairness
-from mapreduce.scheduling.stages import Job
+from mapreduce.scheduling.stages import ScheduledSubjob
 from tests.simulation.jobs.__main__ import main
 from tests.simulation.jobs.plan import (
     BIG_EVERY,
@@ -104,7 +104,7 @@ def test_a_short_job_does_not_wait_for_a_long_one() -> None:
 def test_the_rules_notice_if_jobs_are_served_in_order(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def first_in_first_out(jobs: Iterable[Job]) -> list[Job]:
+    def first_in_first_out(jobs: Iterable[ScheduledSubjob]) -> list[ScheduledSubjob]:
         return sorted((job for job in jobs if job.has_room), key=lambda job: job.started_at)
 
     monkeypatch.setattr(fairness, "in_turn", first_in_first_out)

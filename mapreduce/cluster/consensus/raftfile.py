@@ -3,7 +3,7 @@
     file   := "RAFTLOG1" | record ... | zeros: reserved space
     record := head | body | "\\n"
     head   := length of body, 4 bytes | CRC-32 of body, 4 bytes | CRC-32 of these 8 bytes
-    body   := msgpack: `Entry`, `Kept` or `Vote`; replaying them gives the current log
+    body   := msgpack: `Appended`, `Kept` or `Vote`; replaying them gives the current log
 
 pysyncobj writes a snapshot next to it, `raft.dump`: the state after the log's first entries.
 """
@@ -26,7 +26,7 @@ RaftEntry = tuple[bytes, int, int]
 """Command, index and term, as in pysyncobj."""
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True, tag="entry"):
+class Appended(msgspec.Struct, frozen=True, array_like=True, tag="entry"):
     """Append an entry."""
 
     index: int
@@ -61,10 +61,10 @@ class Contents(NamedTuple):
     """What is wrong with the rest of the file; "" if the log is complete."""
 
 
-_decoder = msgspec.msgpack.Decoder(Entry | Kept | Vote)
+_decoder = msgspec.msgpack.Decoder(Appended | Kept | Vote)
 
 
-def record(change: Entry | Kept | Vote) -> bytes:
+def record(change: Appended | Kept | Vote) -> bytes:
     body = msgspec.msgpack.encode(change)
     sums = struct.pack(">II", len(body), zlib.crc32(body))
     return b"%b%b%b\n" % (sums, zlib.crc32(sums).to_bytes(4, "big"), body)
@@ -90,7 +90,7 @@ def read(data: bytes) -> Contents:
         if zlib.crc32(body) != checksum or data[end - 1 : end] != b"\n":
             break
         match _decoder.decode(body):
-            case Entry(index, term, command):
+            case Appended(index, term, command):
                 entries.append((command, index, term))
             case Kept(first, stop):
                 entries = entries[first:stop]

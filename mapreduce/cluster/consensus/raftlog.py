@@ -24,7 +24,7 @@ from dynamo.disk.value_files import sync_folder
 from mapreduce.cluster.consensus.raftfile import (
     HEAD_BYTES,
     MAGIC,
-    Entry,
+    Appended,
     Kept,
     Vote,
     first_needed,
@@ -103,7 +103,7 @@ class RaftLog:
 
     def add(self, command: bytes, index: int, term: int) -> None:
         self._entries.append((command, index, term))
-        self._append(Entry(index, term, command))
+        self._append(Appended(index, term, command))
 
     def clear(self) -> None:
         self._keep(0, 0)
@@ -175,7 +175,7 @@ class RaftLog:
         self._entries = self._entries[first:stop]
         self._append(Kept(first, stop))
 
-    def _append(self, change: Entry | Kept | Vote) -> None:
+    def _append(self, change: Appended | Kept | Vote) -> None:
         self._unwritten += record(change)
 
     def _fail(self, error: OSError) -> None:
@@ -214,7 +214,7 @@ class RaftLog:
 
     def _rewrite(self) -> None:
         """Replace the file with a shorter one of the same meaning. The caller syncs the folder."""
-        entries = [record(Entry(index, term, command)) for command, index, term in self._entries]
+        entries = [record(Appended(index, term, command)) for command, index, term in self._entries]
         contents = b"".join([MAGIC, record(self._vote), *entries])
         path = self._path.with_suffix(".new")
         file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o666)

@@ -15,9 +15,9 @@ from dynamo.config import WorkerConfig
 from dynamo.store import Store
 from mapreduce.cluster.launch.worker_resources import declared
 from mapreduce.errors import SandboxFailed
-from mapreduce.jobs.worker_limits import WorkerLimits
+from mapreduce.executor.process import OpenEndpoint
 from mapreduce.processes import machine, sandbox
-from mapreduce.processes.process import OpenEndpoint
+from mapreduce.processes.worker_limits import WorkerLimits
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""The driver of the tracker (`mapreduce.jobs.tracker`) during one term of the leading master.
+"""The driver of the tracker (`mapreduce.runs.tracker`) during one term of the leading master.
 
 Requests of users (`client_service`) and reports of workers (`worker_service`) become events here.
 Actions go to the workers' mailboxes, to the journal, and to each run's `RunDriver`. All tables are
@@ -26,27 +26,28 @@ from dynamo.fencing import FencedStore
 from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.consensus.election import Election, Undecided
-from mapreduce.cluster.master import replacement, runs, takeover
-from mapreduce.cluster.master.decisions import RETRY_S, Decisions
-from mapreduce.cluster.master.journal import Journal
-from mapreduce.cluster.master.mailbox import Mailbox
+from mapreduce.cluster.master.calls import replacement
+from mapreduce.cluster.master.calls.mailbox import Mailbox
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.run_driver import RunDriver
+from mapreduce.cluster.master.stored import runs, takeover
+from mapreduce.cluster.master.stored.decisions import RETRY_S, Decisions
+from mapreduce.cluster.master.stored.journal import Journal
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.master.vault import Vault
 from mapreduce.cluster.records import JobRecord
 from mapreduce.errors import JobError, TermOver
-from mapreduce.jobs import lifecycle, tracker
-from mapreduce.jobs.progress import AttemptProgress
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.tracker import RunEvent, Tracker
 from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
 from mapreduce.reuse.cluster.keeper import CacheKeeper
 from mapreduce.reuse.reuser import Reuser
+from mapreduce.runs import lifecycle, tracker
+from mapreduce.runs.run import Run
+from mapreduce.runs.tracker import RunEvent, Tracker
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.scheduler import Policy, Scheduler
+from mapreduce.tasks.progress import AttemptProgress
 
 log = logging.getLogger("mapreduce.master")
 

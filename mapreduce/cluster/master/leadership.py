@@ -15,9 +15,9 @@ from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.cluster.consensus.election import RESIGN_S, Election, LeaderInfo
 from mapreduce.cluster.consensus.raft_transport import ReadKey
-from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.cluster.master.calls.client_service import ClientService
+from mapreduce.cluster.master.calls.worker_service import WorkerService
 from mapreduce.cluster.master.dispatcher import Dispatcher
-from mapreduce.cluster.master.worker_service import WorkerService
 from mapreduce.errors import NotLeader
 from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.scheduling.scheduler import Policy

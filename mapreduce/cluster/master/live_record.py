@@ -14,11 +14,11 @@ from mapreduce.cluster.records import (
     TaskRecord,
     since_1970,
 )
-from mapreduce.jobs.progress import AttemptProgress
-from mapreduce.jobs.run import End, Run
+from mapreduce.runs.run import End, Run
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.scheduling.status import JobStatus
+from mapreduce.tasks.progress import AttemptProgress
 
 
 def summed(run: Run) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Carries out the requests of one run (`mapreduce.jobs.requests`) for the leading master.
+"""Carries out the requests of one run (`mapreduce.runs.requests`) for the leading master.
 
 Each request is made in a greenlet of its own in the hub. Calls to the store run in threads.
 """
@@ -13,20 +13,21 @@ from msgspec.structs import replace
 from dynamo.store import Store
 from mapreduce.cluster import history
 from mapreduce.cluster.history import PastTask
-from mapreduce.cluster.master import live_record, rewritten_parts, runs, saved_subjobs, takeover
-from mapreduce.cluster.master.decisions import Decisions
-from mapreduce.cluster.master.journal import Journal
+from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.masterlog import MasterLog
+from mapreduce.cluster.master.stored import rewritten_parts, runs, saved_subjobs, takeover
+from mapreduce.cluster.master.stored.decisions import Decisions
+from mapreduce.cluster.master.stored.journal import Journal
 from mapreduce.cluster.master.threads import Threads, in_own_thread
 from mapreduce.cluster.records import JobRecord
-from mapreduce.jobs import effects, requests
-from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.subjob import Subjob, SubjobResult
 from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
 from mapreduce.reuse.cluster.keeper import CacheKeeper
 from mapreduce.reuse.cluster.store_cache import StoreCache
 from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.runs import effects, requests
+from mapreduce.runs.procedures import Request
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Subjob, SubjobResult
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -29,12 +29,12 @@ from dynamo.net.transport.sockets import shared
 from dynamo.store import Store
 from mapreduce.cluster import messages
 from mapreduce.cluster.description import Description
-from mapreduce.cluster.master import call_forwarder, plain_spec
 from mapreduce.cluster.master import metrics as master_metrics
-from mapreduce.cluster.master.client_service import ClientService, login
-from mapreduce.cluster.master.departures import Departures
+from mapreduce.cluster.master.calls import call_forwarder, plain_spec
+from mapreduce.cluster.master.calls.client_service import ClientService, login
+from mapreduce.cluster.master.calls.departures import Departures
+from mapreduce.cluster.master.calls.report_forwarder import ReportForwarder
 from mapreduce.cluster.master.leadership import Leadership
-from mapreduce.cluster.master.report_forwarder import ReportForwarder
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.errors import NotLeader
 from mapreduce.jobs.specs import JobSpec

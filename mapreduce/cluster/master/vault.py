@@ -21,9 +21,9 @@ from collections.abc import Callable, Iterator
 import msgspec
 from gevent.lock import Semaphore
 
-from mapreduce.cluster.master.decisions import Decisions
+from mapreduce.cluster.master.stored.decisions import Decisions
+from mapreduce.environments import variables
 from mapreduce.errors import JobError
-from mapreduce.jobs import variables
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.reuse.prints import CodePrint
 

@@ -12,7 +12,7 @@ from dynamo.store import Store
 from mapreduce.cluster import serverlog
 from mapreduce.cluster.serverlog import ServerLog
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import Outcome
+from mapreduce.outcomes import Outcome
 from mapreduce.scheduling.events import AttemptId
 
 SAVE_S = 1.0

@@ -37,10 +37,11 @@ from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode
 from mapreduce.cluster.serverlog import ServerLog
 from mapreduce.cluster.worker import metrics as worker_metrics
 from mapreduce.cluster.worker.log_aggregation import LogAggregator
-from mapreduce.jobs import library_versions
-from mapreduce.jobs.worker_limits import UNLIMITED, WorkerLimits
-from mapreduce.processes.executor import Executor, Outcome
-from mapreduce.processes.process import OpenEndpoint
+from mapreduce.environments import library_versions
+from mapreduce.executor.executor import Executor
+from mapreduce.executor.process import OpenEndpoint
+from mapreduce.outcomes import Outcome
+from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.scheduling.events import AttemptId
 
 ANSWER_TIMEOUT_S = 1.5

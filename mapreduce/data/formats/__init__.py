@@ -56,17 +56,17 @@ class Formats(UserDict[str, Any]):
     one or two, and importing all would make its start 10% slower."""
 
     def __getitem__(self, name: str) -> Any:
-        module_name, _, class_name = self.data[name].partition(".")
+        module_name, _, class_name = self.data[name].rpartition(".")
         return getattr(importlib.import_module(f"{__name__}.{module_name}"), class_name)
 
 
 INPUT_FORMATS: Mapping[str, type[ReadFormat]] = Formats(
-    text="lines.ReadText",
-    pairs="lines.ReadPairs",
-    csv="comma_separated.ReadCsv",
-    tsv="tab_separated.ReadTsv",
-    jsonlines="json_lines.ReadJsonLines",
-    json="json_documents.ReadJson",
+    text="text.lines.ReadText",
+    pairs="text.lines.ReadPairs",
+    csv="delimited.comma_separated.ReadCsv",
+    tsv="delimited.tab_separated.ReadTsv",
+    jsonlines="json.json_lines.ReadJsonLines",
+    json="json.json_documents.ReadJson",
     pickle="pickled.ReadPickle",
     whole="whole.ReadWhole",
     fixed="fixed.ReadFixed",
@@ -74,10 +74,10 @@ INPUT_FORMATS: Mapping[str, type[ReadFormat]] = Formats(
     auto="by_ending.ReadByEnding",
 )
 OUTPUT_FORMATS: Mapping[str, type[WriteFormat]] = Formats(
-    text="text_output.WriteText",
-    csv="comma_separated.WriteCsv",
-    tsv="tab_separated.WriteTsv",
-    jsonlines="json_lines.WriteJsonLines",
+    text="text.text_output.WriteText",
+    csv="delimited.comma_separated.WriteCsv",
+    tsv="delimited.tab_separated.WriteTsv",
+    jsonlines="json.json_lines.WriteJsonLines",
     pickle="pickled.WritePickle",
     raw="raw.WriteRaw",
     parquet="parquet.WriteParquet",

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from mapreduce.data.formats.contract import Batch, ReadFormat
 from mapreduce.data.formats.ranges import bytes_from, stop_of
-from mapreduce.data.formats.textfile import place
+from mapreduce.data.formats.text.textfile import place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 

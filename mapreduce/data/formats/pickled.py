@@ -33,7 +33,7 @@ from mapreduce.data.formats.contract import (
     shown,
 )
 from mapreduce.data.formats.ranges import BlocksReader, bytes_from, stop_of, whole_file
-from mapreduce.data.formats.textfile import place
+from mapreduce.data.formats.text.textfile import place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
@@ -73,13 +73,13 @@ class ReadPickle(ReadFormat):
             if isinstance(frame.content, list):
                 yield Batch(frame.content).with_types(frame.column_types)
             else:
-                from mapreduce.data.formats import table_frames  # it needs pyarrow
+                from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
 
                 yield from table_frames.as_pairs(frame.content, place(part, frame.position))
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """Tables as they were written, and pairs as the columns `key` and `value`."""
-        from mapreduce.data.formats import table_frames
+        from mapreduce.data.formats.arrow import table_frames
 
         for frame in _joined(one for one in self._frames(part, reader) if len(one.content)):
             yield table_frames.as_table(frame.content, place(part, frame.position))
@@ -160,7 +160,7 @@ class StepEncoder(BlockEncoder):
 
     def add_table(self, table: Any) -> Iterator[tuple[bytes, int]]:
         """The frames for a `pyarrow.Table`, each with its number of rows."""
-        from mapreduce.data.formats import table_frames
+        from mapreduce.data.formats.arrow import table_frames
 
         for rows in table_frames.divided(table, TABLE_BYTES):
             yield _framed(table_frames.encoded(rows)), rows.num_rows
@@ -215,7 +215,7 @@ def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:
     try:
         # Arrow trusts the offsets in a table, so one that may be forged is taken for a bad pickle.
         if trust and body.startswith(_TABLE):
-            from mapreduce.data.formats import table_frames
+            from mapreduce.data.formats.arrow import table_frames
 
             return table_frames.decoded(body)
         pairs = (pickle.loads if trust else plain_pickles.loads)(body)

@@ -16,6 +16,6 @@ def encoder_factory(name: str, known: KnownTypes) -> Callable[[], formats.Encode
         return functools.partial(TypedEncoder, written, known)
     if not name.startswith("parquet"):
         return None
-    from mapreduce.data.formats.parquet_writing import ParquetEncoder  # it needs pyarrow
+    from mapreduce.data.formats.parquet.writing import ParquetEncoder  # it needs pyarrow
 
     return functools.partial(ParquetEncoder, written, known)

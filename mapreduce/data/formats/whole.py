@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from mapreduce.data.formats.contract import Batch
-from mapreduce.data.formats.textfile import TextFormat
+from mapreduce.data.formats.text.textfile import TextFormat
 from mapreduce.data.slices import Reader, Slice
 
 

@@ -97,7 +97,7 @@ class StoreSource:
             )
 
     def _listed_file(
-        self, name: str, entry: uploads.Entry, manifest: files.Manifest | None
+        self, name: str, entry: uploads.ListedFile, manifest: files.Manifest | None
     ) -> InputFile:
         path, (gap_start, gap_stop) = entry.path, entry.missing
         file = self._input_file(name, path, manifest) if manifest else InputFile(path, name, "", ())

@@ -27,7 +27,7 @@ LISTS = f"{FOLDER}/lists"
 DIGEST_DIGITS = 16
 
 
-class Entry(msgspec.Struct, frozen=True, array_like=True):
+class ListedFile(msgspec.Struct, frozen=True, array_like=True):
     """A file in a list. The JSON of a complete one is just its path."""
 
     path: str
@@ -47,7 +47,7 @@ def is_list(path: str) -> bool:
     return path.startswith(f"{LISTS}/")
 
 
-def listed(store: Store, path: str) -> list[tuple[str, Entry, files.Manifest | None]]:
+def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifest | None]]:
     """The name, entry and manifest of each file of a list, in order. Raises `InputMissing` unless
     all are there that were uploaded."""
     try:
@@ -59,21 +59,21 @@ def listed(store: Store, path: str) -> list[tuple[str, Entry, files.Manifest | N
     return [(name, entry, manifests.get(entry.path)) for name, entry in entries.items()]
 
 
-def as_list(entries: Mapping[str, Entry]) -> bytes:
+def as_list(entries: Mapping[str, ListedFile]) -> bytes:
     """The contents of a list. `entries` are by name."""
     return msgspec.json.encode(
         {name: one.path if one.missing == COMPLETE else one for name, one in entries.items()}
     )
 
 
-def read_list(store: Store, path: str) -> dict[str, Entry]:
+def read_list(store: Store, path: str) -> dict[str, ListedFile]:
     """The entry of each file, by its name. Raises `FileMissing` and `InputMissing`."""
     listing = b"".join(files.read(store, path))
     try:
-        found = msgspec.json.decode(listing, type=dict[str, str | Entry])
+        found = msgspec.json.decode(listing, type=dict[str, str | ListedFile])
     except UNDECODABLE as error:
         raise InputMissing(path, f"it is not a list of uploaded files: {error}") from error
     # Every user can write it, and for reuse its path stands for the names of its files.
     if not f"{path}/".startswith(f"{LISTS}/{digest(listing)}/"):
         raise InputMissing(path, "the list was changed; `mapreduce submit` uploads it again")
-    return {name: Entry(one) if isinstance(one, str) else one for name, one in found.items()}
+    return {name: ListedFile(one) if isinstance(one, str) else one for name, one in found.items()}

@@ -1,6 +1,6 @@
 """The keys and values of the cache. Only servers can write keys that begin with `piece:`.
 
-    piece:cache:entry:OWNER:FINGERPRINT   an `Entry`
+    piece:cache:entry:OWNER:FINGERPRINT   an `CacheEntry`
     piece:cache:use:RUN:RANDOM            a `Use`; it is deleted after the run
     piece:cache:run:RUN                   the run has saved or used entries, so its own pieces are
                                           deleted by `eviction`, not with the run
@@ -39,7 +39,7 @@ class Limits(NamedTuple):
     age_s: float = CACHE_DAYS * DAY_S
 
 
-class Entry(msgspec.Struct, frozen=True, kw_only=True):
+class CacheEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a task, or a record, as the run `run` of a job of `owner` has saved it."""
 
     run: str
@@ -54,7 +54,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     uploads: tuple[str, ...] = ()
     """Those that have the chunks of its parts, or of the record."""
     content: bytes
-    """msgpack: a `TaskResult`, or the manifest of a record."""
+    """msgpack: a `FullResult`, or the manifest of a record."""
 
     def is_expired(self, limits: Limits, now: float) -> bool:
         return now - self.used_at > min(limits.age_s, self.ttl_s or limits.age_s)

@@ -13,7 +13,7 @@ from dynamo.catalog import calls, jobs
 from dynamo.store import Store
 from mapreduce.jobs import store_keys
 from mapreduce.reuse.cluster import entries
-from mapreduce.reuse.cluster.entries import ENTRIES, RUNS, USES, Entry, Limits, Use
+from mapreduce.reuse.cluster.entries import ENTRIES, RUNS, USES, CacheEntry, Limits, Use
 
 
 class Usage(msgspec.Struct, frozen=True):
@@ -37,7 +37,7 @@ class Cleared(msgspec.Struct, frozen=True):
 
 
 class _Contents(NamedTuple):
-    entries: dict[str, Entry]
+    entries: dict[str, CacheEntry]
     """By key, without their contents."""
     in_use: set[str]
     """Keys of entries."""
@@ -48,7 +48,7 @@ class _Contents(NamedTuple):
 def usage(store: Store) -> list[Usage]:
     """By job, the one that was used last first."""
     contents = _read(store)
-    by_job: dict[tuple[str, str], dict[str, Entry]] = {}
+    by_job: dict[tuple[str, str], dict[str, CacheEntry]] = {}
     for key, entry in contents.entries.items():
         by_job.setdefault((entries.job_of(entry.run), entry.owner), {})[key] = entry
     listed = (
@@ -64,7 +64,7 @@ def usage(store: Store) -> list[Usage]:
     return sorted(listed, key=lambda one: -one.used_at)
 
 
-def clear(store: Store, chosen: Callable[[Entry], bool]) -> Cleared:
+def clear(store: Store, chosen: Callable[[CacheEntry], bool]) -> Cleared:
     """Remove the `chosen` entries, unless they are in use."""
     contents = _read(store)
     found = {key: entry for key, entry in contents.entries.items() if chosen(entry)}
@@ -77,7 +77,7 @@ def forget_job(store: Store, job: str, *, only_unasked: bool = False) -> None:
     """Remove what the runs of a job have saved; with `only_unasked`, what they have kept because
     they failed."""
 
-    def is_chosen(entry: Entry) -> bool:
+    def is_chosen(entry: CacheEntry) -> bool:
         return entries.job_of(entry.run) == job and (entry.ttl_s is not None or not only_unasked)
 
     if any(store.list(f"{RUNS}{job}-")):
@@ -131,8 +131,8 @@ def _remove(store: Store, keys: Iterable[str]) -> None:
             store.delete(RUNS + run)
 
 
-def _heads(store: Store, keys: Iterable[str]) -> dict[str, Entry]:
-    found = entries.read(store, keys, Entry)
+def _heads(store: Store, keys: Iterable[str]) -> dict[str, CacheEntry]:
+    found = entries.read(store, keys, CacheEntry)
     return {key: msgspec.structs.replace(entry, content=b"") for key, entry in found}
 
 
@@ -149,5 +149,5 @@ def _delete(store: Store, keys: Iterable[str]) -> None:
         store.multi_delete(batch)
 
 
-def _size_bytes(found: Iterable[Entry]) -> int:
+def _size_bytes(found: Iterable[CacheEntry]) -> int:
     return sum(entry.size_bytes for entry in found)

@@ -16,11 +16,12 @@ from msgspec.structs import replace
 
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import SubjobSpec, TaskResult, TaskSpec
-from mapreduce.jobs.tracker import Assign
+from mapreduce.jobs.specs import SubjobSpec, Task
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse import effects
 from mapreduce.reuse.prints import CodePrint, StepPrints
+from mapreduce.runs.run import Run
+from mapreduce.runs.tracker import Assign
 from mapreduce.scheduling import events
 from mapreduce.scheduling.scheduler import Scheduler
 
@@ -50,8 +51,8 @@ class Leader(Protocol):
 @dataclass
 class _Task:
     subjob: SubjobSpec
-    spec: TaskSpec
-    result: TaskResult | None = None
+    spec: Task
+    result: FullResult | None = None
     error: str = ""
     ended: Event = field(default_factory=Event)
 
@@ -78,7 +79,7 @@ class Fingerprinter:
         """The same for the versions of files, as one of the workers has them."""
         return self._result(run, paths, gives_up).reads.files
 
-    def _result(self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]) -> TaskResult:
+    def _result(self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]) -> FullResult:
         leader = self._leader
         name = store_keys.fingerprinting(run.id, leader.term, next(self._numbers))
         task = self._tasks[name] = _Task(*effects.fingerprinting(run, name, paths))

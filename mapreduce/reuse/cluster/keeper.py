@@ -12,7 +12,7 @@ from gevent.event import Event
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.reuse.cluster import eviction
-from mapreduce.reuse.cluster.entries import RUNS, Entry, Limits, job_of
+from mapreduce.reuse.cluster.entries import RUNS, CacheEntry, Limits, job_of
 from mapreduce.reuse.cluster.eviction import Cleared
 
 P = ParamSpec("P")
@@ -55,7 +55,7 @@ class CacheKeeper:
     def clear(self, patterns: Sequence[str], owner: str | None) -> Cleared:
         """Remove what the jobs with matching names have saved; with `owner`, only that person's."""
 
-        def is_chosen(entry: Entry) -> bool:
+        def is_chosen(entry: CacheEntry) -> bool:
             matches = any(fnmatchcase(job_of(entry.run), pattern) for pattern in patterns)
             return matches and owner in (None, entry.owner)
 

@@ -16,11 +16,11 @@ from dynamo.store import Store
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.cluster import entries
-from mapreduce.reuse.cluster.entries import Entry, Limits, Use
+from mapreduce.reuse.cluster.entries import CacheEntry, Limits, Use
 from mapreduce.reuse.contract import Finished, Wanted
+from mapreduce.runs.run import Run
 
 
 class StoreCache:
@@ -41,11 +41,11 @@ class StoreCache:
 
     # Results of tasks ----------------------------------------------------------------------------
 
-    def find(self, fingerprints: Iterable[str]) -> dict[str, TaskResult]:
+    def find(self, fingerprints: Iterable[str]) -> dict[str, FullResult]:
         results = {one: _result(entry) for one, entry in self._entries(fingerprints).items()}
         return {one: result for one, result in results.items() if result}
 
-    def restore(self, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
+    def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
         found = self._use(self._entries(one.fingerprint for one in wanted))
         listed = cache(lambda prefix: set(self._store.list(prefix)))
         results = [
@@ -56,8 +56,8 @@ class StoreCache:
         return [one if one and self._are_intact(one.parts) else None for one in results]
 
     def _present(
-        self, wanted: Wanted, entry: Entry, listed: Callable[[str], set[str]]
-    ) -> TaskResult | None:
+        self, wanted: Wanted, entry: CacheEntry, listed: Callable[[str], set[str]]
+    ) -> FullResult | None:
         """What is wanted of an entry, if its pieces exist. `listed` returns keys by prefix."""
         if (result := _result(entry)) is None:
             return None
@@ -95,7 +95,7 @@ class StoreCache:
             self._run.verified_bytes = done_before + done, total_before + total
 
     def save(self, finished: Sequence[Finished], ttl_s: float | None = None) -> int:
-        new: dict[str, Entry] = {}
+        new: dict[str, CacheEntry] = {}
         manifests: list[Manifest] = []
         for fingerprint, attempt, result, *_ in finished:
             size_bytes = _size_bytes(result)
@@ -143,8 +143,8 @@ class StoreCache:
 
     def _entry(
         self, content: bytes, manifests: list[Manifest], size_bytes: int, ttl_s: float | None
-    ) -> Entry:
-        return Entry(
+    ) -> CacheEntry:
+        return CacheEntry(
             run=self._run.id,
             owner=self._run.spec.owner,
             used_at=self._clock(),
@@ -154,22 +154,22 @@ class StoreCache:
             content=content,
         )
 
-    def _entries(self, fingerprints: Iterable[str]) -> dict[str, Entry]:
+    def _entries(self, fingerprints: Iterable[str]) -> dict[str, CacheEntry]:
         wanted = {self._key(one): one for one in fingerprints}
         return {
             wanted[key]: entry
-            for key, entry in entries.read(self._store, wanted, Entry)
+            for key, entry in entries.read(self._store, wanted, CacheEntry)
             if not entry.is_expired(self._limits, self._clock())
         }
 
-    def _add(self, new: Mapping[str, Entry], manifests: Sequence[Manifest]) -> None:
+    def _add(self, new: Mapping[str, CacheEntry], manifests: Sequence[Manifest]) -> None:
         """The marks keep the run's cleanup, and a purge of its output, from deleting the chunks."""
         if new:
             self._register()
             sharing.mark(self._store, manifests)
             self._put(new)
 
-    def _use(self, found: Mapping[str, Entry]) -> dict[str, Entry]:
+    def _use(self, found: Mapping[str, CacheEntry]) -> dict[str, CacheEntry]:
         """Protect what the entries name until the run has ended. Returns those that are protected.
 
         This writes the use and then reads the entry; eviction deletes the entry and then reads the
@@ -197,7 +197,7 @@ class StoreCache:
             self._store.put(entries.RUNS + self._run.id, b"")
             self.has_written = True
 
-    def _put(self, new: Mapping[str, Entry]) -> None:
+    def _put(self, new: Mapping[str, CacheEntry]) -> None:
         for batch in calls.in_batches(new):
             self._store.multi_put({self._key(k): msgspec.msgpack.encode(new[k]) for k in batch})
 
@@ -205,14 +205,14 @@ class StoreCache:
         return entries.entry_key(self._run.spec.owner, fingerprint)
 
 
-def _result(entry: Entry) -> TaskResult | None:
+def _result(entry: CacheEntry) -> FullResult | None:
     try:
-        return msgspec.msgpack.decode(entry.content, type=TaskResult)
+        return msgspec.msgpack.decode(entry.content, type=FullResult)
     except UNDECODABLE:
         return None
 
 
-def _size_bytes(result: TaskResult) -> int:
+def _size_bytes(result: FullResult) -> int:
     """A piece knows only its size before compression; the counter has what was stored."""
     pieces = result.counters.get("shuffle_bytes") or sum(one.size_bytes for one in result.pieces)
     return (pieces if result.pieces else 0) + sum(part.size_bytes for part in result.parts)

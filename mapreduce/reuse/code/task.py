@@ -8,21 +8,22 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from mapreduce.jobs.masking import masked_ours
-from mapreduce.jobs.specs import JobSpec, TaskResult
+from mapreduce.environments.masking import masked_ours
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.code import files, steps
 from mapreduce.reuse.prints import CodePrint, Reads, StepPrints
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 
-def look_at(paths: Iterable[str]) -> TaskResult:
+def look_at(paths: Iterable[str]) -> FullResult:
     """A task has noted either the stamp of a file or its version, so this returns both."""
     both = {path: f"{files.stamp(path)} {files.version(path)}" for path in paths}
-    return TaskResult(reads=Reads(both))
+    return FullResult(reads=Reads(both))
 
 
-def run(spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path) -> TaskResult:
+def run(spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path) -> FullResult:
     def without_copies(code: CodePrint) -> CodePrint:
         """Nobody edits the run's own copies of modules."""
         own = tuple(one for one in code.files if not Path(one).is_relative_to(scratch))
@@ -39,4 +40,4 @@ def run(spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path) -
         )
         for step in steps.of_program(spec, program, side_files.find)
     )
-    return TaskResult(code_prints=tuple(prints))
+    return FullResult(code_prints=tuple(prints))

@@ -15,8 +15,8 @@ from types import FrameType
 from typing import Any, Literal
 
 from mapreduce.api import Context
-from mapreduce.jobs.masking import masked_ours
-from mapreduce.jobs.specs import SubjobSpec, TaskSpec
+from mapreduce.environments.masking import masked_ours
+from mapreduce.jobs.specs import SubjobSpec, TaskSpec, slices_of
 from mapreduce.reuse.code import files
 from mapreduce.reuse.prints import COPIED, MOST_READ, TOO_MANY, Reads
 from mapreduce.usercode.isolation.working_folder import current_folder
@@ -49,7 +49,7 @@ class Watch:
         self._is_map = task_spec.attempt.task.kind == "map"
         self._folder = current_folder()
         self._scratch = str(scratch)
-        slices = task_spec.split.slices if task_spec.split else ()
+        slices = slices_of(task_spec)
         paths = *(part.path for part in slices), *(one.path for one in subjob.spec.files)
         self._known = {os.path.normpath(Path(self._folder, path)) for path in paths}
         """The task's own input and the side files."""

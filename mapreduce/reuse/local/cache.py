@@ -14,14 +14,14 @@ from msgspec.structs import replace
 from dynamo.errors import UNDECODABLE
 from dynamo.store import Store
 from mapreduce.data.outputs import Part, is_main
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.contract import Finished, Wanted
 from mapreduce.reuse.effects import blocks_of, folder_of
 from mapreduce.reuse.local.cache_folder import CacheFolder, Damaged
+from mapreduce.runs.run import Run
 from mapreduce.tasks.piece_store import PieceSink
 
-_decoder = msgspec.msgpack.Decoder(TaskResult)
+_decoder = msgspec.msgpack.Decoder(FullResult)
 
 
 class LocalCache:
@@ -32,17 +32,17 @@ class LocalCache:
         self._store = store
         self._run = run
 
-    def find(self, fingerprints: Iterable[str]) -> dict[str, TaskResult]:
+    def find(self, fingerprints: Iterable[str]) -> dict[str, FullResult]:
         found = {}
         for fingerprint in fingerprints:
             with contextlib.suppress(OSError, *UNDECODABLE):
                 found[fingerprint] = _decoder.decode(_next(self._folder.read(fingerprint)))
         return found
 
-    def restore(self, wanted: Sequence[Wanted]) -> list[TaskResult | None]:
+    def restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
         return list(map(self._restore, wanted))
 
-    def _restore(self, wanted: Wanted) -> TaskResult | None:
+    def _restore(self, wanted: Wanted) -> FullResult | None:
         parts: list[Part] = []
         try:
             frames = self._folder.read(wanted.fingerprint)
@@ -63,7 +63,7 @@ class LocalCache:
         self._folder.touch(wanted.fingerprint)
         return replace(result, pieces=result.pieces * wanted.with_pieces, parts=tuple(parts))
 
-    def _restore_pieces(self, wanted: Wanted, result: TaskResult, frames: Iterator[bytes]) -> None:
+    def _restore_pieces(self, wanted: Wanted, result: FullResult, frames: Iterator[bytes]) -> None:
         sink = PieceSink(self._store if wanted.with_pieces else None, wanted.attempt)
         for piece in result.pieces:
             for block in range(piece.blocks):

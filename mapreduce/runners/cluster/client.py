@@ -18,10 +18,10 @@ from dynamo import files
 from dynamo.errors import DynamoError, RequestError
 from dynamo.finalizers import in_a_thread
 from dynamo.interrupts import OneLineInterrupt
+from mapreduce import checks
 from mapreduce.cluster.connection import Record
 from mapreduce.data.locations import is_uploaded
 from mapreduce.errors import JobFailed
-from mapreduce.jobs import checks
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook, outages, submission

@@ -19,7 +19,7 @@ from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.errors import JobFailed
-from mapreduce.jobs.summary import summarise
+from mapreduce.report.summary import summarise
 from mapreduce.runners import bars, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages, polling, transfers
 from mapreduce.runners.cluster.connections import Connections

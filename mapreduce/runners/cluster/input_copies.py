@@ -101,7 +101,7 @@ def find(
                 digest = digests.get(unnamed[real].source, "")
                 path = _path_of_copy(folder or "", name, digest, equals)
                 copies[real] = replace(unnamed[real], path=path)
-            entry = uploads.Entry(copies[real].path, copies[real].missing)
+            entry = uploads.ListedFile(copies[real].path, copies[real].missing)
             entries["" if folder is None else name] = entry
         if folder is None and entry.missing == COMPLETE:
             paths[text] = entry.path

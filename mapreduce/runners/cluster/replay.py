@@ -17,22 +17,22 @@ from dynamo.store import Store
 from mapreduce.api import Pair
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Record
-from mapreduce.cluster.master import saved_subjobs
+from mapreduce.cluster.master.stored import saved_subjobs
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError
+from mapreduce.executor.loaded_code import with_requirements
 from mapreduce.jobs import auto_reducers, store_keys
 from mapreduce.jobs.plan import Plan
-from mapreduce.jobs.run import step_folder
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import JobSpec, MapTask, ReduceTask, SubjobSpec, TaskSpec
 from mapreduce.runners.local.packstore import PackStore
+from mapreduce.runs.run import step_folder
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.tasknames import TaskName
 from mapreduce.snapshots import snapshot
 from mapreduce.tasks import attempts, mapping
 from mapreduce.tasks.attempt_context import AttemptContext, AttemptEnvironment
 from mapreduce.tasks.attempt_output import AttemptOutput
-from mapreduce.tasks.loaded_code import with_requirements
 from mapreduce.usercode import calling
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import TaskCode
@@ -105,9 +105,10 @@ class _Replay(NamedTuple):
             yield from map(calling.checked, attempts.reduced(task))
 
     def _task_spec(self, kind: Literal["map", "reduce"], index: int, pieces: Any = ()) -> TaskSpec:
-        split = self.splits[index] if kind == "map" else None
         attempt = AttemptId(TaskId(self.subjob.name, kind, index), 1)
-        return TaskSpec(attempt=attempt, split=split, pieces=pieces)
+        if kind == "map":
+            return MapTask(attempt=attempt, split=self.splits[index])
+        return ReduceTask(attempt=attempt, pieces=pieces)
 
     @property
     def subjob(self) -> SubjobSpec:
@@ -132,7 +133,7 @@ class _Replay(NamedTuple):
         folder = FolderOutput(self.environment.scratch / "named")
         output = AttemptOutput(self.subjob, task_spec.attempt, folder, folder)
         with self.code.task(self.subjob, task_spec) as program:
-            task = attempts.opened(self.subjob, task_spec, program, self.environment, output)
+            task = attempts.context_of(self.subjob, task_spec, program, self.environment, output)
             with attempts.explained(task):
                 yield task
 

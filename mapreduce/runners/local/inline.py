@@ -11,24 +11,23 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dynamo.store import MemoryStore
+from mapreduce.diagnostics.metering import Meter
+from mapreduce.environments import variables
+from mapreduce.environments.masked_output import masked_output
+from mapreduce.environments.masking import masked_error
 from mapreduce.errors import JobFailed
-from mapreduce.jobs import variables
-from mapreduce.jobs.masking import masked_error
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskResult, TaskSpec
-from mapreduce.processes.masked_output import masked_output
+from mapreduce.executor import handlers
+from mapreduce.executor.child import describe
+from mapreduce.executor.loaded_code import Loaded, with_requirements
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
+from mapreduce.outcomes import FullResult
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling import events
 from mapreduce.scheduling.resources import Capacity
-from mapreduce.tasks import attempts
-from mapreduce.tasks.attempt_context import AttemptEnvironment
-from mapreduce.tasks.child import describe
-from mapreduce.tasks.loaded_code import with_requirements
-from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.isolation import pools, randomness
 from mapreduce.usercode.isolation.taskcode import TaskCode
-from mapreduce.usercode.isolation.working_folder import current_folder
 from mapreduce.usercode.shipping import loading, sidefiles
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.sidefiles import SideFiles
@@ -60,9 +59,6 @@ def run(
             with _masked_errors(spec):
                 stack.enter_context(with_requirements(spec, side_files))
             stack.enter_context(sidefiles.importable(side_files.modules()))
-            environment = AttemptEnvironment(
-                store, store, "local", work, side_files, folder=current_folder()
-            )
 
             def load() -> Program:
                 with _masked_errors(spec):
@@ -77,7 +73,7 @@ def run(
                 contextlib.closing(TaskCode(spec, load, is_running=is_running)) as task_code,
                 driver.keeping_work(),
             ):
-                _run_tasks(driver, task_code, environment)
+                _run_tasks(driver, Loaded(spec.name, task_code, side_files), store, work)
     return driver.result()
 
 
@@ -95,15 +91,15 @@ def _masked_errors(spec: JobSpec) -> Iterator[None]:
         raise failed.with_traceback(error.__traceback__) from None
 
 
-def _run_tasks(driver: Driver, code: TaskCode, environment: AttemptEnvironment) -> None:
+def _run_tasks(driver: Driver, loaded: Loaded, store: MemoryStore, scratch: Path) -> None:
     pending: deque[events.Event] = deque()
 
-    def attempt(subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
-        meter = Meter(owns_process=False)
-        with _masked_errors(subjob.spec), code.task(subjob, task_spec) as program:
-            return code.with_cost(attempts.run(subjob, task_spec, program, environment, meter))
+    def attempt(subjob: SubjobSpec, task_spec: Task) -> FullResult:
+        host = handlers.Host(store, "local", scratch, lambda: loaded, Meter(owns_process=False))
+        with _masked_errors(subjob.spec):
+            return handlers.run(host, subjob, task_spec)
 
-    def start(subjob: SubjobSpec, task_spec: TaskSpec) -> None:
+    def start(subjob: SubjobSpec, task_spec: Task) -> None:
         try:
             result = attempt(subjob, task_spec)
         except Exception as error:

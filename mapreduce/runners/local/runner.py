@@ -9,17 +9,19 @@ import msgspec
 
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
-from mapreduce.jobs import checks
-from mapreduce.jobs.run import Run
+from mapreduce import checks
+from mapreduce.diagnostics import metering
+from mapreduce.executor.executor import Executor
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.outcomes import Outcome
 from mapreduce.processes import machine
-from mapreduce.processes.executor import Executor, Outcome
-from mapreduce.reuse.local import fingerprinting
 from mapreduce.runners.driver import Driver
+from mapreduce.runners.local import fingerprinting
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.runners.printed import Printed
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runs.run import Run
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId
 
@@ -109,11 +111,8 @@ def _event(outcome: Outcome) -> events.Event:
     if outcome.result is not None:
         return events.AttemptSucceeded(outcome.attempt, WORKER, outcome.result)
     error = outcome.error
-    if outcome.spent and (used := outcome.usage):  # here no history shows it
-        error = (
-            f"{error.rstrip()}\nIt had used {used.cpu_seconds:.2f} s of processor time, and "
-            f"{used.peak_memory_bytes >> 20:,} MiB of memory at its peak."
-        )
+    if outcome.spent and outcome.usage:
+        error = f"{error.rstrip()}\n{metering.in_words(outcome.usage)}"
     if outcome.output and outcome.output[-200:] not in error:
         error += f"\nIt printed:\n{outcome.output[-2000:]}"
     return events.AttemptFailed(outcome.attempt, WORKER, error, outcome.lost)

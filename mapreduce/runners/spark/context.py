@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 
 from dynamo.cpus import usable_cpus
 from mapreduce.errors import JobError
+from mapreduce.executor.slots import thread_counts
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.processes.slots import thread_counts
 
 if TYPE_CHECKING:
     from pyspark import SparkConf, SparkContext

@@ -1,7 +1,7 @@
 """Runs a job on Apache Spark, and writes the same files as the other runners.
 
 Spark places, retries and copies tasks, and shuffles (`scheduler`). Tasks are those of
-`mapreduce.tasks`; steps and commits are those of every run (`mapreduce.jobs.lifecycle`).
+`mapreduce.tasks`; steps and commits are those of every run (`mapreduce.runs.lifecycle`).
 """
 
 import contextlib
@@ -21,19 +21,17 @@ import mapreduce.runners.spark.context as spark_context
 import mapreduce.runners.spark.tasks as spark_tasks
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
-from mapreduce.data.locations import TEMPORARY, anchored, is_url
+from mapreduce.data.locations import TEMPORARY, is_url
 from mapreduce.errors import JobFailed
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.notes import Note
 from mapreduce.jobs.options import CONCURRENCY
-from mapreduce.jobs.specs import JobSpec, SideFile, SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import JobSpec, SideFile, SubjobSpec, Task
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.runners.spark.context import own_processes
 from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler, explained
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import Common, Ended, Record
-from mapreduce.runners.spark.usage_reports import UsageFolder
 from mapreduce.scheduling.events import AttemptId, AttemptWon, TaskId, Tick
 
 if TYPE_CHECKING:
@@ -105,7 +103,7 @@ class SparkDriver(Driver):
         name = f"{self._id}.mappers"
         subjob = SubjobSpec(name=name, run=self._id, spec=self._sent(spark), code=self._code)
         ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd())))
-        task_spec = TaskSpec(attempt=AttemptId(TaskId(name, "map", 0), 1))
+        task_spec = Task(attempt=AttemptId(TaskId(name, "map", 0), 1))
         try:
             return any(spark.parallelize([task_spec], 1).map(ask).collect())
         except Exception as error:
@@ -116,7 +114,6 @@ class SparkDriver(Driver):
         self._scheduler.launch = partial(
             self._launch, spark, self._local_folder(), self._sent(spark)
         )
-        self._scheduler.note = self._note_retry
         try:
             self.begin()
             while not self.ended:
@@ -124,10 +121,6 @@ class SparkDriver(Driver):
                 self.handle(Tick())
         finally:
             self._scheduler.cancel()
-
-    def _note_retry(self, name: str, text: str) -> None:
-        step = self.run.subjobs[name].step + 1
-        self.run.driver_notes.append(Note(topic="retried", text=text, step=step))
 
     def _local_folder(self) -> str:
         """Create the run's folder if the output is local, so that tasks can check that they see it.
@@ -161,12 +154,10 @@ class SparkDriver(Driver):
         subjob = self.run.subjobs[name]
         maps = len(subjob.layout.splits)
         stages = SparkStages(spark, f"{self._id}.{name}", maps, subjob.reducers)
-        usage = UsageFolder(anchored(f"{self._folder}/usage/{name}", str(Path.cwd())))
         if reused:
             now = time.time()
             done = [Ended(AttemptId(won.attempt.task, 1), won.result, now, {}) for won in reused]
-            return SparkJob(spark, stages, usage, lambda: done)
-        usage.create()
+            return SparkJob(spark, stages, lambda: done)
         points_key = store_keys.split_points(self.run.id, subjob.step)
         points = self._store.get(points_key).values
         for_tasks = {store_keys.split_points(self._id, subjob.step): one for one in points}
@@ -177,7 +168,7 @@ class SparkDriver(Driver):
             code=self._code,
             compares_libraries=not spark_context.is_on_one_machine(spark),
         )
-        common = Common(subjob_spec, for_tasks, str(Path.cwd()), output, usage.path)
+        common = Common(subjob_spec, for_tasks, str(Path.cwd()), output)
         tasks = [
             self.run.task_spec(AttemptId(TaskId(name, "map", index), 1)) for index in range(maps)
         ]
@@ -199,7 +190,7 @@ class SparkDriver(Driver):
                 self._store.put(points_key, computed)
             return ended
 
-        return SparkJob(spark, stages, usage, compute)
+        return SparkJob(spark, stages, compute)
 
 
 def _add_file(spark: "SparkContext", path: Path) -> str:

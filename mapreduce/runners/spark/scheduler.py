@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import MARK, Ended
-from mapreduce.runners.spark.usage_reports import UsageFolder, about_losers
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus, TaskStatus
@@ -34,12 +33,10 @@ class SparkJob:
         self,
         spark: "SparkContext",
         stages: SparkStages,
-        usage: UsageFolder,
         compute: Callable[[], list[Ended]],
     ) -> None:
         self._spark = spark
         self.stages = stages
-        self.usage = usage
         thread = ThreadPoolExecutor(1, thread_name_prefix="spark")
         self.future: Future[list[Ended]] = thread.submit(compute)
         thread.shutdown(wait=False)
@@ -61,12 +58,10 @@ class SparkJob:
 
 
 class SparkScheduler:
-    """A `mapreduce.jobs.tracker.TaskScheduler`. Set `launch` and `note` before use."""
+    """A `mapreduce.runs.tracker.TaskScheduler`. Set `launch` before use."""
 
     launch: Callable[[str, Sequence[events.AttemptWon]], SparkJob]
     """Starts the subjob of this name. Either all its tasks are done, or none."""
-    note: Callable[[str, str], None]
-    """Takes the name of a subjob, and a sentence about attempts of it that have not won."""
 
     def __init__(self) -> None:
         self._jobs: dict[str, SparkJob] = {}
@@ -94,11 +89,8 @@ class SparkScheduler:
         job.settle()
         del self._running[name]
         if error := job.future.exception():
-            text = explained(error) + _last_usage(error, job.usage)
-            return [events.JobEnded(name, JobState.FAILED, text)]
+            return [events.JobEnded(name, JobState.FAILED, explained(error))]
         job.ended = sorted(job.future.result(), key=lambda task: task.attempt)
-        for text in about_losers(job.usage, {task.spark_id: task.attempt for task in job.ended}):
-            self.note(name, text)
         return [*map(_won, job.ended), events.CommitJob(name)]
 
     def wait(self) -> None:
@@ -123,7 +115,7 @@ class SparkScheduler:
     def map_results(self, job: str) -> list[Any]:
         return [task.result for task in self._jobs[job].ended if task.attempt.task.kind == "map"]
 
-    def results(self, job: str) -> list[TaskResult]:
+    def results(self, job: str) -> list[FullResult]:
         return [task.result for task in self._jobs[job].ended]
 
 
@@ -132,13 +124,6 @@ def _won(ended: Ended) -> events.AttemptWon:
     result = msgspec.structs.replace(ended.result, pieces=())
     attempt = events.AttemptId(ended.attempt.task, 1)
     return events.AttemptWon(attempt, "spark", events.Locality.ANY, result)
-
-
-def _last_usage(error: BaseException, usage: UsageFolder) -> str:
-    """A line about the attempt that has failed the job, if the error names one."""
-    named = re.search(r"\(TID (\d+)\)", str(error))
-    report = usage.read(int(named[1])) if named else None
-    return f"\nIt {report.in_words()}." if report else ""
 
 
 def explained(error: BaseException) -> str:

@@ -19,22 +19,22 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dynamo.store import MemoryStore
-from mapreduce.data.locations import is_url
 from mapreduce.data.pieces import Piece
+from mapreduce.diagnostics import metering
+from mapreduce.diagnostics.metering import Meter
+from mapreduce.environments.masked_output import masked_output
 from mapreduce.errors import JobError
+from mapreduce.executor import handlers
+from mapreduce.executor.child import collect_seldom, describe
+from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import SideFile, SubjobSpec, TaskResult, TaskSpec
-from mapreduce.processes.masked_output import masked_output
+from mapreduce.jobs.specs import ReduceTask, SideFile, SubjobSpec, Task, TaskSpec, slices_of
+from mapreduce.outcomes import FullResult
+from mapreduce.processes.worker_limits import WorkerLimits
 from mapreduce.runners.local.packstore import PackStore
-from mapreduce.runners.spark.usage_reports import UsageFolder, UsageReporter
 from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.tasks import attempts
-from mapreduce.tasks.attempt_context import AttemptEnvironment
-from mapreduce.tasks.child import collect_seldom, describe
-from mapreduce.tasks.loaded_code import CodeLoader
-from mapreduce.tasks.metering import Meter
 from mapreduce.usercode import async_mappers
-from mapreduce.usercode.isolation.working_folder import current_folder, working_in
+from mapreduce.usercode.isolation.working_folder import working_in
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
@@ -55,8 +55,6 @@ class Common(NamedTuple):
     """The driver's working directory, for relative paths."""
     output: str = ""
     """A folder that the driver has created in a local output; "" for an output at a URL."""
-    usage_folder: str = ""
-    """The path of the subjob's `UsageFolder`."""
 
 
 class Blocks(NamedTuple):
@@ -70,11 +68,9 @@ class Ended(NamedTuple):
     """A task has succeeded, at the Unix time `at`."""
 
     attempt: AttemptId
-    result: TaskResult
+    result: FullResult
     at: float
     split_points: dict[str, bytes]
-    spark_id: int = -1
-    """Spark's own id of the attempt; -1 if the result is reused."""
 
 
 Record = Blocks | Ended
@@ -115,21 +111,14 @@ def run_reduce(
                 attempt.store(record.blocks)
         # Equal keys have their values in the order of the map tasks, whichever ended first.
         in_order = sorted(pieces, key=lambda piece: (piece.map_index, piece.run))
-        yield attempt.run(TaskSpec(attempt=attempt.id, pieces=tuple(in_order)))
+        yield attempt.run(ReduceTask(attempt=attempt.id, pieces=tuple(in_order)))
 
 
 @contextlib.contextmanager
 def _opened(common: Common, task: TaskId) -> Iterator["_Attempt"]:
-    """An attempt with a folder of its own, which reports its usage."""
+    """An attempt with a folder of its own."""
     with tempfile.TemporaryDirectory(dir=_process_folder(), ignore_cleanup_errors=True) as folder:
-        attempt = _Attempt(common, task, Path(folder))
-        # The library for a URL may be among the requirements, which come with the job's code.
-        if not (common.subjob.spec.requirements and is_url(common.usage_folder)):
-            attempt.reporter.start()
-        try:
-            yield attempt
-        finally:
-            attempt.reporter.stop()
+        yield _Attempt(common, task, Path(folder))
 
 
 class _Attempt:
@@ -141,11 +130,7 @@ class _Attempt:
         context = TaskContext.get()
         assert context is not None
         self.id = AttemptId(task, context.attemptNumber() + 1)
-        self._spark_id = context.taskAttemptId()
         self._meter = Meter(owns_process=True)
-        self.reporter = UsageReporter(
-            UsageFolder(common.usage_folder), self._spark_id, self.id, self._meter
-        )
         self._common = common
         self._scratch = folder
         (folder / "pieces").mkdir()
@@ -182,31 +167,22 @@ class _Attempt:
                 check_paths(self._common.output, task_spec)
                 result = self._run(subjob, msgspec.structs.replace(task_spec, attempt=self.id))
         except BaseException as error:  # also SystemExit of user code
-            self.reporter.report_failure()
             tries = self.id.number
             times = "its only attempt" if tries == 1 else f"all {tries} attempts"
             described = describe(error, self._common.subjob.spec.env)
             told = f"{self.id.task} failed in {times}; the last error:\n{described}"
-            named = f"(TID {self._spark_id})"  # as Spark names an attempt that has crashed
-            raise RuntimeError(MARK.join([named, told.replace(MARK, " "), ""])) from None
-        return Ended(self.id, result, time.time(), self._new_split_points(), self._spark_id)
+            if used := self._meter.usage:
+                told = f"{told.rstrip()}\n{metering.in_words(used)}"
+            raise RuntimeError(MARK.join(["", told.replace(MARK, " "), ""])) from None
+        return Ended(self.id, result, time.time(), self._new_split_points())
 
-    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec) -> TaskResult:
+    def _run(self, subjob: SubjobSpec, task_spec: TaskSpec) -> FullResult:
         for key, data in self._common.split_points.items():
             self._pieces.put(key, data)
-        loaded = _code_loader().load(subjob, self._pieces)
-        self.reporter.start()
-        environment = AttemptEnvironment(
-            self._pieces,
-            self._pieces,
-            "local",
-            self._scratch,
-            loaded.side_files,
-            folder=current_folder(),
-        )
-        with loaded.code.task(subjob, task_spec) as program:
-            result = attempts.run(subjob, task_spec, program, environment, self._meter)
-        return loaded.completed(result, subjob, socket.gethostname())
+        load = functools.partial(_code_loader().load, subjob, self._pieces)
+        here = WorkerLimits(worker=socket.gethostname())
+        host = handlers.Host(self._pieces, "local", self._scratch, load, self._meter, here)
+        return handlers.run(host, subjob, task_spec)
 
     def _new_split_points(self) -> dict[str, bytes]:
         """The split points that this task has computed, if it is the one that does."""
@@ -218,8 +194,7 @@ class _Attempt:
 
 def check_paths(output: str, task_spec: TaskSpec) -> None:
     """Raise `JobError` if this machine does not have the job's local files."""
-    slices = task_spec.split.slices if task_spec.split else ()
-    for path in (output, *(part.path for part in slices if part.source == "local")):
+    for path in (output, *(part.path for part in slices_of(task_spec) if part.source == "local")):
         if path and not Path(path).exists():
             raise JobError(
                 f"{path} is missing on {socket.gethostname()}: if Spark runs on several machines, "
@@ -227,7 +202,7 @@ def check_paths(output: str, task_spec: TaskSpec) -> None:
             )
 
 
-def has_async_mapper(common: Common, task_spec: TaskSpec) -> bool:
+def has_async_mapper(common: Common, task_spec: Task) -> bool:
     """True if a mapper of the job is async. Calls the functions that return mappers, but maps
     nothing. If the job's code raises, its tasks will tell of that."""
     subjob = _with_local_files(common.subjob)

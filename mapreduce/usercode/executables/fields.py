@@ -17,8 +17,8 @@ import msgspec
 
 from mapreduce.api import Pair
 from mapreduce.data.formats import Batch
-from mapreduce.data.formats.json_lines import ENCODER
-from mapreduce.data.formats.lines import LineBatch
+from mapreduce.data.formats.json.json_lines import ENCODER
+from mapreduce.data.formats.text.lines import LineBatch
 
 FEED_BYTES = 256 << 10
 """The approximate size of a block of lines."""

@@ -14,7 +14,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
-from mapreduce.jobs.specs import JobSpec, SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
 
 _NUMPY = "numpy.random"
 
@@ -45,7 +45,7 @@ class Randomness:
         for module in _imported():
             _seed(module, self._job)
 
-    def begin(self, subjob: SubjobSpec, task_spec: TaskSpec) -> None:
+    def begin(self, subjob: SubjobSpec, task_spec: Task) -> None:
         """Seed the generators for a task."""
         self._task = f"{_described_step(subjob.spec, subjob.step)} {task_spec.share_name}"
         for module in _imported():

@@ -7,10 +7,8 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-import msgspec
-
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import IsolationCost, JobSpec, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.jobs.specs import IsolationCost, JobSpec, SubjobSpec, Task
 from mapreduce.usercode.isolation import per_process
 from mapreduce.usercode.isolation.codestate import KEPT_BYTES, CodeState
 from mapreduce.usercode.isolation.processstate import ProcessState
@@ -43,7 +41,7 @@ class TaskCode:
         self._load = load
         self._is_running = is_running
         self._is_used = False
-        self._cost: IsolationCost | None = None
+        self.cost: IsolationCost | None = None
         """What the isolation of the latest task has taken, if some objects are to blame."""
         self._saving_s = 0.0
         """The time to save the code's first state, until a task has reported it."""
@@ -65,14 +63,14 @@ class TaskCode:
         return self._code.program
 
     @contextlib.contextmanager
-    def task(self, subjob: SubjobSpec, task_spec: TaskSpec) -> Iterator[Program]:
+    def task(self, subjob: SubjobSpec, task_spec: Task) -> Iterator[Program]:
         """The program for one task. Raises `LoadedOnce` if the task needs a new process."""
         began = time.perf_counter() - self._saving_s
         uncopied = self._isolate() if self._is_used else ()
         seconds = time.perf_counter() - began
-        self._cost = None
+        self.cost = None
         if names := uncopied or self._code.largest:
-            self._cost = IsolationCost(seconds, names, was_reloaded=bool(uncopied))
+            self.cost = IsolationCost(seconds, names, was_reloaded=bool(uncopied))
         self._is_used, self._saving_s = True, 0.0
         self._randomness.begin(subjob, task_spec)
         try:
@@ -80,10 +78,6 @@ class TaskCode:
                 yield self._code.program
         finally:
             self._process.restore()
-
-    def with_cost(self, result: TaskResult) -> TaskResult:
-        """The result of the latest task, with what its isolation has cost."""
-        return msgspec.structs.replace(result, isolation=self._cost) if self._cost else result
 
     @property
     def has_results(self) -> bool:

@@ -49,7 +49,7 @@ class ReadItems(ReadFormat):
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """The records as the columns `key` and `value`."""
-        from mapreduce.data.formats import table_frames  # it needs pyarrow
+        from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
 
         for batch in self.read(part, reader):
             yield table_frames.as_table(list(batch.pairs), f"item {part.start}")

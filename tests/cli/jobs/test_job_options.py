@@ -12,9 +12,9 @@ from dynamo.cli.jobs import job_options
 from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.jobs.run import run
 from dynamo.cli.mapreduce import main
-from mapreduce import Job, Reducer, Step
+from mapreduce import Job, Reducer, Step, checks
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks, options
+from mapreduce.jobs import options
 from mapreduce.jobs.options import MIB, JobOptions, LineOptions, StepOptions
 from mapreduce.jobs.specs import Code, JobSpec
 

@@ -15,7 +15,7 @@ from dynamo import files
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
-from mapreduce.reuse.cluster.entries import ENTRIES, Entry
+from mapreduce.reuse.cluster.entries import ENTRIES, CacheEntry
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
 from tests.mapreduce.cluster.test_cache import with_the_same_crc
@@ -139,7 +139,7 @@ def test_the_stored_fingerprints_neither_show_nor_confirm_the_value_of_a_variabl
     with open_store(config) as store:
         for reading in store.multi_get(list(store.list(ENTRIES))).values():
             with contextlib.suppress(msgspec.DecodeError):  # it is not a record
-                content = msgspec.msgpack.decode(reading.value, type=Entry).content
+                content = msgspec.msgpack.decode(reading.value, type=CacheEntry).content
                 manifest = msgspec.msgpack.decode(content, type=files.Manifest)
                 stored += b"".join(files.read_range(store, manifest, 0, manifest.size_bytes))
     assert b"`PIN` in words.py" in stored

@@ -23,8 +23,8 @@ from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.records import JobRecord, StageRecord, TaskRecord
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.profiles import HotLine
 from mapreduce.jobs.specs import JobSpec, StepSpec
+from mapreduce.outcomes import HotLine
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.asking import Reply, ask
@@ -205,7 +205,7 @@ def test_the_cluster_page_says_what_may_be_lost(config: ClusterConfig) -> None:
 def test_pages_warn_of_quotas_and_name_writers(config: ClusterConfig) -> None:
     cluster = Cluster(config, None)
     cluster.quota_warnings = lambda: Answer(["/lab has 90% of its quota"])
-    entry = browsing.Entry("/notes", "notes", 5, 1000.0, "annabel")
+    entry = browsing.FolderItem("/notes", "notes", 5, 1000.0, "annabel")
     cluster.page = lambda prefix, after: Answer(browsing.Page([entry], ""))
     for path in ("/cluster", "/data"):
         assert "/lab has 90% of its quota" in shown(cluster, path).text

@@ -16,7 +16,7 @@ import pytest
 from dynamo import files
 from dynamo.backup import format, lock, quorum, upkeep
 from dynamo.backup.folder import Damaged, Folder
-from dynamo.backup.format import Entry, Value
+from dynamo.backup.format import SavedKey, Value
 from dynamo.catalog import moves
 from dynamo.catalog.collector import Collector
 from dynamo.errors import CorruptData, DynamoError, RequestError
@@ -163,7 +163,7 @@ def test_a_second_backup_reads_no_chunk_and_writes_only_what_changed(full, folde
 
 
 def test_a_new_key_changes_at_most_two_segments():
-    entries = [Entry(f"user:{number:06d}", (Value(b"x"),)) for number in range(50_000)]
+    entries = [SavedKey(f"user:{number:06d}", (Value(b"x"),)) for number in range(50_000)]
     before = set(map(format.segment_name, format.in_segments(entries)))
     assert 70 < len(before) < 130
     for index in random.Random(1).sample(range(50_000), 3):

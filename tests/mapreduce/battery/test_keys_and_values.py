@@ -14,10 +14,9 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from mapreduce import Job, Mapper, Reducer
+from mapreduce import Job, Mapper, Reducer, checks
 from mapreduce.api import REDUCERS
 from mapreduce.errors import BadPair
-from mapreduce.jobs import checks
 from tests.mapreduce.spellings import FAMILIES, KEYS, MOMENTS, NANS, NULLS, NUMBERS, WRAPPERS
 
 unshrunk = settings(phases=[Phase.generate])

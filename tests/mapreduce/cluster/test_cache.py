@@ -16,14 +16,14 @@ from dynamo.cli.ui import job_page
 from dynamo.cli.views import job_view
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
-from mapreduce.cluster.master import live_record, runs
+from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.run_driver import RunDriver
+from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.data import outputs
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.run import End
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.cluster import eviction
 from mapreduce.reuse.cluster.entries import DAY_S, Limits
 from mapreduce.reuse.cluster.store_cache import StoreCache
@@ -31,6 +31,7 @@ from mapreduce.reuse.contract import KEPT_S, Finished, Wanted
 from mapreduce.reuse.requests import UseCache
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import handle, notebook
+from mapreduce.runs.run import End
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.tasks.piece_store import PieceSink
@@ -64,13 +65,13 @@ class Running:
             "part-00000", ""
         )
         writer.write(DATA, 1)
-        result = TaskResult(pieces=pieces, parts=(writer.close(),))
+        result = FullResult(pieces=pieces, parts=(writer.close(),))
         return Finished(fingerprint, self.attempt(index), result)
 
-    def restore(self, fingerprint: str) -> TaskResult | None:
+    def restore(self, fingerprint: str) -> FullResult | None:
         return self.cache.restore([Wanted(fingerprint, self.attempt())])[0]
 
-    def read(self, result: TaskResult) -> list[bytes | None]:
+    def read(self, result: FullResult) -> list[bytes | None]:
         key = store_keys.block_key(self.run.last.name, result.pieces[0], 0)
         part = outputs.open_output("store", "/out", self.store).read_part(result.parts[0])
         return [self.store.get(key).value, b"".join(part)]
@@ -155,7 +156,7 @@ def test_a_part_of_any_size_is_restored_only_as_its_task_wrote_it(mib: int) -> N
     run, block = Running(store, "a"), bytes(files.CHUNK_BYTES)
     output = outputs.open_output("store", "/out", store, run.run.id)
     part = output.write("part-00000", "", [(block, 1)] * mib)
-    finished = Finished("a", run.attempt(), TaskResult(parts=(part,)))
+    finished = Finished("a", run.attempt(), FullResult(parts=(part,)))
     assert StoreCache(store, run.run, Limits()).save([finished])
     assert Running(store, "second").restore("a")
     last = max(store.list("file:{"))
@@ -182,7 +183,7 @@ def test_users_see_how_much_reused_output_is_verified(
     output = outputs.open_output("store", "/out", store, first.run.id)
     for name in "xy":
         part = output.write("part-00000", "", [(bytes(2 << 20), 1)])
-        finished = Finished(name, first.attempt(), TaskResult(parts=(part,)))
+        finished = Finished(name, first.attempt(), FullResult(parts=(part,)))
         assert StoreCache(store, first.run, Limits()).save([finished])
     second, seen = Running(store, "second"), []
     started = records.started(records.new(second.run.spec), second.run.id)

@@ -8,7 +8,7 @@ import zerorpc
 from dynamo.errors import RequestError
 from mapreduce.cluster import messages
 from mapreduce.cluster.consensus.election import Election
-from mapreduce.cluster.master import plain_spec
+from mapreduce.cluster.master.calls import plain_spec
 from tests.mapreduce.cluster.serving import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 

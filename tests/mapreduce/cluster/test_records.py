@@ -10,14 +10,15 @@ from dynamo import files
 from dynamo.errors import DynamoError, QuorumFailed
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
-from mapreduce.cluster.master import runs
+from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.serverlog import error_summary
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobFailed, TermOver
-from mapreduce.jobs import effects, store_keys
-from mapreduce.jobs.requests import Publish
-from mapreduce.jobs.run import End, Run
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.jobs import store_keys
+from mapreduce.outcomes import FullResult
+from mapreduce.runs import effects
+from mapreduce.runs.requests import Publish
+from mapreduce.runs.run import End, Run
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
 from tests.mapreduce.specs import job_spec
@@ -41,7 +42,7 @@ def new_run() -> Run:
     return runs.new_run("wc-1", SPEC, b"", Scheduler())
 
 
-def failed_commit(monkeypatch) -> tuple[MemoryStore, Run, TaskResult]:
+def failed_commit(monkeypatch) -> tuple[MemoryStore, Run, FullResult]:
     """The first of two parts has become visible."""
     monkeypatch.setattr(runs.time, "sleep", lambda _: None)
     store, run = Unsteady(), new_run()
@@ -50,7 +51,7 @@ def failed_commit(monkeypatch) -> tuple[MemoryStore, Run, TaskResult]:
     store.broken = "/out/wc/part-00001"
     with pytest.raises(QuorumFailed):
         runs.publish(store, run, Publish(run.last, parts, {}))
-    return store, run, TaskResult(parts=tuple(parts))
+    return store, run, FullResult(parts=tuple(parts))
 
 
 def test_a_commit_that_fails_leaves_nothing_visible_and_no_chunks(monkeypatch):

@@ -8,7 +8,7 @@ import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.data.formats import row_tables
+from mapreduce.data.formats.arrow import row_tables
 from mapreduce.dataset import iteration
 
 INLINE = {"runner": "inline"}

@@ -14,9 +14,9 @@ import pytest
 from fsspec.implementations.memory import MemoryFile
 
 from mapreduce import Dataset
-from mapreduce.data.formats import parquet_reading
+from mapreduce.data.formats.parquet import reading
 from mapreduce.errors import BadRecord
-from tests.mapreduce.data.formats.test_parquet_values import counts
+from tests.mapreduce.data.formats.parquet.test_parquet_values import counts
 
 INLINE: Any = {"runner": "inline"}
 BLOCK_BYTES = 16 << 10
@@ -249,8 +249,8 @@ def test_row_groups_with_nulls_only_are_not_scanned(remote: Remote) -> None:
 def test_of_a_large_row_group_only_the_first_pages_are_fetched(
     remote: Remote, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(parquet_reading, "BUFFER_BYTES", BLOCK_BYTES)
-    monkeypatch.setattr(parquet_reading, "BATCH_ROWS", 10)
+    monkeypatch.setattr(reading, "BUFFER_BYTES", BLOCK_BYTES)
+    monkeypatch.setattr(reading, "BATCH_ROWS", 10)
     rows, sink = [{"a": text, "b": text[::-1]} for text in lines(texts(2000, 500))], io.BytesIO()
     pages = {"use_dictionary": False, "data_page_size": 4096, "write_batch_size": 10}
     pyarrow.parquet.write_table(pyarrow.Table.from_pylist(rows), sink, **pages)

@@ -2,8 +2,8 @@
 
 import random
 
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.summary import TotalCounters
+from mapreduce.outcomes import FullResult
+from mapreduce.report.summary import TotalCounters
 
 TASKS = 200
 
@@ -31,11 +31,11 @@ def test_each_result_is_added_up_once_however_often_the_counters_are_read():
 def test_counters_are_those_of_the_present_results():
     total = TotalCounters()
     chance = random.Random(5)
-    tasks: list[TaskResult | None] = [None] * 20
+    tasks: list[FullResult | None] = [None] * 20
     for _ in range(500):
         # Tasks end in any order, and lose their output again. Some share one result object.
         same = chance.choice(tasks)
-        new = TaskResult(counters={"lines": chance.randrange(9), chance.choice("ab"): 1})
+        new = FullResult(counters={"lines": chance.randrange(9), chance.choice("ab"): 1})
         tasks[chance.randrange(20)] = chance.choice([new, new, same, None])
         results = [result for result in tasks if result]
         names = {name for result in results for name in result.counters}

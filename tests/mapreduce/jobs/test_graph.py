@@ -10,10 +10,9 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
-from mapreduce import JOB_INPUTS, Executable, Input, Job, Mapper, Step
+from mapreduce import JOB_INPUTS, Executable, Input, Job, Mapper, Step, checks
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import Code, JobSpec, Read, StepSpec
 

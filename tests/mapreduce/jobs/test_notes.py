@@ -1,13 +1,14 @@
 """Notes reach the summary of a run, once each."""
 
-from mapreduce.jobs import lifecycle, tracker
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import StepSpec, TaskResult
-from mapreduce.jobs.tracker import RunEvent, Tracker
+from mapreduce.jobs.specs import StepSpec
+from mapreduce.outcomes import FullResult
+from mapreduce.runs import lifecycle, tracker
+from mapreduce.runs.run import Run
+from mapreduce.runs.tracker import RunEvent, Tracker
 from mapreduce.scheduling import events
 from mapreduce.scheduling.scheduler import Scheduler
-from tests.mapreduce.jobs.test_lifecycle import ONE_TASK
+from tests.mapreduce.runs.test_lifecycle import ONE_TASK
 from tests.mapreduce.specs import job_spec
 
 
@@ -17,7 +18,7 @@ def test_the_notes_of_attempts_and_of_the_driver_are_in_the_summary_in_the_order
     run, machine = Run("wc-1", spec, scheduler, "store", "/work"), Tracker(scheduler)
     run.ready()[0].layout = ONE_TASK
     run.driver_notes += [Note(topic="reuse", text="b", step=2), Note(topic="warning", text="a")]
-    result = TaskResult(notes=(Note(topic="slow", text="c"),) * 2)
+    result = FullResult(notes=(Note(topic="slow", text="c"),) * 2)
     waiting = [events.WorkerReported("w1", "", 1), RunEvent(run, lifecycle.Begin())]
     while waiting:
         for action in machine.handle(waiting.pop(0), now=0.0):

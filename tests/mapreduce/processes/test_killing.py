@@ -130,9 +130,9 @@ def test_a_crash_takes_its_daemons_along(bench: Bench) -> None:
 
 DIES_AT_ONCE = """
 import os, signal, sys, tempfile
-from mapreduce.jobs.specs import ChildConfig
-from mapreduce.processes import launching
-from mapreduce.processes.process import TaskProcess
+from mapreduce.executor.messages import ChildConfig
+from mapreduce.executor import launching
+from mapreduce.executor.process import TaskProcess
 
 tempfile.tempdir = sys.argv[1]
 launched = launching.launched

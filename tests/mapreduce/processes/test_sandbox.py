@@ -13,8 +13,8 @@ import pytest
 
 import mapreduce
 from mapreduce.errors import SandboxFailed
-from mapreduce.jobs.worker_limits import WorkerLimits
 from mapreduce.processes import killing, sandbox, syscalls
+from mapreduce.processes.worker_limits import WorkerLimits
 from tests.conftest import child_processes
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.processes.test_killing import IGNORE, forks_from_daemon_to_daemon
@@ -357,7 +357,7 @@ OUTCOME = (
     "import msgspec, socket, struct\n"
     "from mapreduce.scheduling.events import AttemptId, TaskId\n"
     "from mapreduce.jobs.specs import Outcome\n"
-    "from mapreduce.jobs.progress import AttemptProgress\n"
+    "from mapreduce.tasks.progress import AttemptProgress\n"
     "def tell(data):\n"
     "    for fd in map(int, os.listdir('/proc/self/fd')):\n"
     "        try: link = os.readlink(f'/proc/self/fd/{fd}')\n"
@@ -380,9 +380,9 @@ LIES = {
         "sent an invalid message: the loss of map-00000",
     ),
     "another's pieces": (
-        "from mapreduce.jobs.specs import Piece, TaskResult\n"
+        "from mapreduce.jobs.specs import Piece, FullResult\n"
         "mine = AttemptId(TaskId('job.1', 'map', 0), {number})\n"
-        "result = TaskResult(pieces=(Piece(0, 1, 0, 0, 1, 1, 1, origin='other.1:0:1'),))\n"
+        "result = FullResult(pieces=(Piece(0, 1, 0, 0, 1, 1, 1, origin='other.1:0:1'),))\n"
         "tell(msgspec.msgpack.encode(Outcome(attempt=mine, result=result)))",
         "sent an invalid message: pieces of another run",
     ),

@@ -5,8 +5,8 @@ import tempfile
 
 import pytest
 
+from mapreduce import checks
 from mapreduce.errors import JobError
-from mapreduce.jobs import checks
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.specs import job_spec
 

@@ -6,11 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from mapreduce.data.inputs import InputSpec, Slice, Split
-from mapreduce.jobs.run import Run
 from mapreduce.jobs.specs import JobSpec, StepSpec
-from mapreduce.jobs.subjob import Layout, Subjob, SubjobResult
 from mapreduce.reuse import ingredients
 from mapreduce.reuse.prints import CodePrint, StepPrints
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Layout, Subjob, SubjobResult
 from mapreduce.scheduling.scheduler import Scheduler
 
 SPLIT = Split((Slice("/work/step-1/a", 0, 9),), name="a 0")

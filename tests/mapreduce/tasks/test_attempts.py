@@ -14,10 +14,9 @@ from mapreduce.data.inputs import InputSpec
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import PieceLost
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import TaskResult, TaskSpec
+from mapreduce.jobs.specs import ReduceTask, TaskResult, TaskSpec
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import attempt_context, attempts
-from mapreduce.tasks.metering import Meter
 from mapreduce.usercode.shipping import loading
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 from tests.mapreduce.task_specs import map_order
@@ -66,13 +65,12 @@ class Bench:
         bench = attempt_context.AttemptEnvironment(
             self.store, self.store, "store", scratch, side_files
         )
-        return attempts.run(self.phase, order, self.program, bench, Meter(owns_process=False))
+        with attempts.opened(self.phase, order, self.program, bench) as task:
+            return attempts.run(task)
 
     def reduce_order(self, result: TaskResult, number: int = 1) -> TaskSpec:
         attempt = AttemptId(TaskId("job.1", "reduce", 0), number)
-        return msgspec.structs.replace(
-            self.order, attempt=attempt, split=None, pieces=result.pieces
-        )
+        return ReduceTask(attempt=attempt, pieces=result.pieces)
 
     def text(self, result: TaskResult) -> str:
         [part] = result.parts

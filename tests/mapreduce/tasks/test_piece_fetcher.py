@@ -10,8 +10,9 @@ from dynamo.store import MemoryStore
 from mapreduce.data.pieces import Piece
 from mapreduce.data.shuffle.blocks import encoded_entries
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.map_updates import MapOutputUpdates
-from mapreduce.jobs.specs import MapOutputUpdate, TaskResult, TaskSpec
+from mapreduce.jobs.specs import MapOutputUpdate, ReduceTask
+from mapreduce.outcomes import FullResult
+from mapreduce.runs.map_updates import MapOutputUpdates
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import piece_fetcher
 from mapreduce.tasks.piece_store import piece_fetch
@@ -50,8 +51,8 @@ def piece(map_index: int, attempt: int = 1, partition: int = 0) -> Piece:
     )
 
 
-def result(*pieces: Piece) -> TaskResult:
-    return TaskResult(pieces=pieces)
+def result(*pieces: Piece) -> FullResult:
+    return FullResult(pieces=pieces)
 
 
 class TestWhatIsTold:
@@ -84,7 +85,7 @@ class TestTheExecutor:
     def test_an_attempt_that_missed_something_says_so(self, bench: Bench) -> None:
         phase, busy = bench.order("time.sleep(600)")
         bench.executor.start(phase, busy)
-        bench.executor.start(phase, TaskSpec(attempt=REDUCE, maps_left=3, known_maps=2))
+        bench.executor.start(phase, ReduceTask(attempt=REDUCE, maps_left=3, known_maps=2))
         wait_until(lambda: bench.executor.early == (REDUCE,), "the attempt")
         assert not bench.executor.update_reduce(
             MapOutputUpdate(attempt=REDUCE, maps_left=1, after_maps=4, known_maps=5)
@@ -113,7 +114,7 @@ class TestTheExecutor:
         phase = msgspec.structs.replace(phase, spec=spec, run="early", output=output)
         pieces = [put_piece(bench.store, number) for number in range(3)]
         bench.executor.start(
-            phase, TaskSpec(attempt=REDUCE, pieces=(pieces[2],), maps_left=2, known_maps=1)
+            phase, ReduceTask(attempt=REDUCE, pieces=(pieces[2],), maps_left=2, known_maps=1)
         )
         for number in (1, 0):
             more = MapOutputUpdate(
@@ -136,7 +137,7 @@ class TestTheExecutor:
         phase, busy = bench.order("time.sleep(600)")
         bench.executor.start(phase, busy)
         pieces = [piece(number) for number in range(3)]
-        waiting = TaskSpec(attempt=REDUCE, pieces=(pieces[2],), maps_left=2, known_maps=1)
+        waiting = ReduceTask(attempt=REDUCE, pieces=(pieces[2],), maps_left=2, known_maps=1)
         bench.executor.start(phase, waiting)
         latest = (*pieces[:2], piece(2, attempt))
         assert bench.executor.update_reduce(
@@ -160,7 +161,7 @@ class TestTheExecutor:
         phase = msgspec.structs.replace(
             phase, spec=spec, run="deaf", output=str(bench.folder / "out")
         )
-        bench.executor.start(phase, TaskSpec(attempt=REDUCE, maps_left=maps))
+        bench.executor.start(phase, ReduceTask(attempt=REDUCE, maps_left=maps))
 
         def tell() -> None:
             pieces = (put_piece(bench.store, 0),)
@@ -193,7 +194,7 @@ class TestArriving:
         return MemoryStore()
 
     def arrive(self, store, tmp_path: Path, first: tuple[Piece, ...], *rest: MapOutputUpdate):
-        order = TaskSpec(attempt=REDUCE, pieces=first, maps_left=1)
+        order = ReduceTask(attempt=REDUCE, pieces=first, maps_left=1)
         messages = iter(rest)
         return piece_fetcher.fetched_pieces(
             order, lambda: next(messages), piece_fetch(store, "job.1"), tmp_path

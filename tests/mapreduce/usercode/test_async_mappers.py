@@ -13,11 +13,11 @@ from dynamo.cli.jobs.job_description import describe
 from dynamo.store import MemoryStore
 from mapreduce import Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError, JobFailed, NotAPair
-from mapreduce.jobs import effects
-from mapreduce.jobs.lifecycle import Begin
 from mapreduce.jobs.options import CONCURRENCY
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.tracker import Assign, RunEvent, Tracker
+from mapreduce.runs import effects
+from mapreduce.runs.lifecycle import Begin
+from mapreduce.runs.run import Run
+from mapreduce.runs.tracker import Assign, RunEvent, Tracker
 from mapreduce.scheduling import events
 from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.tasks import attempts

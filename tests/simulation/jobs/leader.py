@@ -16,14 +16,17 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from mapreduce.errors import TermOver
-from mapreduce.jobs import lifecycle, requests, store_keys, tracker
-from mapreduce.jobs.journal_entries import Entry
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.tracker import RunEvent, Tracker
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import ReduceTask
 from mapreduce.reuse.reuser import Reuser
+from mapreduce.runs import lifecycle, requests, tracker
+from mapreduce.runs.journal_entries import Entry
+from mapreduce.runs.run import Run
+from mapreduce.runs.tracker import RunEvent, Tracker
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
+from mapreduce.skipping import search
 from tests.simulation.jobs.messages import Assignment, MapUpdate, Report, ReportReply
 from tests.simulation.jobs.plan import WorkerPlan
 from tests.simulation.jobs.record import Record
@@ -184,9 +187,12 @@ class Leader:
 
     def _assignment(self, assign: tracker.Assign) -> Assignment:
         task, job = assign.task, assign.subjob.name
-        maps = (AttemptId(TaskId(job, "map", one.map_index), one.attempt) for one in task.pieces)
+        pieces = task.pieces if isinstance(task, ReduceTask) else ()
+        maps = (AttemptId(TaskId(job, "map", one.map_index), one.attempt) for one in pieces)
         count = len(self._finished[job])
-        return Assignment(task.attempt, task.skipping, tuple(maps), count, assign)
+        return Assignment(
+            task.attempt, search.is_due(assign.subjob.spec, task), tuple(maps), count, assign
+        )
 
     def _answer(self, ask: tracker.Ask) -> None:
         if not self.alive:

@@ -4,7 +4,7 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from mapreduce.jobs.tracker import Assign
+from mapreduce.runs.tracker import Assign
 from mapreduce.scheduling.events import AttemptFailed, AttemptId, AttemptReturned, AttemptSucceeded
 
 AttemptOutcome = AttemptSucceeded | AttemptFailed | AttemptReturned

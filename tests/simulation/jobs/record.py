@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any
 
 from dynamo.errors import DynamoError
 from mapreduce.cluster import records
-from mapreduce.cluster.master import saved_subjobs, takeover
+from mapreduce.cluster.master.stored import saved_subjobs, takeover
 from mapreduce.data.slices import Slice, Split
 from mapreduce.errors import TermOver
-from mapreduce.jobs import requests
-from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.run import End, Run
-from mapreduce.jobs.subjob import Layout, Subjob, TaskTables
+from mapreduce.runs import requests
+from mapreduce.runs.procedures import Request
+from mapreduce.runs.run import End, Run
+from mapreduce.runs.subjob import Layout, Subjob, TaskTables
 from mapreduce.scheduling.events import AttemptId, JobState
 from tests.simulation.jobs.plan import JobPlan
 from tests.simulation.jobs.rules import check

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.lifecycle import Kill, Pause
+from mapreduce.runs.lifecycle import Kill, Pause
 from mapreduce.scheduling.events import TaskId, TaskKilled
 from tests.simulation.jobs.plan import JobPlan
 from tests.simulation.jobs.record import Record

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from mapreduce.data import outputs, pieces
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.scheduling.events import AttemptId, TaskId
 from tests.simulation.jobs.plan import StepPlan
 
@@ -73,7 +73,7 @@ def records(step: StepPlan, index: int) -> list[int]:
 
 def run_map(
     step: StepPlan, attempt: AttemptId, skipping: bool, store: Store, maker: str
-) -> TaskResult:
+) -> FullResult:
     """Run a map attempt. Raises `BadRecord` unless bad records are skipped."""
     values = records(step, attempt.task.index)
     words = [word for word in values if word != BAD]
@@ -81,12 +81,12 @@ def run_map(
         raise BadRecord(f"record {len(words)} of {attempt.task} is bad")
     counters = {"maps": 1, "words": len(words), "skipped": len(values) - len(words)}
     if not step.reduces:
-        return TaskResult(parts=(_write_part(store, attempt, words),), counters=counters)
+        return FullResult(parts=(_write_part(store, attempt, words),), counters=counters)
     partitions = range(step.reduces)
     store.pieces[attempt] = [[w for w in words if w % step.reduces == n] for n in partitions]
     store.makers[attempt] = maker
     named = (pieces.Piece(attempt.task.index, attempt.number, n, 0, 1, 1, 1) for n in partitions)
-    return TaskResult(pieces=tuple(named), counters=counters)
+    return FullResult(pieces=tuple(named), counters=counters)
 
 
 def _write_part(store: Store, attempt: AttemptId, words: list[int]) -> outputs.Part:
@@ -124,10 +124,10 @@ class ReduceInput:
         if missing:
             raise PiecesMissing(tuple(missing))
 
-    def reduce(self, store: Store) -> TaskResult:
+    def reduce(self, store: Store) -> FullResult:
         words = [word for piece in self._pieces.values() for word in piece]
         part = _write_part(store, self._attempt, words)
-        return TaskResult(parts=(part,), counters={"reduces": 1, "groups": part.records})
+        return FullResult(parts=(part,), counters={"reduces": 1, "groups": part.records})
 
 
 def evaluate(step: StepPlan) -> tuple[list[Part], Counter[str]]:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from dynamo.store import MemoryStore
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.scheduling.events import AttemptId, JobStarted
 from mapreduce.scheduling.scheduler import Policy, Scheduler
 from tests.simulation.jobs.leader import Leader
@@ -208,7 +208,7 @@ class World:
     def new_record(self, job: JobPlan) -> Record:
         return Record(self, job)
 
-    def run_map(self, assignment: Assignment, worker: str) -> TaskResult:
+    def run_map(self, assignment: Assignment, worker: str) -> FullResult:
         attempt = assignment.attempt
         return run_map(self.step(attempt), attempt, assignment.skipping, self.store, worker)
 

@@ -18,7 +18,7 @@ from mapreduce.errors import ScratchFailed
 READ_BYTES = 1 << 20
 _FAN_IN = 32
 """The most files in one merge. `sort` fails if that exceeds the limit of open files, which may be
-64 for a task: see `mapreduce.jobs.worker_limits`."""
+64 for a task: see `mapreduce.processes.worker_limits`."""
 _BATCHES = f"--batch-size={_FAN_IN}"
 
 Process = subprocess.Popen[bytes]

@@ -11,7 +11,7 @@ from typing import Any
 
 import pyarrow
 
-from mapreduce.data.formats import columns
+from mapreduce.data.formats.arrow import columns
 from mapreduce.partials import Partial, exact_sums
 
 

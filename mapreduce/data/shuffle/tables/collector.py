@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 from pyarrow import types
 
 from mapreduce.api import Pair
-from mapreduce.data.formats import columns
+from mapreduce.data.formats.arrow import columns
 from mapreduce.data.pieces import MEMORY_BYTES, Piece
 from mapreduce.data.shuffle.columns import Results
 from mapreduce.data.shuffle.contract import Collector

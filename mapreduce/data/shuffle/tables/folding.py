@@ -18,7 +18,7 @@ from pyarrow import types
 
 import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.api import Pair
-from mapreduce.data.formats.tables import PAIRS, TablePairs
+from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
 
 MEMORY_SHARE = 16
 """Tables that are folded, sorted or merged together have at most 1/16 of the memory limit: their

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import mapreduce.aggregates as aggregates
 import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.api import REDUCERS, Pair
-from mapreduce.data.formats.tables import TablePairs
+from mapreduce.data.formats.arrow.tables import TablePairs
 from mapreduce.data.pieces import Fetch, Group, Piece
 from mapreduce.data.shuffle.columns import ReducedGroups
 from mapreduce.data.shuffle.contract import GroupingOptions

@@ -14,14 +14,13 @@ from typing import TypeVar
 from dynamo import files
 from dynamo.store import MemoryStore, Store
 from mapreduce.cluster.consensus.election import Election
-from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.cluster.master.calls.client_service import ClientService
+from mapreduce.cluster.master.calls.worker_service import WorkerService
 from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.leadership import Term
-from mapreduce.cluster.master.worker_service import WorkerService
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.outputs.store import StoreOutput
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.processes.executor import Outcome
+from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.scheduler import Policy
 from tests.waiting import DEADLINE_S, yield_until
@@ -117,11 +116,11 @@ class TaskServer:
         return orders
 
 
-def part(store: MemoryStore, task: TaskId, text: bytes, output: str = "/out/wc") -> TaskResult:
+def part(store: MemoryStore, task: TaskId, text: bytes, output: str = "/out/wc") -> FullResult:
     """What an attempt that writes its output has left."""
     run = task.job.rpartition(".")[0]
     written = StoreOutput(store, output, run).write(f"part-{task.index:05d}", "", [(text, 1)])
-    return TaskResult(parts=(written,), counters={"lines": 1})
+    return FullResult(parts=(written,), counters={"lines": 1})
 
 
 def ended(store: MemoryStore, attempt: AttemptId, text: bytes = b"be\t1\n") -> Outcome:

@@ -65,7 +65,7 @@ class Mortal(Store):
 
 @pytest.fixture
 def masters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Succession]:
-    monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.02)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
     with succession(MemoryStore(), tmp_path) as masters:
         yield masters
 

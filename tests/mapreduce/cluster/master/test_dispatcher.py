@@ -16,19 +16,18 @@ from dynamo.config import MasterConfig
 from dynamo.errors import DynamoError, QuorumFailed
 from dynamo.net.transport.access import connection
 from dynamo.store import MemoryStore
-from mapreduce.cluster.master.journal import Journal
 from mapreduce.cluster.master.leadership import Leadership, Term
+from mapreduce.cluster.master.stored.journal import Journal
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.data.outputs.url import UrlOutput
 from mapreduce.errors import JobError
-from mapreduce.jobs.progress import AttemptProgress
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.processes.executor import Outcome
+from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.scheduling.events import AttemptId, FailureCounted, JobState, TaskId, Tick
+from mapreduce.tasks.progress import AttemptProgress
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, yield_until
 
@@ -79,8 +78,8 @@ def report(term: Term, number: int, *finished: Outcome, worker: str = "w1") -> R
 
 
 def test_a_leader_whose_journal_the_store_does_not_take_lets_another_lead(store, monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.journal.RESIGN_S", 0.0)
-    monkeypatch.setattr("mapreduce.cluster.master.journal.RETRY_S", 0.01)
+    monkeypatch.setattr("mapreduce.cluster.master.stored.journal.RESIGN_S", 0.0)
+    monkeypatch.setattr("mapreduce.cluster.master.stored.journal.RETRY_S", 0.01)
     resigned = []
 
     def resign():
@@ -121,7 +120,7 @@ def test_a_master_that_stood_still_takes_nobody_to_be_silent(term, monkeypatch):
 
 
 def test_a_worker_whose_connection_was_closed_is_lost_unless_it_reports_again(term, monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.worker_service.RETURN_S", 0.2)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.RETURN_S", 0.2)
     for worker, number in (("w1", 7), ("w2", 8)):
         connection.set(number)
         report(term, 1, worker=worker)
@@ -212,7 +211,7 @@ def test_a_commit_leaves_the_output_that_another_cluster_has_written(term, tmp_p
     [order] = report(term, 2).run
     part = output.write("part-00000", "map-0.1", [(b"ours\n", 1)])
     output.commit([output.write("part-00000", "map-0.1", [(b"theirs\n", 1)])], {"job": "theirs"})
-    report(term, 3, Outcome(attempt=order.attempt, result=TaskResult(parts=(part,))))
+    report(term, 3, Outcome(attempt=order.attempt, result=FullResult(parts=(part,))))
     yield_until(lambda: term.requests.record("late").state is JobState.FAILED, "the end")
     assert "exists already" in term.requests.record("late").error
     assert b"".join(output.read("part-00000")) == b"theirs\n"
@@ -226,7 +225,7 @@ def test_a_commit_that_fails_fails_the_job_and_leaves_no_output(term, store):
     [order] = report(term, 2).run
     part = StoreOutput(store, "/out/wc").write("part-00000", "map-0.1", [(b"be\t2\n" * 1000, 1)])
     store.refused = "/out/wc"
-    report(term, 3, Outcome(attempt=order.attempt, result=TaskResult(parts=(part,))))
+    report(term, 3, Outcome(attempt=order.attempt, result=FullResult(parts=(part,))))
     yield_until(lambda: term.requests.record("wc").state is JobState.FAILED, "the end")
     assert "could not be committed" in term.requests.record("wc").error
     yield_until(lambda: not any(store.list("file:")), "the part's chunk to go")
@@ -284,7 +283,7 @@ def test_the_status_says_that_a_commit_waits_for_the_lock_of_its_folder(term, tm
     report(term, 1)
     term.requests.run_job("locked")
     [running] = term.dispatcher.scheduler.running(term.dispatcher.tracker.runs()[0].last.name)
-    result = TaskResult(parts=(folder.write("part-00000", "a", [(b"be\n", 1)]),))
+    result = FullResult(parts=(folder.write("part-00000", "a", [(b"be\n", 1)]),))
     with folder.locked():
         gevent.spawn(report, term, 2, Outcome(attempt=running.attempt, result=result))
         yield_until(lambda: f"it waits for the lock of {folder}" in text(), "the reason")

@@ -14,10 +14,11 @@ from dynamo.store import MemoryStore
 from mapreduce import Dataset, Job
 from mapreduce.data.outputs import keys
 from mapreduce.errors import BadRecord, JobError
-from mapreduce.jobs.specs import Outcome, TaskResult
+from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import handle, notebook
 from mapreduce.scheduling.events import AttemptId, JobState
+from tests.mapreduce.cluster.master.stored.test_takeover import begin, state
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Gated,
@@ -25,7 +26,6 @@ from tests.mapreduce.cluster.master.succession import (
     succession,
     with_texts,
 )
-from tests.mapreduce.cluster.master.test_takeover import begin, state
 from tests.mapreduce.specs import job_spec
 from tests.waiting import yield_until
 
@@ -41,8 +41,8 @@ class GatedBatches(Gated):
 
 @pytest.fixture
 def store(monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.02)
-    monkeypatch.setattr("mapreduce.jobs.lifecycle.LATE_CLEANUP_S", 0.0)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
+    monkeypatch.setattr("mapreduce.runs.lifecycle.LATE_CLEANUP_S", 0.0)
     monkeypatch.setattr("dynamo.files.SMALL_BYTES", -1)  # so that leftovers have chunks
     store = with_texts(GatedBatches())
     yield store
@@ -68,7 +68,7 @@ def test_only_winners_write_and_no_part_is_left(leaders, store, tmp_path):
         first, second = (task.attempt for task in assigned.run)
 
         def report(attempt, *pairs):
-            result = TaskResult(parts=(part_of(store, run, list(pairs)),))
+            result = FullResult(parts=(part_of(store, run, list(pairs)),))
             worker.report(term, Outcome(attempt=attempt, result=result))
 
         part_of(store, run, [("unreported", 0)])
@@ -99,7 +99,7 @@ def test_users_see_how_many_keys_are_written(store, tmp_path, monkeypatch, capsy
         assert not bars.keys_stage(record())
         store.closed_for = "n:c"
         for task, pairs in zip(assigned.run, ([("a", 1), ("b", 1)], [("c", 1), ("c", 2)])):
-            result = TaskResult(parts=(part_of(store, record()["run"], pairs),))
+            result = FullResult(parts=(part_of(store, record()["run"], pairs),))
             worker.report(term, Outcome(attempt=task.attempt, result=result))
         yield_until(lambda: store.waiting, "the second batch")
         assert "  keys     2 of 4 written" in job_view.summary(record())
@@ -118,7 +118,7 @@ def test_a_killed_job_writes_no_key(store, tmp_path):
         worker = TaskServer()
         term, assigned = begin(masters, worker, output=OUTPUT)
         run = term.requests.record("wc").run
-        result = TaskResult(parts=(part_of(store, run, [("a", 1)]),))
+        result = FullResult(parts=(part_of(store, run, [("a", 1)]),))
         worker.report(term, Outcome(attempt=assigned.run[0].attempt, result=result))
         term.requests.kill_job("wc")
         yield_until(lambda: not list(files.chunks_of(store, run)), "the sweep")

@@ -22,9 +22,9 @@ OLD, NEW = b"old\n" * 500, b"new\n" * 500
 
 @pytest.fixture
 def masters(tmp_path, monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.02)
-    monkeypatch.setattr("mapreduce.cluster.master.runs.COMMIT_TRIES", 1)
-    monkeypatch.setattr("mapreduce.jobs.lifecycle.CLEANUP_RETRY_S", 0)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
+    monkeypatch.setattr("mapreduce.cluster.master.stored.runs.COMMIT_TRIES", 1)
+    monkeypatch.setattr("mapreduce.runs.lifecycle.CLEANUP_RETRY_S", 0)
     with succession(MemoryStore(), tmp_path) as masters:
         yield masters
 

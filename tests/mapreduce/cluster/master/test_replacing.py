@@ -9,7 +9,7 @@ from dynamo import files
 from dynamo.errors import QuorumFailed
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
-from mapreduce.cluster.master import replacement
+from mapreduce.cluster.master.calls import replacement
 from mapreduce.errors import OutputExists
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import SideFile

@@ -6,14 +6,15 @@ from typing import Any
 import pytest
 
 from mapreduce.cluster import records
-from mapreduce.cluster.master import client_service, live_record
-from mapreduce.cluster.master.client_service import ClientService
+from mapreduce.cluster.master import live_record
+from mapreduce.cluster.master.calls import client_service
+from mapreduce.cluster.master.calls.client_service import ClientService
 from mapreduce.data.inputs import Split
-from mapreduce.jobs.lifecycle import Begin
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.subjob import Layout
-from mapreduce.jobs.tracker import RunEvent, Tracker
+from mapreduce.outcomes import FullResult
+from mapreduce.runs.lifecycle import Begin
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Layout
+from mapreduce.runs.tracker import RunEvent, Tracker
 from mapreduce.scheduling.events import (
     AttemptId,
     AttemptSucceeded,
@@ -59,7 +60,7 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Any:
 
     def win(number: int) -> None:
         attempt = AttemptId(TaskId(run.last.name, "map", number), 1)
-        result = TaskResult(counters={"lines": 10})
+        result = FullResult(counters={"lines": 10})
         scheduler.handle(AttemptSucceeded(attempt, "w1", result), now=clock.now)
 
     service: Any = ClientService(dispatcher)  # type: ignore[arg-type]

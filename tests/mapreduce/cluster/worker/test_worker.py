@@ -19,6 +19,7 @@ from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.messages import ReportReply
 from mapreduce.cluster.worker.server import TaskServer
+from mapreduce.jobs import specs
 from mapreduce.runners.local.folderstore import FolderStore
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.policy import Policy
@@ -136,7 +137,7 @@ def next_turn(sent: Counter, items) -> int:
 
 @pytest.mark.slow
 def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.worker_service.HOLD_S", 0.1)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.1)
     folder = tmp_path / "store"
     folder.mkdir()
     store = OneNode(folder)
@@ -183,7 +184,7 @@ class LosesAssignments:
     def report(self, data: bytes) -> bytes:
         reply = self._hear(messages.decode_report(data))
         self.sent.update(task.attempt for task in reply.run)
-        is_early = any(task.maps_left for task in reply.run)
+        is_early = any(map(specs.is_early, reply.run))
         if is_early:
             self._gate.touch()
         is_lost = is_early and not self._has_last_update
@@ -225,7 +226,7 @@ def test_an_assignment_whose_reply_is_lost_is_sent_again(tmp_path, monkeypatch):
 
 
 def test_of_silent_workers_only_those_that_joined_are_forgotten(tmp_path, monkeypatch):
-    monkeypatch.setattr("mapreduce.cluster.master.worker_service.LOST_SHOWN_S", 1.0)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.LOST_SHOWN_S", 1.0)
     me = MasterConfig("m1", "127.0.0.1:1", "", tmp_path / "m1")
     leadership = Leadership("m1", [me], OneNode(tmp_path), Policy(worker_timeout_s=0.2))
     leadership.start()

@@ -10,7 +10,7 @@ from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
 from mapreduce.api import Pair
-from mapreduce.data.formats.tab_separated import _unescaped
+from mapreduce.data.formats.delimited.tab_separated import _unescaped
 from tests.mapreduce.data.formats.reads import encoded, read
 
 texts = st.text(alphabet="ab é€😀\n\r\x0b\x85\u2028 \t", max_size=60).map(str.encode)

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from mapreduce import Job
 from mapreduce.data import codecs, formats
-from mapreduce.data.formats.json_depth import is_deeper
+from mapreduce.data.formats.json.json_depth import is_deeper
 from mapreduce.data.formats.ranges import BlocksReader, whole_file
 from mapreduce.errors import BadRecord, JobError
 from tests.mapreduce.data.formats.reads import read

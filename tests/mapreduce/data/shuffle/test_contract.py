@@ -9,7 +9,7 @@ import pyarrow
 import pytest
 
 from mapreduce.data import shuffle
-from mapreduce.data.formats.tables import TablePairs
+from mapreduce.data.formats.arrow.tables import TablePairs
 from mapreduce.data.portable_hash import partition_of
 from mapreduce.data.shuffle import LineForm, LinePairs, Partitioning, PieceWriter, Results, blocks
 from mapreduce.data.shuffle.lines.collector import LineCollector

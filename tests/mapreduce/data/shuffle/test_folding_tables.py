@@ -16,7 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce.api import COMBINERS, REDUCERS, Count, Listed, Max, Mean, Min, Pair, Sum
-from mapreduce.data.formats.tables import TablePairs
+from mapreduce.data.formats.arrow.tables import TablePairs
 from mapreduce.data.portable_hash import partitions_of
 from mapreduce.data.shuffle import (
     Fold,

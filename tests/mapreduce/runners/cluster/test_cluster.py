@@ -18,10 +18,9 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import ConfigError
 from dynamo.net.client import Client
 from examples import hadoop_wordcount, wordcount
-from mapreduce import Cluster, Job, Mapper, Reducer
+from mapreduce import Cluster, Job, Mapper, Reducer, checks
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.errors import JobError, JobFailed
-from mapreduce.jobs import checks
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.replay import replay

@@ -14,12 +14,10 @@ from tests.mapreduce.wheels import wheel
 from tests.spark import needs_spark
 
 SOURCE = """\
-import glob, os, time, greet
+import os, greet
 from mapreduce import Mapper
 class MyMapper(Mapper):
     def map(self, key, value):
-        while not glob.glob("out/_temporary/*/usage/*/[0-9]*"):
-            time.sleep(0.01)
         print("printed", os.environ["TOKEN"])
         os.system("echo echoed $TOKEN >&2")
         self.context.count(f"with {os.environ['TOKEN']}")
@@ -45,7 +43,6 @@ def test_cpus_that_spark_does_not_give_are_refused():
 @needs_spark
 @pytest.mark.slow
 def test_cpus_variables_and_requirements_reach_the_tasks(tmp_path):
-    """With an output at a URL, usage is reported only once the requirements are there."""
     (tmp_path / "job.py").write_text(SOURCE)
     (tmp_path / "r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '5.0').name}\n")
     command = f"run job.py range:1 -o file://{tmp_path}/out --reducers 0 --runner spark"

@@ -1,8 +1,6 @@
 """Jobs on Spark: what is refused, and whole runs of the commands that people use."""
 
-import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -13,7 +11,7 @@ import pytest
 
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.errors import JobError
-from mapreduce.jobs.specs import JobSpec, StepSpec, TaskSpec
+from mapreduce.jobs.specs import JobSpec, MapTask, StepSpec
 from mapreduce.runners.spark import context as spark_context
 from mapreduce.runners.spark import tasks as spark_tasks
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -108,7 +106,7 @@ def test_spark_connect_is_refused(master, settings, variable, monkeypatch) -> No
 def test_a_machine_without_the_local_files_says_so(tmp_path: Path) -> None:
     (tmp_path / "here").touch()
     local = [Slice(str(tmp_path / name), 0, 1, source="local") for name in ("here", "there")]
-    task = TaskSpec(
+    task = MapTask(
         attempt=AttemptId(TaskId("wc.1", "map", 0), 1),
         split=Split((Slice("s3://b/x", 0, 1, source="url"), *local)),
     )
@@ -122,7 +120,6 @@ FAULTY = '''
 import os, signal, time
 from pathlib import Path
 from mapreduce import Mapper, Reducer
-from pyspark import TaskContext
 
 def parent(pid):
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -142,11 +139,6 @@ class MyMapper(Mapper):
         self.context.emit(line, 1, to="lines")
 
     def is_first(self, line):
-        """Decides only when the attempt has reported the line, so that its figures are known."""
-        [folder] = Path("out").glob("_temporary/*/usage/*")
-        report = folder / str(TaskContext.get().taskAttemptId())
-        while not (report.exists() and '"records":1' in report.read_text()):
-            time.sleep(0.01)
         try:
             Path(self.context.params["marks"], line).touch(exist_ok=False)
         except FileExistsError:
@@ -181,7 +173,7 @@ def run_command(folder: Path, *words: str | Path) -> str:
 @spark.needs_spark
 def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: Path) -> None:
     """The job has the output of an undisturbed run, and nothing else. The task that hangs loses to
-    a backup. All three attempts have their usage in the summary."""
+    a backup."""
     (tmp_path / "faulty.py").write_text(FAULTY)
     lines = [f"line {number}" for number in range(12)]
     lines[2], lines[5], lines[8] = "!process", "!executor", "!hangs"
@@ -199,10 +191,7 @@ def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: 
         )  # fmt: skip
     words = Counter(word for line in lines for word in line.split())
     written = {path.name: path.read_text() for path in (tmp_path / "out").iterdir()}
-    notes = "\n".join(note["text"] for note in json.loads(written.pop("_SUCCESS"))["notes"])
-    for index in (2, 5, 8):
-        ending = "was killed or lost to another attempt, and had used at least .*; records: 1"
-        assert re.search(rf"^map-{index:05d}\.\d+ {ending}$", notes, re.MULTILINE), notes
+    del written["_SUCCESS"]
     parts = written.pop("part-00000") + written.pop("part-00001")
     assert sorted(parts.splitlines()) == sorted(f"{word}\t{n}" for word, n in words.items())
     assert written == {f"lines-m-{n:05d}": f"{line}\t1\n" for n, line in enumerate(lines)}

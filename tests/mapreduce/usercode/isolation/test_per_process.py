@@ -13,8 +13,8 @@ import pytest
 
 from dynamo.cli.jobs.job_description import describe
 from mapreduce import Job, Mapper, per_process
+from mapreduce.diagnostics import isolation_cost
 from mapreduce.errors import JobError
-from mapreduce.jobs import isolation_cost
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
 from tests.mapreduce.usercode.isolation import model_job

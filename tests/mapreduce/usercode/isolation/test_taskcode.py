@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from mapreduce.jobs.specs import SubjobSpec, TaskSpec
+from mapreduce.jobs.specs import SubjobSpec, Task
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.usercode.isolation import randomness
 from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
@@ -28,7 +28,7 @@ def tasks(source: str, **params: str) -> Iterator[Run]:
 
     def run(index: int = 0, attempt: int = 1) -> Any:
         phase = SubjobSpec(name="job", spec=spec, run="taskcode")
-        order = TaskSpec(attempt=AttemptId(TaskId("job", "map", index), attempt))
+        order = Task(attempt=AttemptId(TaskId("job", "map", index), attempt))
         with code.task(phase, order) as program:
             [task] = program.mappers
             assert task is not None

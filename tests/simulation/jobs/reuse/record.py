@@ -9,16 +9,17 @@ import msgspec
 from dynamo import files
 from dynamo.errors import DynamoError
 from mapreduce.cluster import records
-from mapreduce.cluster.master import runs, saved_subjobs
+from mapreduce.cluster.master.stored import runs, saved_subjobs
 from mapreduce.errors import TermOver
-from mapreduce.jobs import effects, requests, store_keys
-from mapreduce.jobs.procedures import Request
-from mapreduce.jobs.requests import SaveWhole
-from mapreduce.jobs.run import Run
-from mapreduce.jobs.subjob import Layout, Subjob, TaskTables
+from mapreduce.jobs import store_keys
 from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.reuse.cluster.store_cache import StoreCache
 from mapreduce.reuse.requests import FingerprintCode, Resources, UseCache
+from mapreduce.runs import effects, requests
+from mapreduce.runs.procedures import Request
+from mapreduce.runs.requests import SaveWhole
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Layout, Subjob, TaskTables
 from mapreduce.scheduling.events import JobState
 from tests.simulation.jobs.record import Record
 from tests.simulation.jobs.reuse import work

@@ -15,9 +15,9 @@ from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import TaskResult
-from mapreduce.jobs.tracker import Assign
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.prints import CodePrint, StepPrints
+from mapreduce.runs.tracker import Assign
 from mapreduce.scheduling.events import TaskId
 from mapreduce.tasks.piece_store import PieceSink
 from tests.simulation.jobs.reuse.plan import BAD_FILE, CARELESS, Version
@@ -77,7 +77,7 @@ def evaluate(version: Version) -> tuple[list[int], int]:
     return written[-1], count
 
 
-def run_map(store: Store, version: Version, specs: Assign) -> TaskResult:
+def run_map(store: Store, version: Version, specs: Assign) -> FullResult:
     attempt, step = specs.task.attempt, specs.subjob.step
     try:
         read = read_files(store, (part.path for part in specs.task.split.slices))
@@ -87,12 +87,12 @@ def run_map(store: Store, version: Version, specs: Assign) -> TaskResult:
         raise Violation(f"{attempt} of {attempt.task.job} can't read: {error}") from error
     numbers, counters = _mapped(read, version.code[step][0]), {"read": len(read)}
     if not (reduces := version.steps[step].reduces):
-        return TaskResult(parts=(_part(store, specs, numbers),), counters=counters, seconds=SECONDS)
+        return FullResult(parts=(_part(store, specs, numbers),), counters=counters, seconds=SECONDS)
     sink, partitions = PieceSink(store, attempt), range(reduces)
     for index in partitions:
         sink.put(index, 0, 0, encoded([n for n in numbers if n % reduces == index]))
     pieces = tuple(Piece(attempt.task.index, attempt.number, n, 0, 1, 1, 500) for n in partitions)
-    return TaskResult(pieces=sink.finish(pieces, 0), counters=counters, seconds=SECONDS)
+    return FullResult(pieces=sink.finish(pieces, 0), counters=counters, seconds=SECONDS)
 
 
 class ReduceInput:
@@ -115,9 +115,9 @@ class ReduceInput:
             raise PiecesMissing(missing)
         self._numbers = [n for one in blocks.values() for n in msgspec.json.decode(one.value)]
 
-    def reduce(self, _: object) -> TaskResult:
+    def reduce(self, _: object) -> FullResult:
         numbers = _reduced(self._numbers, self._version.code[self._specs.subjob.step][1])
-        return TaskResult(parts=(_part(self._store, self._specs, numbers),), seconds=SECONDS)
+        return FullResult(parts=(_part(self._store, self._specs, numbers),), seconds=SECONDS)
 
 
 def _part(store: Store, specs: Assign, numbers: list[int]) -> outputs.Part:

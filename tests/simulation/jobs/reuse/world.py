@@ -7,7 +7,7 @@ from dynamo.catalog.collector import Collector
 from dynamo.catalog.scan import Scan
 from dynamo.smallfiles import write_many
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.specs import TaskResult
+from mapreduce.outcomes import FullResult
 from mapreduce.reuse.cluster import entries, eviction
 from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.scheduling.events import JobState
@@ -46,7 +46,7 @@ class ReuseWorld(World):
             self._repeats.append(job.name)
         return StoredRecord(self, job)
 
-    def run_map(self, assignment: Assignment, worker: str) -> TaskResult:
+    def run_map(self, assignment: Assignment, worker: str) -> FullResult:
         return work.run_map(self.keys, self._version(assignment), assignment.specs)
 
     def reduce_input(self, assignment: Assignment, worker: str) -> work.ReduceInput:

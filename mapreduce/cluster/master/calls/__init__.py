@@ -1,0 +1,1 @@
+"""The calls that users and workers make to a master, and how standbys forward them."""

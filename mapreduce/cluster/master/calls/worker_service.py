@@ -1,0 +1,156 @@
+"""The calls of workers to the leading master: reports in, assignments out. Called in the hub; see
+`mapreduce.cluster.master.dispatcher`."""
+
+import time
+
+import gevent
+import msgspec
+
+from dynamo.errors import RequestError
+from dynamo.net.transport.access import connection
+from mapreduce.cluster.master.calls.mailbox import Mailbox
+from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.cluster.messages import HOLD_S, Report, ReportReply
+from mapreduce.errors import TermOver
+from mapreduce.jobs.specs import is_early
+from mapreduce.outcomes import Outcome
+from mapreduce.scheduling import events
+
+SESSION_TIMEOUT_S = 2.0
+"""A second process with the name of a worker that has reported within this time is rejected. A
+worker reports at least twice a second."""
+RETURN_S = 1.0
+"""How long a worker may take to report again after its connection was closed. A live one closes its
+connection only when it has another."""
+RETURN_CHECKS = 4
+LOST_SHOWN_S = 300.0
+"""How long a worker that has joined is listed as lost. One that signs off is forgotten at once."""
+FORGET_CHECK_S = 1.0
+
+
+class WorkerService:
+    """The calls of workers, for the dispatcher of one term."""
+
+    def __init__(self, dispatcher: Dispatcher) -> None:
+        self._dispatcher = dispatcher
+        self._handle = dispatcher.handle
+        self._forget_at: dict[str, float] = {}
+        """For each worker that has joined: when it is forgotten unless it reports again."""
+
+    def report(self, report: Report) -> ReportReply:
+        """Process a worker's report, and reply as soon as there is something for the worker."""
+        self._check_term(report)
+        mailbox, term = self._dispatcher.mailbox(report.worker), self._dispatcher.term
+        # The reply to the first report makes the worker repeat results: it must not wait for them.
+        hold_s = HOLD_S if report.session == mailbox.session else 0.0
+        self._check_session(mailbox, report)
+        mailbox.connection = connection.get()
+        mailbox.python, mailbox.version = report.python, report.version
+        self._remember(report)
+        self._note_libraries(mailbox, "" if report.goodbye else report.installed)
+        for outcome in report.finished:
+            self._handle(_as_event(outcome, report.worker))
+        for attempt in report.missed_updates:
+            self._dispatcher.tracker.resend_updates(attempt, report.worker)
+        for attempt in report.returned:
+            self._handle(events.AttemptReturned(attempt, report.worker))
+        for task in mailbox.resend(report):
+            if is_early(task):  # the worker has ignored the updates of an attempt that it lacked
+                self._dispatcher.tracker.resend_updates(task.attempt, report.worker)
+        mailbox.received(report.number, self._dispatcher.journal.noted)
+        self._dispatcher.notes[report.worker] = report.progress
+        if report.goodbye:
+            self._handle(events.WorkerLost(report.worker, hands_back=True))
+            return ReportReply(term=term)
+        if report.number > mailbox.number:
+            mailbox.number = report.number
+            heartbeat = _as_heartbeat(report, mailbox.is_draining(report.draining))
+            self._handle(msgspec.structs.replace(heartbeat, complete=report.term == term))
+        reply = mailbox.collect(report.number, hold_s)
+        journaled = mailbox.journaled(self._dispatcher.journal.kept)
+        ended = tuple(filter(self._has_ended, report.kept_for))
+        return msgspec.structs.replace(reply, term=term, journaled=journaled, ended=ended)
+
+    def _has_ended(self, id: str) -> bool:
+        run = self._dispatcher.tracker.run(id)
+        return self._dispatcher.knows_all_jobs if run is None else run.end is not None
+
+    def connection_closed(self, closed: int) -> None:
+        """Run the attempts of workers elsewhere if their processes have ended."""
+        for worker, mailbox in self._dispatcher.mailboxes.items():
+            if mailbox.connection == closed and mailbox.is_reporting:
+                self._dispatcher.spawn(self._await_return, worker, mailbox, mailbox.heard_at)
+
+    def _await_return(self, worker: str, mailbox: Mailbox, heard_at: float) -> None:
+        """Wait for a report after the one at `heard_at`. If this process was paused, the reports
+        that wait are read between the checks."""
+        for _ in range(RETURN_CHECKS):
+            gevent.sleep(RETURN_S / RETURN_CHECKS)
+            if mailbox.heard_at != heard_at:
+                return
+        mailbox.heard_at = float("-inf")
+        self._handle(events.WorkerLost(worker, signed_off=False))
+
+    def _note_libraries(self, mailbox: Mailbox, installed: str) -> None:
+        if installed != mailbox.installed:
+            mailbox.installed = installed
+            digests = {one.installed for one in self._dispatcher.mailboxes.values()} - {""}
+            self._dispatcher.libraries_differ = len(digests) > 1
+
+    def _remember(self, report: Report) -> None:
+        """Workers that join have new names each time, which must not pile up."""
+        is_watched = report.worker in self._forget_at
+        if report.has_joined or is_watched:
+            keep_s = 0.0 if report.goodbye and report.has_joined else LOST_SHOWN_S
+            self._forget_at[report.worker] = time.monotonic() + keep_s
+            if not is_watched:
+                self._dispatcher.spawn(self._forget_when_gone, report.worker)
+
+    def _forget_when_gone(self, worker: str) -> None:
+        while time.monotonic() < self._forget_at[worker]:
+            gevent.sleep(FORGET_CHECK_S)
+        self._handle(events.WorkerForgotten(worker))
+        del self._forget_at[worker]
+        self._dispatcher.mailboxes.pop(worker, None)
+        self._dispatcher.notes.pop(worker, None)
+
+    def _check_term(self, report: Report) -> None:
+        """End this term if the worker has seen a newer one: it would ignore all replies. Either
+        another master leads, or the masters have lost their folders and count from 1 again."""
+        if report.term > self._dispatcher.term:
+            self._dispatcher.election.raise_above(report.term)
+            raise TermOver(self._dispatcher.term)
+
+    def _check_session(self, mailbox: Mailbox, report: Report) -> None:
+        """Detect a worker that was restarted: the attempts of its last session are lost."""
+        now = time.monotonic()
+        if report.session != mailbox.session:
+            if now - mailbox.heard_at < SESSION_TIMEOUT_S:
+                raise RequestError(
+                    f"another worker named {report.worker} is already running; "
+                    "each needs a name of its own"
+                )
+            self._handle(events.WorkerLost(report.worker))
+            mailbox.begin(report.session)
+        mailbox.heard_at = float("-inf") if report.goodbye else now
+
+
+def _as_heartbeat(report: Report, draining: bool) -> events.WorkerReported:
+    return events.WorkerReported(
+        report.worker,
+        report.node,
+        report.slots,
+        report.running,
+        host=report.host,
+        draining=draining,
+        progress=tuple((n.attempt, n.progress) for n in report.progress if n.progress is not None),
+        prefetch=report.prefetch,
+        capacity=report.capacity,
+        usages=tuple((one.attempt, one.usage) for one in report.progress if one.usage),
+    )
+
+
+def _as_event(outcome: Outcome, worker: str) -> events.Event:
+    if outcome.result is not None:
+        return events.AttemptSucceeded(outcome.attempt, worker, outcome.result, outcome.usage)
+    return events.AttemptFailed(outcome.attempt, worker, outcome.error, outcome.lost, outcome.usage)

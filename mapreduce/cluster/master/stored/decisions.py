@@ -1,0 +1,110 @@
+"""The decisions of the masters about runs of jobs. Each is made once, by Raft, and is final.
+
+    end:SUBJOB      how a subjob ends: "commit SUMMARY", "failed ERROR" or "killed"; after the
+                    SUMMARY may come two lines in base64: entries of the journal, and the manifest
+                    of `rewritten_parts`
+    retract:SUBJOB  its commit was abandoned: output that has become visible is removed again
+
+So a subjob ends in the same way under every leader. After "commit" its output is that of the
+winners in its journal and in the decision, and every later leader writes the same bytes. After
+"failed" or "killed" no master commits, and any master may delete the output of its attempts. A run
+fails or is killed by a decision about its last subjob. SUMMARY is JSON.
+
+`mapreduce.cluster.master.vault` has further keys.
+"""
+
+import base64
+import contextlib
+import json
+from collections.abc import Callable, Iterable
+
+import gevent
+import msgspec
+
+from mapreduce.cluster.consensus.election import Election, Undecided
+from mapreduce.cluster.master.stored import journal
+from mapreduce.cluster.master.threads import Threads
+from mapreduce.jobs import store_keys
+from mapreduce.runs.requests import Commit, Decision
+from mapreduce.runs.run import End, Run
+from mapreduce.scheduling.events import JobState
+
+ERROR_CHARACTERS = 8_000
+"""Only this much of an error is replicated; the job's record has all of it."""
+RETRY_S = 0.1
+
+
+class Decisions:
+    """The decisions of one term. Calls return when a majority has agreed, and raise `TermOver` once
+    another master leads. Used in the hub."""
+
+    def __init__(self, election: Election, term: int, threads: Threads) -> None:
+        self._election = election
+        self._term = term
+        self._threads = threads
+
+    def decide(self, subjob: str, proposal: Decision) -> Decision:
+        """Decide how a subjob ends. Returns `proposal`, or that of an earlier leader."""
+        return _decoded(self.set_once(f"end:{subjob}", _encoded(proposal)))
+
+    def retract(self, subjob: str) -> None:
+        """Decide that the commit of a subjob is abandoned."""
+        self.set_once(f"retract:{subjob}", "yes")
+
+    def of(self, run: Run) -> tuple[dict[str, Decision], bool]:
+        """The decisions about a run's subjobs by name, and whether its commit is abandoned."""
+        decided = self._election.decided
+        ends = {name: decided.get(f"end:{name}") for name in run.subjobs}
+        decisions = {name: _decoded(value) for name, value in ends.items() if value}
+        return decisions, f"retract:{run.last.name}" in decided
+
+    def confirm(self) -> None:
+        """Return if this term had not ended when this was called."""
+        while True:
+            try:
+                return self._threads.call(self._election.confirm, self._term)
+            except Undecided:
+                gevent.sleep(RETRY_S)
+
+    def forget(self, is_over: Callable[[str], bool]) -> None:
+        """Drop the decisions about all runs that are over: their final records are stored."""
+        keys = self.keys("end:", "retract:")
+        self.drop(key for key in keys if is_over(store_keys.run_of(key.partition(":")[2])))
+
+    def keys(self, *prefixes: str) -> list[str]:
+        return [key for key in self._election.decided if key.startswith(prefixes)]
+
+    def get(self, key: str) -> str:
+        """The value of a key; "" if none was decided."""
+        return self._election.value_of(key)
+
+    def drop(self, keys: Iterable[str]) -> None:
+        """Try to forget keys. If the masters don't agree in time, these may stay."""
+        if listed := list(keys):
+            with contextlib.suppress(Undecided):
+                self._threads.call(self._election.forget, listed, self._term)
+
+    def set_once(self, key: str, value: str) -> str:
+        """Decide the value of a key. Returns `value`, or the one that was decided before."""
+        while True:
+            try:
+                return self._threads.call(self._election.decide, key, value, self._term)
+            except Undecided:
+                gevent.sleep(RETRY_S)
+
+
+def _encoded(decision: Decision) -> str:
+    if isinstance(decision, End):
+        return f"{decision.state.value} {decision.error[:ERROR_CHARACTERS]}"
+    data = msgspec.msgpack.encode(decision.entries), decision.rewritten
+    lines = (base64.b64encode(one).decode() for one in data)
+    return "\n".join([f"commit {json.dumps(decision.summary)}", *lines])
+
+
+def _decoded(value: str) -> Decision:
+    kind, _, rest = value.partition(" ")
+    if kind != "commit":
+        return End(JobState(kind), rest)
+    summary, *lines = rest.split("\n")
+    entries, rewritten = map(base64.b64decode, [*lines, "", ""][:2])
+    return Commit(json.loads(summary), journal.decode(entries) if entries else (), rewritten)

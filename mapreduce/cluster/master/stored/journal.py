@@ -1,0 +1,177 @@
+"""The journal of a subjob: the results of its tasks, for a master that takes over.
+
+Each key `store_keys.journal(subjob, term, sequence)` has a list of entries as msgpack, in the order
+in which they happened. The keys in their order are the whole journal. An entry is an action of the
+scheduler:
+
+    ["won", attempt, worker, locality, result]    this attempt is the task's winner
+    ["lost", task]                                the map task's output is lost; it runs again
+    ["failed", attempt, worker]                   the attempt counts as a failure of its task
+
+There is one writer. Entries that arrive within `LINGER_S`, or while it writes, go into one key, so
+there is at most one put in flight, however fast tasks end. A master may still write entries after
+its term has ended. They sort before those of its successor, which override them.
+"""
+
+import logging
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+
+import gevent
+import msgspec
+from gevent.event import Event
+
+from dynamo.errors import DynamoError
+from dynamo.store import Store
+from mapreduce.cluster.consensus.election import RESIGN_S
+from mapreduce.cluster.master.threads import Threads
+from mapreduce.jobs import store_keys
+from mapreduce.outcomes import FullResult
+from mapreduce.runs.journal_entries import Entry
+from mapreduce.scheduling.events import AttemptWon, FailureCounted, OutputLost
+
+log = logging.getLogger("mapreduce.master")
+
+KEY_BYTES = 4 << 20
+"""The approximate size of one value: half of the store's limit."""
+DECIDED_BYTES = 8 << 10
+"""Up to this size, the last entries of a subjob are part of the decision to commit it."""
+RETRY_S = 0.5
+LINGER_S = 0.05
+"""How long an entry waits for others, unless `flush` needs it. Workers repeat to the next leader
+what is not in the journal, so nothing is lost if the master dies meanwhile."""
+
+
+class Won(AttemptWon, frozen=True):
+    """With the type of `result`, which the scheduler does not know."""
+
+    result: FullResult
+
+
+_entries = msgspec.msgpack.Decoder(list[Won | OutputLost | FailureCounted])
+
+
+def packed(items: Iterable[bytes]) -> list[bytes]:
+    """Encoded items, packed into as few encoded lists of about `KEY_BYTES` as possible.
+
+    >>> packed([msgspec.msgpack.encode(number) for number in (1, 2)])
+    [b'\\x92\\x01\\x02']
+    """
+    lists: list[list[msgspec.Raw]] = []
+    room_bytes = 0
+    for item in items:
+        if room_bytes < len(item) or not lists:
+            lists.append([])
+            room_bytes = KEY_BYTES
+        lists[-1].append(msgspec.Raw(item))
+        room_bytes -= len(item)
+    return [msgspec.msgpack.encode(some) for some in lists]
+
+
+def decode(value: bytes) -> Sequence[Entry]:
+    """The entries in one key."""
+    return _entries.decode(value)
+
+
+def read(store: Store, subjob: str) -> list[Entry]:
+    """The journal of a subjob. Blocks."""
+    keys = sorted(store.list(store_keys.journal(subjob)))
+    readings = store.multi_get(keys)
+    return [entry for key in keys for value in readings[key].values[:1] for entry in decode(value)]
+
+
+class Journal:
+    """Writes the journals of all subjobs during one term. Used in the hub."""
+
+    def __init__(
+        self, store: Store, term: int, threads: Threads, resign: Callable[[], None] = lambda: None
+    ) -> None:
+        """`resign` is called when the store has not answered for `RESIGN_S`, and again after each
+        further failed put."""
+        self._store = store
+        self._resign = resign
+        self.term = term
+        self._threads = threads
+        self._waiting: deque[tuple[str, bytes]] = deque()
+        self._writing: list[tuple[str, bytes]] = []
+        """The entries in the current put."""
+        self._sequences: dict[str, int] = {}
+        self._added = Event()
+        self._flushing = Event()
+        self._progress = Event()
+        self.noted = 0
+        """How many entries were appended."""
+        self.kept = 0
+        """How many of them are in the store."""
+        self._writer = gevent.spawn(self._write)
+
+    def stop(self) -> None:
+        """Stop writing. Entries that are not in the store yet are lost."""
+        self._writer.kill()
+
+    def append(self, entry: Entry) -> None:
+        """Add an entry; returns immediately."""
+        task = entry.task if isinstance(entry, OutputLost) else entry.attempt.task
+        self._waiting.append((task.job, msgspec.msgpack.encode(entry)))
+        self.noted += 1
+        self._added.set()
+
+    def flush(self) -> None:
+        """Return when all entries appended before this call are in the store."""
+        noted = self.noted
+        while self.kept < noted:
+            self._flushing.set()
+            self._progress.wait()
+
+    def last_entries(self, subjob: str) -> list[Entry]:
+        """The entries of a subjob that are not in the store yet. If they are large, returns none
+        when they are in the store."""
+        entries = [data for name, data in (*self._writing, *self._waiting) if name == subjob]
+        if sum(map(len, entries)) > DECIDED_BYTES:
+            self.flush()
+            return []
+        return [entry for value in packed(entries) for entry in decode(value)]
+
+    def keys(self, subjob: str) -> list[str]:
+        """All keys of a subjob's journal that were written in this term."""
+        written = range(self._sequences.get(subjob, 0))
+        return [store_keys.journal(subjob, self.term, sequence) for sequence in written]
+
+    def _write(self) -> None:
+        while True:
+            self._added.wait()
+            self._flushing.wait(LINGER_S)
+            self._flushing.clear()
+            self._added.clear()
+            self._writing = list(self._waiting)
+            self._waiting.clear()
+            self._put(self._keys(self._writing))
+            self.kept += len(self._writing)
+            self._writing = []
+            self._progress.set()
+            self._progress.clear()
+
+    def _keys(self, entries: list[tuple[str, bytes]]) -> dict[str, bytes]:
+        by_subjob: dict[str, list[bytes]] = {}
+        for subjob, data in entries:
+            by_subjob.setdefault(subjob, []).append(data)
+        items = {}
+        for subjob, encoded in by_subjob.items():
+            for value in packed(encoded):
+                sequence = self._sequences.get(subjob, 0)
+                self._sequences[subjob] = sequence + 1
+                items[store_keys.journal(subjob, self.term, sequence)] = value
+        return items
+
+    def _put(self, items: dict[str, bytes]) -> None:
+        began_at = time.monotonic()
+        while True:
+            try:
+                self._threads.call(self._store.multi_put, items)
+                return
+            except (DynamoError, OSError) as error:
+                log.warning("can't write the journal, retrying: %s", error)
+                if time.monotonic() - began_at > RESIGN_S:
+                    self._resign()
+                gevent.sleep(RETRY_S)

@@ -1,0 +1,110 @@
+"""What the store has of a run's subjobs, for a master that takes over and for `mapreduce replay`.
+
+The splits are stored first, in parts. Then one key says that the subjob has begun, and how many
+parts there are. Everything here blocks on the store.
+"""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from dynamo.store import Store
+from mapreduce.cluster.master.stored import journal
+from mapreduce.data.inputs import Split
+from mapreduce.jobs import store_keys
+from mapreduce.outcomes import FullResult
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Subjob, SubjobResult, WholeSubjob
+
+
+class RunFlags(msgspec.Struct, frozen=True):
+    """What was found out about a run, and about one of its subjobs, at their start."""
+
+    replaces_output: bool = False
+    partitions: int = 0
+
+
+def layout_items(run: Run, subjob: Subjob, term: int) -> dict[str, bytes]:
+    """What is stored when a subjob begins. The last key says that it has."""
+    parts = journal.packed(map(msgspec.msgpack.encode, subjob.layout.splits))
+    items = {store_keys.plan(subjob.name, term, n): part for n, part in enumerate(parts)}
+    flags = RunFlags(run.replaces_output, subjob.layout.partitions)
+    begun = msgspec.msgpack.encode((len(parts), flags))
+    return items | {store_keys.subjob_state(subjob.name, term): begun}
+
+
+def save_layout(store: Store, run: Run, subjob: Subjob, term: int) -> None:
+    items = layout_items(run, subjob, term)
+    begun = items.popitem()
+    store.multi_put(items)
+    store.put(*begun)
+
+
+def read_start(store: Store, subjob: str) -> tuple[RunFlags, list[str]] | None:
+    """The run's flags and the keys of the subjob's splits; None if it has not begun.
+
+    If two masters have begun it, the newer term is valid: the other master could not confirm its
+    term afterwards, and has assigned no task.
+    """
+    if (term := _newest_term(store, subjob)) is None:
+        return None
+    value = store.get(store_keys.subjob_state(subjob, term)).values[0]
+    parts, flags = msgspec.msgpack.decode(value, type=tuple[int, RunFlags])
+    return flags, [store_keys.plan(subjob, term, n) for n in range(parts)]
+
+
+def read_splits(store: Store, keys: list[str]) -> list[Split]:
+    readings = store.multi_get(keys)
+    return [
+        split
+        for key in keys
+        for split in msgspec.msgpack.decode(readings[key].values[0], type=list[Split])
+    ]
+
+
+def find_splits(store: Store, subjob: str) -> list[Split]:
+    """The splits of a subjob whose run has ended; empty if they are no longer stored."""
+    keys = sorted(store.list(store_keys.plan(subjob)))
+    newest = keys[-1].rpartition(":")[0] if keys else ""
+    return read_splits(store, [key for key in keys if key.startswith(newest)])
+
+
+def save_whole(
+    store: Store, run: Run, subjobs: Mapping[str, WholeSubjob[FullResult]], term: int
+) -> None:
+    """Store the subjobs that are reused as a whole: in parts, and then the number of these."""
+    name, data = store_keys.whole(run.id), msgspec.msgpack.encode(subjobs)
+    starts = range(0, len(data), journal.KEY_BYTES)
+    for number, start in enumerate(starts):
+        store.put(store_keys.journal(name, term, number), data[start : start + journal.KEY_BYTES])
+    store.put(store_keys.subjob_state(name, term), msgspec.msgpack.encode(len(starts)))
+
+
+def read_whole(store: Store, run: Run) -> dict[str, WholeSubjob[FullResult]] | None:
+    """What `save_whole` has stored in the newest term; None if it has not."""
+    name = store_keys.whole(run.id)
+    if (term := _newest_term(store, name)) is None:
+        return None
+    parts = msgspec.msgpack.decode(store.get(store_keys.subjob_state(name, term)).values[0])
+    data = b"".join(store.get(store_keys.journal(name, term, n)).values[0] for n in range(parts))
+    return msgspec.msgpack.decode(data, type=dict[str, WholeSubjob[FullResult]])
+
+
+def _newest_term(store: Store, subjob: str) -> int | None:
+    keys = store.list(store_keys.subjob_state(subjob))
+    return max((int(key.rpartition(":")[2]) for key in keys), default=None)
+
+
+def save_result(store: Store, subjob: Subjob, result: SubjobResult) -> None:
+    store.put(store_keys.subjob_result(subjob.name), msgspec.msgpack.encode(result))
+
+
+def read_results(store: Store, run: Run) -> dict[str, SubjobResult]:
+    """The results of the subjobs that have finished, by name. If two masters have stored one, they
+    differ only in their times."""
+    names = {store_keys.subjob_result(name): name for name in run.subjobs}
+    return {
+        names[key]: msgspec.msgpack.decode(reading.values[0], type=SubjobResult)
+        for key, reading in store.multi_get(names).items()
+        if reading.values
+    }

@@ -1,0 +1,208 @@
+"""Makes columns of Apache Arrow from Python values, without silent loss.
+
+`pyarrow.array` changes values to make them alike: True becomes 1.0 beside a float, and a time loses
+its zone or its nanoseconds. So it only gets values of one class here. Lists and dicts are taken
+apart first, and values of several classes get their `common_type`.
+"""
+
+import functools
+import sys
+from collections import defaultdict
+from collections.abc import Sequence, ValuesView
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from itertools import chain
+from types import NoneType
+from typing import Any
+
+import pyarrow
+import pyarrow.compute
+from pyarrow import types
+
+from mapreduce.data.formats.arrow import column_casts, columns
+from mapreduce.data.formats.arrow.column_types import (
+    DECIMAL_DIGITS,
+    common_type,
+    conflict,
+    family,
+    schema_of,
+)
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.tabular import is_missing
+
+_TIMES = (datetime, time, timedelta)
+_UNIFORM = frozenset([NoneType, bool, int, float, str, bytes, date, Decimal, list, tuple, dict])
+"""Frequent classes whose values all have the same `_variant`."""
+
+
+def array(values: Sequence[Any], kind: Any = None, *, declared: bool = False) -> Any:
+    """A column of the type `kind`; None: the detected one. Raises one of `column_casts.UNFIT` if a
+    value would change. A type that the user has `declared` accepts more: float32 rounds, integers
+    may be floats or times, and dicts may lack fields.
+
+    >>> array([[1, 2.5], None]).to_pylist()
+    [[1.0, 2.5], None]
+    """
+    classes = set(map(type, values)) - {NoneType}
+    if len(classes) == 1 and classes <= _UNIFORM:
+        return _of_one_variant(values, kind, declared)
+    positions = defaultdict(list)
+    for at, variant in enumerate(map(type if classes <= _UNIFORM else _variant, values)):
+        positions[variant].append(at)
+    parts = [
+        _of_one_variant([values[at] for at in group], kind, declared)
+        for group in positions.values() or [[]]
+    ]
+    if len(parts) == 1:
+        return parts[0]
+    kind = functools.reduce(common_type, (part.type for part in parts))
+    joined = pyarrow.concat_arrays([column_casts.cast(part, kind) for part in parts])
+    return joined.take(pyarrow.compute.sort_indices(pyarrow.array(chain(*positions.values()))))
+
+
+def _variant(value: Any) -> object:
+    """What determines the type of a value: its class, and details of times and numpy's values."""
+    if isinstance(value, _TIMES):
+        return type(value), getattr(value, "tzinfo", None) is None, getattr(value, "unit", "")
+    return type(value), getattr(value, "dtype", ""), getattr(value, "ndim", 0)
+
+
+def _of_one_variant(values: Sequence[Any], kind: Any, declared: bool) -> Any:
+    first = next((value for value in values if value is not None), None)
+    if is_missing(first):
+        return pyarrow.nulls(len(values), kind)
+    is_dict = isinstance(first, dict)
+    is_list = _is_list(first)
+    match None if kind is None else family(kind):
+        case None | "struct" if is_dict:
+            return _structs(values, kind, declared)
+        case "struct" if is_list:
+            names = list(schema_of(kind))
+            rows = [None if row is None else dict(zip(names, row, strict=True)) for row in values]
+            return _structs(rows, kind, declared)
+        case "map" if is_dict:
+            return _lists([None if row is None else row.items() for row in values], kind, declared)
+        case None | "list" | "map" if is_list:
+            return _lists(values, kind, declared)
+    return _flat(values, first, kind, declared)
+
+
+def _is_list(value: Any) -> bool:
+    """True also for numpy's arrays and pandas' series, but not for a data frame."""
+    is_array = hasattr(value, "dtype") and getattr(value, "ndim", 0) > 0
+    return is_array or isinstance(value, list | tuple | set | ValuesView)
+
+
+def field_names(rows: Sequence[Any]) -> list[str]:
+    """The keys of all dicts, in the order in which they first occur."""
+    names = list(dict.fromkeys(chain.from_iterable(rows)))
+    for name in names:
+        if not isinstance(name, str):
+            raise TypeError(
+                f"a dict has the key {shown(name)}, which is not a text and needs a type such as "
+                "map<int64,string>"
+            )
+    return names
+
+
+def _structs(values: Sequence[Any], kind: Any, declared: bool) -> Any:
+    rows = [row or {} for row in values]
+    names = field_names(rows)
+    schema = dict.fromkeys(names) if kind is None else schema_of(kind)
+    column_casts.check_known(names, schema)
+    if len(names) < len(schema) and not declared:
+        raise TypeError(f"the dicts have only {len(names)} of {len(schema)} fields")
+    fields = {
+        name: array([row.get(name) for row in rows], field_type, declared=declared)
+        for name, field_type in schema.items()
+    }
+    return column_casts.structs(fields, pyarrow.array([row is None for row in values]))
+
+
+def _lists(values: Sequence[Any], kind: Any, declared: bool) -> Any:
+    present = [value for value in values if value is not None]
+    item_type = None if kind is None else column_casts.item_type(kind)
+    if _is_vector(present[0]):
+        vector = sys.modules["numpy"].concatenate(present)
+        items = _converted(pyarrow.array(vector), item_type, declared)
+    else:
+        items = array(list(chain.from_iterable(present)), item_type, declared=declared)
+    lengths = pyarrow.array([None if value is None else len(value) for value in values])
+    return column_casts.lists(lengths, items, pyarrow.list_(items.type) if kind is None else kind)
+
+
+def _is_vector(value: Any) -> bool:
+    """True for a numpy array of numbers, whose items need not become Python objects."""
+    is_array = type(value) is getattr(sys.modules.get("numpy"), "ndarray", None)
+    return is_array and value.ndim == 1 and value.dtype.kind in "biuf"
+
+
+# Values that contain no others -------------------------------------------------------------------
+
+
+def _flat(values: Sequence[Any], first: Any, kind: Any, declared: bool) -> Any:
+    if isinstance(first, time) and first.tzinfo is not None:
+        raise TypeError("a time of day can't have a time zone")
+    if kind is not None and types.is_temporal(kind) and isinstance(first, str):
+        counts = [None if text is None else columns.parse_time(text, kind) for text in values]
+        return pyarrow.array(counts, kind)
+    if declared and types.is_decimal(kind) and type(first) is int:
+        return pyarrow.array(values, kind)  # they may have more than 64 bits
+    return _converted(_detected(values, first), kind, declared)
+
+
+def _detected(values: Sequence[Any], first: Any) -> Any:
+    numpy = sys.modules.get("numpy")
+    if numpy and isinstance(first, numpy.datetime64):  # pyarrow reads days only in arrays
+        return pyarrow.array(numpy.array(values))
+    try:
+        column = pyarrow.array(values)
+    except OverflowError:  # ints become int64 by default
+        return pyarrow.array(values, pyarrow.uint64())
+    if getattr(first, "unit", "") == "ns":  # pyarrow takes pandas' times for Python's
+        if types.is_duration(column.type):
+            return pyarrow.array(values, pyarrow.duration("ns"))
+        return pyarrow.array(values, pyarrow.timestamp("ns", column.type.tz))
+    if types.is_decimal128(column.type):  # later values may have more digits
+        return column.cast(pyarrow.decimal128(DECIMAL_DIGITS, column.type.scale))
+    return column
+
+
+def _converted(column: Any, kind: Any, declared: bool) -> Any:
+    if kind is None:
+        return column
+    if declared:
+        return _as_declared(column, kind)
+    if any(test(column.type) != test(kind) for test in (types.is_integer, types.is_floating)):
+        raise conflict(column.type, kind)
+    return column_casts.cast(column, kind)
+
+
+def _as_declared(column: Any, kind: Any) -> Any:
+    families = {family(column.type), family(kind)}
+    if types.is_floating(kind) and (types.is_floating(column.type) or "bool" in families):
+        return _rounded(column, kind)
+    if types.is_integer(column.type) and types.is_temporal(kind):
+        return column.cast(f"int{kind.bit_width}").view(kind)
+    if families == {"text", "bytes"}:
+        return column.cast(kind)
+    if families <= {"date", "timestamp", "local timestamp"}:
+        return _as_time(column, kind)
+    return column_casts.cast(column, kind)
+
+
+def _rounded(column: Any, kind: Any) -> Any:
+    rounded = column.cast(kind)
+    before, after = (pyarrow.compute.is_inf(one.cast("double")) for one in (column, rounded))
+    if before != after:
+        raise OverflowError(f"the number is too large for {kind}")
+    return rounded
+
+
+def _as_time(column: Any, kind: Any) -> Any:
+    if getattr(column.type, "tz", None) not in (None, "UTC") and family(kind) != "timestamp":
+        raise TypeError("the time has a zone, which needs a column such as timestamp[us,tz=UTC]")
+    converted = column.cast(kind)
+    if converted.cast(column.type) != column:
+        raise TypeError(f"the time is more precise than {kind}")
+    return converted

@@ -1,0 +1,109 @@
+"""Converts columns of Apache Arrow to other types, without changing a value.
+
+Arrow's own casts round floats, parse texts as numbers, and drop fields of structs.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import pyarrow
+import pyarrow.compute
+from pyarrow import types
+
+from mapreduce.data.formats.arrow.column_types import Schema, conflict, family, schema_of, type_name
+
+UNFIT = (pyarrow.ArrowException, TypeError, ValueError, OverflowError, RecursionError)
+"""The errors for values that don't fit a type."""
+
+
+def cast(column: Any, kind: Any) -> Any:
+    """The same values as a column of the type `kind`. Raises one of `UNFIT` if any would change.
+
+    >>> cast(pyarrow.array([{"a": 1}]), pyarrow.struct({"b": "string", "a": "double"})).to_pylist()
+    [{'b': None, 'a': 1.0}]
+    """
+    if column.type == kind:
+        return column
+    if column.null_count == len(column):
+        return pyarrow.nulls(len(column), kind)
+    if types.is_dictionary(column.type):
+        return cast(column.dictionary_decode(), kind)
+    if isinstance(column, pyarrow.ExtensionArray):
+        return cast(column.storage, kind)
+    if family(column.type) != family(kind):
+        raise conflict(column.type, kind)
+    if types.is_struct(kind):
+        fields = dict(zip(schema_of(column.type), column.flatten(), strict=True))
+        return structs(cast_fields(fields, schema_of(kind), len(column)), column.is_null())
+    if types.is_nested(kind):
+        return _cast_lists(column, kind)
+    return _cast_flat(column, kind)
+
+
+def cast_fields(columns: Mapping[str, Any], schema: Schema, rows: int) -> dict[str, Any]:
+    """A column for each field of `schema`. Missing ones are null."""
+    check_known(columns, schema)
+    return {
+        name: cast(columns[name], kind) if name in columns else pyarrow.nulls(rows, kind)
+        for name, kind in schema.items()
+    }
+
+
+def check_known(names: Iterable[str], schema: Schema) -> None:
+    """Refuse fields that would be dropped."""
+    for name in names:
+        if name not in schema:
+            raise TypeError(f"there is a field {name!r} besides {', '.join(schema)}")
+
+
+def _cast_lists(column: Any, kind: Any) -> Any:
+    if types.is_map(kind):
+        column = column.cast(pyarrow.list_(item_type(column.type)))
+    lengths = pyarrow.compute.list_value_length(column)
+    return lists(lengths, cast(column.flatten(), item_type(kind)), kind)
+
+
+def _cast_flat(column: Any, kind: Any) -> Any:
+    if types.is_integer(column.type) and types.is_decimal(kind):
+        column = column.cast(pyarrow.decimal128(20, 0))  # else Arrow wants room for any integer
+    converted = column.cast(kind)  # refuses changes, except those of floats
+    if types.is_floating(column.type) or types.is_floating(kind):
+        before, after = column, converted.cast(column.type)
+        if types.is_float16(column.type):  # which Arrow can't compare
+            before, after = before.cast("double"), after.cast("double")
+        differs = pyarrow.compute.or_(  # unlike not_equal, this is false for NaN
+            pyarrow.compute.less(before, after), pyarrow.compute.greater(before, after)
+        )
+        if differs.true_count:
+            raise ValueError(f"{type_name(kind)} would round {before.filter(differs)[0]}")
+    return converted
+
+
+# Nested columns from their children --------------------------------------------------------------
+
+
+def structs(fields: Mapping[str, Any], is_null: Any) -> Any:
+    """A column of structs, from a column for each field."""
+    if not fields:  # `from_arrays` would not know the length
+        rows = (None if null else () for null in is_null.to_pylist())
+        return pyarrow.array(rows, pyarrow.struct([]))
+    return pyarrow.StructArray.from_arrays(list(fields.values()), list(fields), mask=is_null)
+
+
+def lists(lengths: Any, items: Any, kind: Any) -> Any:
+    """A column of lists or maps, from the items of all. The length of a null is null."""
+    sizes = lengths.cast("int32")
+    ends = pyarrow.compute.cumulative_sum_checked(sizes.fill_null(0))
+    starts = pyarrow.compute.subtract(ends, sizes)
+    offsets = pyarrow.concat_arrays([starts, pyarrow.array([len(items)], "int32")])
+    if types.is_map(kind):
+        return pyarrow.MapArray.from_arrays(offsets, *items.flatten())
+    column = pyarrow.ListArray.from_arrays(offsets, items)
+    return column if column.type == kind else column.cast(kind)
+
+
+def item_type(kind: Any) -> Any:
+    """The type of the items of a list, or of the entries of a map."""
+    if types.is_map(kind):
+        return pyarrow.struct({"key": kind.key_type, "value": kind.item_type})
+    return kind.value_type

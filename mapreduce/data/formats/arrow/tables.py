@@ -1,0 +1,172 @@
+"""Tables of Apache Arrow: the input of mappers with `map_table`, and the pairs that they return."""
+
+import csv
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby, islice
+from typing import Any
+
+import pyarrow
+import pyarrow.compute
+import pyarrow.csv
+
+from mapreduce.api import Pair
+from mapreduce.data.formats.arrow import columns
+from mapreduce.data.formats.contract import TableBatch
+from mapreduce.data.formats.text.encodings import UTF8
+from mapreduce.data.formats.text.textfile import TextBlock, place
+from mapreduce.data.slices import Slice
+from mapreduce.errors import BadPair, BadRecord
+
+PAIRS = 4096
+"""The number of rows that are converted to Python objects at a time."""
+
+LARGE_BYTES = 1 << 31
+"""Only a column with this many bytes, which has a very long line, gets one of Arrow's large types.
+Arrow groups by the other types several times as fast."""
+
+
+# Input -------------------------------------------------------------------------------------------
+
+
+def table_of_lines(block: TextBlock, *, as_bytes: bool) -> TableBatch:
+    """The lines of a block, without their ends, with their positions in the file."""
+    data = block.utf8() if as_bytes else _valid_text(block)
+    if b"\r" in data:
+        data = data.replace(b"\r\n", b"\n")
+    lines = _split(data)
+    as_stored = lines if data == block.data else _split(block.data)
+    sizes = pyarrow.compute.add(pyarrow.compute.binary_length(as_stored).cast(pyarrow.int64()), 1)
+    ends = pyarrow.compute.cumulative_sum(sizes, start=block.position)
+    positions = pyarrow.compute.subtract(ends, sizes)[: len(lines)]
+    if not as_bytes:
+        is_large = lines.type == pyarrow.large_binary()
+        lines = lines.view(pyarrow.large_string() if is_large else pyarrow.string())
+    return TableBatch(
+        pyarrow.table({"position": positions, "line": lines}), lambda: positions.to_pylist()
+    )
+
+
+def table_of_rows(
+    part: Slice, names: Sequence[Any], rows: Sequence[Sequence[Any]], positions: Sequence[int]
+) -> TableBatch:
+    """Rows of texts, with a column for each name."""
+    try:
+        texts = [pyarrow.array(column, pyarrow.string()) for column in zip(*rows)]
+    except UnicodeEncodeError:
+        raise _invalid(part, positions[0], "errors=replace") from None
+    return TableBatch(pyarrow.table(texts, list(names)), positions.__iter__)
+
+
+def table_of_plain_rows(
+    block: TextBlock, names: Sequence[str], delimiter: str, *, quotes: bool = False
+) -> TableBatch | None:
+    """The rows of a block in which each line is a row without escapes. pyarrow's parser reads them
+    many times as fast as Python's. None if it refuses them, or if Python's might."""
+    try:
+        table = pyarrow.csv.read_csv(
+            pyarrow.BufferReader(block.data),
+            pyarrow.csv.ReadOptions(
+                use_threads=False, block_size=len(block.data) + 1, column_names=names
+            ),
+            pyarrow.csv.ParseOptions(delimiter=delimiter, quote_char='"' if quotes else False),
+            pyarrow.csv.ConvertOptions(column_types=dict.fromkeys(names, pyarrow.string())),
+        )
+    except (pyarrow.ArrowException, ValueError, OverflowError):
+        return None
+    limit = csv.field_size_limit()
+    sizes = (pyarrow.compute.binary_length(column) for column in table.itercolumns())
+    if any(pyarrow.compute.max(size).as_py() > limit for size in sizes):
+        return None
+    return TableBatch(table, lambda: islice(block.positions(), table.num_rows))
+
+
+def _valid_text(block: TextBlock) -> bytes:
+    text = block.text()
+    if (block.encoding, block.errors) == (UTF8, "strict"):
+        return block.data  # it is valid, or `text` would have failed
+    try:
+        return text.encode()
+    except UnicodeEncodeError:
+        remedy = "errors=replace or with bytes=yes"
+        raise _invalid(block.part, block.position, remedy) from None
+
+
+def _invalid(part: Slice, position: int, remedy: str) -> BadRecord:
+    return BadRecord(
+        f"{place(part, position)}: a line from here on has invalid bytes, and a table can't keep "
+        f"them in a text: read it with {remedy}"
+    )
+
+
+def _split(data: bytes) -> Any:
+    """The lines of a text, split without a loop in Python."""
+    kind = pyarrow.binary() if len(data) < LARGE_BYTES else pyarrow.large_binary()
+    lines = pyarrow.compute.split_pattern(pyarrow.array([data], kind), "\n").flatten()
+    has_end = not data or data.endswith(b"\n")
+    return lines[:-1] if has_end else lines  # nothing follows the last newline
+
+
+def joined(records: Sequence[Pair]) -> Iterator[TableBatch]:
+    """Tables from some records, as `TableBatch.chosen` returns them: one for each run of records
+    with the same columns."""
+    for _, alike in groupby(records, lambda record: record[1].schema):
+        keys, rows = zip(*alike)
+        yield TableBatch(pyarrow.concat_tables(rows).combine_chunks(), keys.__iter__)
+
+
+# Output ------------------------------------------------------------------------------------------
+
+
+class TablePairs(Iterable[Pair]):
+    """The rows of a table or data frame as pairs of Python objects. Reading them raises `BadPair`
+    if it does not have two columns, or has a time that Python's types can't represent.
+
+    >>> list(TablePairs(pyarrow.table({"word": ["to", "be"], "count": [2, None]})))
+    [('to', 2), ('be', None)]
+    """
+
+    def __init__(self, table: Any) -> None:
+        self.rows = table if isinstance(table, pyarrow.Table) else _table_of_frame(table)
+        """The table, with any number of columns: another step can take it as it is."""
+
+    @property
+    def table(self) -> Any:
+        """The table, which has the keys and the values."""
+        if self.rows.num_columns != 2:
+            names = ", ".join(self.rows.column_names) or "(none)"
+            raise BadPair(
+                f"the table has the columns {names}: return two, the keys and the values; "
+                "table.to_struct_array() makes one column of several"
+            )
+        return self.rows
+
+    def __iter__(self) -> Iterator[Pair]:
+        for batch in self.table.to_batches(PAIRS):
+            try:
+                keys, values = map(columns.values, batch.columns)
+            except (pyarrow.ArrowInvalid, OverflowError, ValueError) as error:
+                raise BadPair(
+                    f"a column can't be converted to Python objects: {error}; cast times to "
+                    "microseconds or to strings"
+                ) from None
+            yield from zip(keys, values)
+
+
+def _table_of_frame(frame: Any) -> Any:
+    """The columns of a `RecordBatch` or a data frame, without the index that pandas has."""
+    try:
+        return pyarrow.table(frame).select(range(len(frame.columns)))
+    except (pyarrow.ArrowException, TypeError, ValueError, OverflowError) as error:
+        raise BadPair(
+            f"the {type(frame).__name__} can't be converted to a pyarrow.Table: {error}; return "
+            "pairs instead"
+        ) from None
+
+
+def with_constants(table: Any, columns: Mapping[str, tuple[Any, str]]) -> Any:
+    """A table or record batch with those of the `columns` that it lacks: name -> value and type."""
+    for name, (value, kind) in columns.items():
+        if name not in table.schema.names:
+            column = pyarrow.repeat(pyarrow.scalar(value, kind), table.num_rows)
+            table = table.append_column(name, column)
+    return table

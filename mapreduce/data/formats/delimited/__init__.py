@@ -1,0 +1,1 @@
+"""Rows of fields with a delimiter: the formats "csv" and "tsv"."""

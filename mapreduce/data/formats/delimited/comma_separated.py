@@ -1,0 +1,328 @@
+r"""The format "csv": fields separated by commas, in quotes if necessary.
+
+    file   = *(row end) [row]              end = LF / CR LF / CR CR LF
+    row    = field *(delimiter field)
+    field  = *character / DQUOTE *(character / delimiter / end / DQUOTE DQUOTE) DQUOTE
+
+Source: RFC 4180, read and written by Python's csv module in strict mode: ambiguous data is an
+error. Quoted fields may contain newlines, so a file must be read from its beginning. With
+multiline=no it can be split at any line, and a quote that is still open at the end of a line is an
+error. With quotes=no a quote is an ordinary character.
+
+With escapes=yes a quoted field contains \" for a quote and \\ for a backslash, as written by Apache
+Spark. Outside of quotes a backslash is an ordinary character.
+
+A first line such as "sep=;" sets the delimiter, as it does for Excel, and is not a row. Without it
+and without the option, a header shows the delimiter (`headers`).
+"""
+
+import contextlib
+import csv
+import dataclasses
+import io
+import itertools
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any, ClassVar, Self
+
+from mapreduce.data.formats.contract import ReadFormat
+from mapreduce.data.formats.delimited.headers import Reading, Row, best_delimiters
+from mapreduce.data.formats.delimited.row_writing import WriteRows
+from mapreduce.data.formats.delimited.rows import OTHERS, ReadRows, Rows
+from mapreduce.data.formats.separators import NAMES, delimiter_name
+from mapreduce.data.formats.text.encodings import UTF8
+from mapreduce.data.formats.text.textfile import TextBlock, place
+from mapreduce.data.slices import Slice
+from mapreduce.errors import BadRecord
+
+BATCH_ROWS = 4096
+
+_LONE_CR = re.compile(r"\r(?!\r?\n|\Z)")
+_CR = "\ud800"
+"""Replaces each lone CR before csv.reader gets the text, because csv.reader would end the line
+there. It can't occur in a file: it is half of a surrogate pair."""
+_FOR_EXCEL = re.compile(r'sep=([^"\r])')
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadCsv(ReadRows):
+    """(position, fields). By default the delimiter is the comma, unless the file shows another."""
+
+    escapes: bool = False
+    delimiter: str | None = None
+    quotes: bool = True
+    multiline: bool = True
+
+    has_delimiter_line: ClassVar[bool] = True
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        _delimiter(self.delimiter)
+        if self.escapes and not self.quotes:
+            raise ValueError("escapes=yes is for quoted fields, and with quotes=no there are none")
+
+    @property
+    def splittable(self) -> bool:
+        return super().splittable and not (self.quotes and self.multiline)
+
+    @property
+    def separator(self) -> str:
+        return _delimiter(self.delimiter)
+
+    def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
+        if self.delimiter is None:  # else the job has chosen it
+            super().check_header(part, names, rows)
+
+    @property
+    def has_quoting(self) -> bool:
+        return self.quotes
+
+    def may_continue(self, block: TextBlock) -> bool:
+        if not self.has_quotes(block):
+            return False
+        is_known = block.encoding == UTF8 and not (self.escapes and b"\\" in block.data)
+        return not is_known or _quoted(block.data, self.separator) is None
+
+    def _is_plain(self, block: TextBlock) -> bool:
+        if not super()._is_plain(block):
+            return False
+        quoted = _quoted(block.data, self.separator) if self.has_quotes(block) else []
+        return quoted is not None and b"\n" not in b"".join(quoted)
+
+    def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
+        state = _LineState()
+        lines = itertools.chain.from_iterable(_lines(blocks, state))
+        parsed = self._csv_reader(lines, self.separator, strict=True)
+        read = 0
+        while True:
+            rows, positions = self._next_rows(part, parsed, state)
+            if parsed.line_num == read:
+                return
+            if [] in rows:  # blank lines
+                positions = [at for at, row in zip(positions, rows) if row]
+                rows = [row for row in rows if row]
+            yield rows, positions
+            del state.starts[: parsed.line_num - read]
+            read = parsed.line_num
+
+    def _csv_reader(self, lines: Iterable[str], delimiter: str, *, strict: bool) -> Any:
+        return csv.reader(
+            _with_doubled_quotes(lines, delimiter) if self.escapes else lines,
+            delimiter=delimiter,
+            quoting=csv.QUOTE_MINIMAL if self.quotes else csv.QUOTE_NONE,
+            skipinitialspace=self.trim,  # otherwise a quote after a space does not open a field
+            strict=strict,
+        )
+
+    def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
+        first = max(0, self.header - 1)
+        if lines and (declared := _FOR_EXCEL.fullmatch(lines[0])):
+            if self.delimiter is None:
+                return dataclasses.replace(self, delimiter=declared[1]), max(first, 1)
+            if declared[1] != self.separator and not first:
+                raise BadRecord(
+                    f"{part.path!r} says in its first line that its delimiter is {declared[1]!r}: "
+                    f"read it with delimiter={delimiter_name(declared[1])}"
+                )
+            return self, max(first, 1)
+        if self.delimiter is not None or not self.header:
+            return self, first
+        found = [delimiter_name(one) for one in self._delimiters_in(lines[first:])]
+        if len(found) > 1:
+            raise BadRecord(
+                f"the header and the rows of {part.path!r} fit several delimiters: read it with "
+                + " or ".join(f"csv:delimiter={name}" for name in found)
+            )
+        return dataclasses.replace(self, delimiter=found[0]) if found else self, first
+
+    def _delimiters_in(self, lines: list[str]) -> list[str]:
+        text = "".join(lines)
+        present = [NAMES[name] for name in OTHERS if NAMES[name] in text]
+        if present == [","]:
+            return []
+        samples = {one: list(self._sample(lines, one).values()) for one in present}
+        return best_delimiters(
+            Reading(one, rows, self.header_in(rows)) for one, rows in samples.items() if rows
+        )
+
+    def sample(self, lines: list[str]) -> dict[int, Row]:
+        return self._sample(lines, self.separator)
+
+    def _sample(self, lines: list[str], delimiter: str) -> dict[int, Row]:
+        texts = (line.replace("\r", " ") + "\n" for line in lines)
+        parsed = self._csv_reader(texts, delimiter, strict=False)
+        rows, line = {}, 0
+        with contextlib.suppress(csv.Error):  # it is raised when the row is read
+            for row in parsed:
+                is_cut = parsed.line_num == len(lines) and row and row[-1].endswith("\n")
+                if not is_cut:
+                    rows[line] = row
+                line = parsed.line_num
+        return rows
+
+    def _next_rows(self, part: Slice, parsed: Any, state: "_LineState") -> Rows:
+        """The next rows. `state.starts` must begin with the next line."""
+        rows: list[Row] = []
+        reason = ""
+        before = parsed.line_num
+        try:
+            rows.extend(itertools.islice(parsed, BATCH_ROWS))
+        except csv.Error as error:  # `rows` has the valid ones before it
+            reason = str(error)
+        simple = not reason and parsed.line_num - before == len(rows)
+        lines = range(len(rows) + 1) if simple else _first_lines(rows)
+        if not self.multiline and lines[len(rows)] != len(rows):
+            rows = rows[: next(at for at in range(len(rows)) if lines[at + 1] != at + 1)]
+            reason = "a quote is open at the line's end"
+        if reason:
+            raise _bad_row(part, state.starts[lines[len(rows)]], reason)
+        if state.has_lone_cr:
+            rows = [[text.replace(_CR, "\r") for text in row] for row in rows]
+        return rows, [state.starts[line] for line in lines[: len(rows)]]
+
+
+@dataclass
+class _LineState:
+    """What we must know about the lines that csv.reader has received."""
+
+    starts: list[int] = field(default_factory=list)
+    """The positions of lines in the file."""
+    has_lone_cr: bool = False
+    """True if any line contains `_CR`."""
+
+
+def _lines(blocks: Iterable[TextBlock], state: _LineState) -> Iterator[list[str]]:
+    """The lines of each block with their newlines."""
+    for block in blocks:
+        text = block.text()
+        if "\r" in text and (replaced := _LONE_CR.sub(_CR, text)) != text:
+            text, state.has_lone_cr = replaced, True
+        lines = list(io.StringIO(text, newline="\n"))
+        # If each character is one byte, positions follow from the lengths of the lines.
+        lengths = map(len, lines if len(text) == len(block.data) else io.BytesIO(block.data))
+        ends = itertools.accumulate(lengths, initial=block.position)
+        state.starts += itertools.islice(ends, len(lines))
+        yield lines
+
+
+@dataclass(frozen=True, kw_only=True)
+class WriteCsv(WriteRows):
+    """Rows in Python's default dialect, but with LF as line end."""
+
+    suffix: ClassVar[str] = ".csv"
+    delimiter: str = "comma"
+    escapes: bool = False
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        _delimiter(self.delimiter)
+
+    def lines(self, rows: list[list[Any]]) -> list[str]:
+        lines: list[str] = []
+        # csv.writer quotes fields that contain a character of the line terminator. With "\r\n" it
+        # quotes both CR and LF.
+        writer = csv.writer(
+            SimpleNamespace(write=lines.append),
+            delimiter=_delimiter(self.delimiter),
+            lineterminator="\r\n",
+        )
+        writer.writerows(rows)
+        if self.escapes:
+            lines = [_escaped(line) for line in lines]
+        return [line[:-2] + "\n" for line in lines]
+
+    def reads_back(self) -> ReadFormat:
+        # A reader that is not told the delimiter might find another one in the header.
+        is_plain = not self.dicts and not any(sign in self.header for sign in ";\t|")
+        return ReadCsv(
+            pairs=self.keys,
+            header=self.has_header,
+            key_fields=self.key_fields,
+            delimiter=None if self.delimiter == "comma" and is_plain else self.delimiter,
+            escapes=self.escapes,
+            errors=self.errors,
+        )
+
+
+def _first_lines(rows: list[Row]) -> Sequence[int]:
+    """The index of the first line of each row, and of the line after the last row. A row has one
+    line more than its fields have newlines."""
+    lines = (1 + sum(field.count("\n") for field in row) for row in rows)
+    return list(itertools.accumulate(lines, initial=0))
+
+
+def _quoted(data: bytes, delimiter: str) -> list[bytes] | None:
+    """What is in quotes in some rows. None unless each quote begins or ends a field, or is doubled
+    within quotes.
+
+    >>> _quoted(b'"a",b,"c""d"\\n', ","), _quoted(b'a,5" b\\n"c\\n', ",")
+    ([b'a', b'c', b'd'], None)
+    """
+    first, *others = data.split(b'"')
+    quoted, between = others[::2], others[1::2]
+    ends = delimiter.encode(), b"\n", b"\r\n"
+    if len(quoted) != len(between) or (first and not first.endswith(ends)):
+        return None
+    last = between.pop() if between else b""
+    is_plain = all(not part or (part.startswith(ends) and part.endswith(ends)) for part in between)
+    return quoted if is_plain and (not last or last.startswith(ends)) else None
+
+
+# Quotes escaped by a backslash -------------------------------------------------------------------
+
+_QUOTED = re.compile(r'"(?:[^"]|"")*"')
+_INSIDE = re.compile(r'((?:[^"\\]+|\\.?|"")*)("?)', re.DOTALL)
+_ESCAPE = re.compile(r'\\(["\\])')
+_DOUBLED = {'"': '""', "\\": "\\"}
+
+
+def _escaped(line: str) -> str:
+    """Convert a row from Python's dialect to that of Spark."""
+    return _QUOTED.sub(
+        lambda match: '"' + match[0][1:-1].replace("\\", "\\\\").replace('""', '\\"') + '"', line
+    )
+
+
+def _with_doubled_quotes(lines: Iterable[str], delimiter: str) -> Iterator[str]:
+    """Convert lines from Spark's dialect to that of Python."""
+    opening = re.compile(f'(?:^|{re.escape(delimiter)})"')
+    is_open = False
+    for line in lines:
+        if not is_open and '"' not in line:
+            yield line
+            continue
+        done, at = [], 0
+        while at < len(line):
+            if is_open:
+                inside = _INSIDE.match(line, at)
+                assert inside is not None  # the pattern also matches nothing
+                done.append(_ESCAPE.sub(lambda escape: _DOUBLED[escape[1]], inside[1]) + inside[2])
+                is_open, at = not inside[2], inside.end()
+            else:
+                start = opening.search(line, at)
+                stop = start.end() if start else len(line)
+                done.append(line[at:stop])
+                is_open, at = start is not None, stop
+        yield "".join(done)
+
+
+# Delimiters --------------------------------------------------------------------------------------
+
+
+def _delimiter(option: str | None) -> str:
+    delimiter = "," if option is None else NAMES.get(option, option)
+    if len(delimiter) != 1 or delimiter in '"\r\n':
+        raise ValueError(f"a delimiter is one character, or {', '.join(NAMES)}, not {option!r}")
+    return delimiter
+
+
+def _bad_row(part: Slice, position: int, reason: str) -> BadRecord:
+    remedy = "correct the row that begins here, or read the file with quotes=no if quotes are data"
+    if "field larger" in reason:
+        remedy = (
+            "unless a closing quote is missing there, raise the limit in the job's source: "
+            "csv.field_size_limit(16 << 20)"
+        )
+    return BadRecord(f"{place(part, position)}: {reason}; {remedy}")

@@ -1,0 +1,361 @@
+"""Reads rows of fields: the common part of the input formats "csv" and "tsv".
+
+The key is the position of a row in its file in bytes, and the value its fields as a list of texts.
+With header=yes the value is a dict, whose keys are the names in the file's first line below any
+title (`headers`); with header=N the names are in line N. With pairs=yes the first field is the key,
+or with key_fields=N a tuple of the first N; the value is the next field, or the list of the others
+if there are several. With trim=yes the spaces around fields are removed.
+
+A row may also end with CR CR LF, which Python's csv module writes to a text file on Windows.
+Blank lines are not rows.
+"""
+
+import dataclasses
+import itertools
+import re
+from abc import abstractmethod
+from codecs import BOM_UTF8
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import ClassVar, Self
+
+import msgspec
+
+from mapreduce.api import Pair
+from mapreduce.data.formats.contract import (
+    Batch,
+    TableBatch,
+    as_pair,
+    shown,
+)
+from mapreduce.data.formats.delimited.headers import Header, Row, find_header
+from mapreduce.data.formats.delimited.sampled_lines import sampled_lines
+from mapreduce.data.formats.ranges import Lookahead
+from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter_name
+from mapreduce.data.formats.text import binary_files
+from mapreduce.data.formats.text.encodings import UTF8
+from mapreduce.data.formats.text.textfile import LineFormat, TextBlock, ends_with_cr, place
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import BadRecord
+
+Rows = tuple[list[Row], list[int]]
+"""Rows and their positions in the file."""
+
+OTHERS = ("comma", "semicolon", "tab", "pipe")
+"""The delimiters that are detected in a header. Other characters occur in names too."""
+FIRST_BYTES = 64 << 10
+"""The least size of the block that is read together with the header, in tables."""
+_QUOTED = re.compile(rb'"[^"]*"')
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadRows(LineFormat):
+    """Base of input formats whose records are rows."""
+
+    header: bool | int = False
+    pairs: bool = False
+    key_fields: int = 1
+    trim: bool = False
+    escapes: bool | None = False
+    hive: bool = False
+
+    has_delimiter_line: ClassVar[bool] = False
+    """True if a first line may name the delimiter."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        check_key_fields(self.key_fields)
+        if self.hive and (self.pairs or not self.header):
+            raise ValueError("hive=yes adds columns by name: it needs header=yes, and no pairs=yes")
+        if self.header < 0:
+            raise ValueError(f"the lines of a file are numbered from 1, not {self.header}")
+
+    @property
+    def splittable(self) -> bool:
+        return super().splittable and self.header <= 1
+
+    @abstractmethod
+    def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
+        """The rows in some blocks of a slice, including the header."""
+
+    @abstractmethod
+    def sample(self, lines: list[str]) -> dict[int, Row]:
+        """The rows in some lines by the index of their first line, as well as they can be read."""
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        ahead = Lookahead(part, reader)
+        as_saved, top = self._as_saved(part, ahead)
+        yield from as_saved._batches(part, ahead, _Top(top))
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        """The records as tables with a column of texts for each name in the header."""
+        ahead = Lookahead(part, reader)
+        as_saved, top = self._as_saved(part, ahead)
+        yield from as_saved._tables(part, ahead, _Top(top))
+
+    def _batches(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[Batch]:
+        blocks = self._content(part, reader, top.position)
+        for names, rows, positions in self._with_names(part, reader, blocks, top):
+            if self.pairs:
+                yield Batch(self._as_pairs(part, rows, positions))
+            elif self.header:
+                yield Batch([dict(zip(names, row)) for row in rows], positions.__iter__)
+            else:
+                yield Batch(rows, positions.__iter__)
+
+    def _tables(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[TableBatch]:
+        from mapreduce.data.formats.arrow.tables import table_of_plain_rows, table_of_rows
+
+        blocks = _with_small_first(self._content(part, reader, top.position))
+        for block in blocks:
+            if top.names and self._is_plain(block):
+                quotes = self.has_quotes(block)
+                table = table_of_plain_rows(block, top.names, self.separator, quotes=quotes)
+                if table:
+                    yield table
+                    continue
+            together = itertools.chain([block], blocks) if self.may_continue(block) else [block]
+            for names, rows, positions in self._with_names(part, reader, together, top):
+                if rows:
+                    yield table_of_rows(part, names, rows, positions)
+
+    @property
+    @abstractmethod
+    def separator(self) -> str:
+        """The character between fields."""
+
+    @property
+    def has_quoting(self) -> bool:
+        """True if fields may be in quotes."""
+        return False
+
+    def has_quotes(self, block: TextBlock) -> bool:
+        """True if fields of a block are in quotes."""
+        return self.has_quoting and b'"' in block.data
+
+    def may_continue(self, block: TextBlock) -> bool:
+        """True if the last row of a block may end in the next one."""
+        return False
+
+    def _is_plain(self, block: TextBlock) -> bool:
+        """True if each line is a row whose fields are between separators, maybe in quotes."""
+        data = block.data
+        return (
+            block.encoding == UTF8
+            and not self.trim
+            and not data.startswith((b"\n", b"\r\n", BOM_UTF8))
+            and not any(blank in data for blank in (b"\n\n", b"\n\r\n"))
+            and data.count(b"\r") == data.count(b"\r\n")
+            and not (self.escapes is not False and b"\\" in data)
+        )
+
+    def _with_names(
+        self, part: Slice, reader: Reader, blocks: Iterable[TextBlock], top: "_Top"
+    ) -> Iterator[tuple[Row, list[Row], list[int]]]:
+        """The rows in some blocks of a slice, without the header, and the names of their fields."""
+        batches = self._rows(part, blocks)
+        if self.header and not top.names:
+            top.names, batches = self._names(part, reader, batches, top.position)
+        for rows, positions in batches:
+            if self.header and rows:
+                rows, positions = _of_length(part, rows, positions, top.names)
+            yield top.names, rows, positions
+
+    def _rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
+        if not self.trim:
+            return self.rows(part, blocks)
+        return (
+            ([[field and field.strip() for field in row] for row in rows], positions)
+            for rows, positions in self.rows(part, blocks)
+        )
+
+    def _as_saved(self, part: Slice, ahead: Lookahead) -> tuple[Self, int]:
+        """The format with the options that the head of the file shows, and the position of its
+        header or first row. Both are the same for all slices."""
+        head = ahead.head() if self.header or self.has_delimiter_line else b""
+        found, lines = self, sampled_lines(self, part.path, head)
+        if self.header and lines.texts:
+            binary_files.check_not_utf16(part.path, lines.texts[0].encode())
+            if lines.texts[0].lstrip().lower().startswith(("<!doctype html", "<html")):
+                raise BadRecord(
+                    f"{part.path!r} is a web page, not a table; a server may send one in place of "
+                    "a file, for example to ask for a login"
+                )
+            if lines.end_with_cr(has_quoting=self.has_quoting):
+                found = dataclasses.replace(self, ends="cr")
+                lines = sampled_lines(found, part.path, head)
+        texts = [text.removesuffix("\r") for text in lines.texts]
+        found, first = found.with_delimiter(part, texts)
+        if self.header:
+            first = found._header_line(part, texts, first)
+        return found, lines.positions[first] if self.header <= 1 else 0
+
+    def with_delimiter(self, part: Slice, lines: list[str]) -> tuple[Self, int]:
+        """The format with the delimiter that the first `lines` of a file show, and the index of the
+        first line that may be a row."""
+        return self, max(0, self.header - 1)
+
+    def header_in(self, rows: list[Row]) -> Header:
+        """The header among the first rows, from the line that the option `header` names."""
+        return find_header(rows) if self.header is True else Header()
+
+    def _header_line(self, part: Slice, lines: list[str], first: int) -> int:
+        """The index of the line with the names, from `first` on. Refuses a doubtful header."""
+        sample = self.sample(lines[first:])
+        if not sample:
+            return first
+        rows = list(sample.values())
+        at, is_certain = self.header_in(rows)
+        line = first + list(sample)[at]
+        if not is_certain:
+            raise BadRecord(
+                f"{part.path!r} may have a title above its header: read it with header={line + 1} "
+                f"if the names are {shown(rows[at])}, or with header=1 if they are {shown(rows[0])}"
+            )
+        below = [row for row in rows[at + 1 :] if row]
+        if rows[at] and below:
+            self.check_header(part, rows[at], below)
+        return line
+
+    def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
+        """Refuse a header with a single name if that contains another delimiter, and each of the
+        `rows` below contains it too."""
+        if len(names) != 1:
+            return
+        own = self.separator
+        for other in OTHERS:
+            lines = (own.join(map(str, row)) for row in rows)
+            if all(NAMES[other] in line for line in (names[0], *lines)):
+                raise BadRecord(
+                    f"the header of {part.path!r} is a single name, {shown(names[0])}: read it "
+                    f"with csv:delimiter={other}, or with csv:delimiter={delimiter_name(own)} if "
+                    "that is the name of one field"
+                )
+
+    def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
+        """The blocks of lines in a slice, without those before the position `top`, and those above
+        the line that the option `header` names."""
+        above = max(0, self.header - 1)
+        at_top = part.start == 0
+        for block in self.blocks(part, reader):
+            while block.data and (above or block.position < top):
+                block, above = _without_line(block), max(0, above - 1)
+            if block.data:
+                if at_top:
+                    self._check_top(block)
+                at_top = False
+                yield block
+
+    def _check_top(self, block: TextBlock) -> None:
+        if self.header and block.data.startswith((b"\n", b"\r\n", b"\r\r\n")):
+            line = "first line" if self.header == 1 else f"line {self.header}"
+            raise BadRecord(
+                f"{block.part.path!r} has no header: its {line} is blank; set the line that has "
+                f"the names, as in header={self.header + 1}"
+            )
+        if b"\n" not in block.data and b"\r" in _QUOTED.sub(b"", block.data)[:-1]:
+            raise ends_with_cr(block.part)
+
+    def _names(
+        self, part: Slice, reader: Reader, batches: Iterator[Rows], position: int
+    ) -> tuple[Row, Iterator[Rows]]:
+        """The names in the header, and the rows of the slice without it."""
+        first = batches
+        if part.start > 0:
+            top = msgspec.structs.replace(part, start=0, stop=position + 1, starts_record=True)
+            first = self._rows(top, self._content(top, reader, position))
+        rows, positions = next((batch for batch in first if batch[0]), ([], []))
+        if not rows:
+            return [], batches
+        names, header = _numbered(rows[0]), positions[0]
+        if len(set(names)) != len(names):
+            raise BadRecord(
+                f"the header of {part.path!r} names a field twice: {shown(names)}; if the names "
+                "are in another line, set its number, as in header=2"
+            )
+        if part.start == 0:
+            batches = itertools.chain([(rows, positions)], batches)
+        return names, (_without_header(header, *batch) for batch in batches)
+
+    def _as_pairs(self, part: Slice, rows: list[Row], positions: list[int]) -> list[Pair]:
+        count = self.key_fields
+        if min(map(len, rows), default=count + 1) <= count:
+            row, position = next((row, at) for row, at in zip(rows, positions) if len(row) <= count)
+            raise BadRecord(
+                f"{place(part, position)}: with pairs=yes a row has at least "
+                f"{'two' if count == 1 else count + 1} fields, a key and its value: {shown(row)}"
+            )
+        if count == 1:
+            return [(row[0], row[1] if len(row) == 2 else row[1:]) for row in rows]
+        return [as_pair(row, count) for row in rows]
+
+
+@dataclass
+class _Top:
+    """The top of a table."""
+
+    position: int
+    """Where its header or first row begins in the file."""
+    names: Row = field(default_factory=list)
+    """Empty until the header is read."""
+
+
+def _numbered(names: Row) -> Row:
+    """The names in a header. Spreadsheets save columns without a name; all but the first of these
+    get the name that pandas gives them.
+
+    >>> _numbered(["shop", "", "sold", ""])
+    ['shop', '', 'sold', 'Unnamed: 3']
+    """
+    if names.count("") < 2 or not any(names):
+        return names
+    first = names.index("")
+    return [
+        f"Unnamed: {at}" if name == "" and at > first else name for at, name in enumerate(names)
+    ]
+
+
+def _with_small_first(blocks: Iterator[TextBlock]) -> Iterator[TextBlock]:
+    """The blocks, with the first one cut in two: most lines then come after the header's block."""
+    for block in itertools.islice(blocks, 1):
+        cut = block.data.find(b"\n", FIRST_BYTES) + 1 or len(block.data)
+        yield block._replace(data=block.data[:cut])
+        if cut < len(block.data):
+            yield block._replace(position=block.position + cut, data=block.data[cut:])
+    yield from blocks
+
+
+def _without_line(block: TextBlock) -> TextBlock:
+    """A block without its first line."""
+    cut = block.data.find(b"\n") + 1 or len(block.data)
+    return block._replace(position=block.position + cut, data=block.data[cut:])
+
+
+def _without_header(header: int, rows: list[Row], positions: list[int]) -> Rows:
+    """The rows without the one at the position `header`."""
+    return (rows[1:], positions[1:]) if positions[:1] == [header] else (rows, positions)
+
+
+def _of_length(part: Slice, rows: list[Row], positions: list[int], names: Row) -> Rows:
+    """The rows without lines of spaces. Checks that each has as many fields as the header."""
+    if set(map(len, rows)) <= {len(names)}:
+        return rows, positions
+    not_blank = [
+        (row, at)
+        for row, at in zip(rows, positions)
+        if len(row) > 1 or row[0] is None or row[0].strip()
+    ]
+    for row, position in not_blank:
+        if len(row) != len(names):
+            remedy = "correct the row, or read the file with header=no"
+            if len(names) == 1:
+                remedy = (
+                    f"if {shown(names[0])} names the only column, set a delimiter that its values "
+                    "lack, as in delimiter=semicolon; if it is a title, set header to the number "
+                    "of the line that has the names"
+                )
+            raise BadRecord(
+                f"{place(part, position)}: the header names {len(names)} fields, and the row has "
+                f"{len(row)}: {shown(row)}; {remedy}"
+            )
+    return [row for row, _ in not_blank], [at for _, at in not_blank]

@@ -1,0 +1,146 @@
+r"""The format "tsv": each row is a line with fields separated by tabs.
+
+    file   = *(row end) [row]              end = LF / CR LF / CR CR LF
+    row    = field *(TAB field)
+    field  = *(character / "\t" / "\n" / "\r" / "\b" / "\f" / "\v" / "\\") / "\N"
+
+The escapes are those of C; a field \N is None. Any other backslash is an ordinary character. With
+escapes=no every backslash is read as an ordinary character. Sources: Linear TSV
+(dataprotocols.org/linear-tsv), which defines \t \n \r and \\, and the output of PostgreSQL's COPY.
+COPY also reads octal and hexadecimal escapes but never writes them; we don't read them.
+
+Quotes are ordinary characters. Unless escapes=yes says that a file is of this kind, one that seems
+to be saved with quotes and without escapes is refused (`tab_dialects`).
+
+A row with a single empty field is written as a blank line, which is a row only with blank=yes.
+"""
+
+import itertools
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from mapreduce.data.formats.contract import ReadFormat, shown
+from mapreduce.data.formats.delimited.headers import Row
+from mapreduce.data.formats.delimited.row_writing import WriteRows
+from mapreduce.data.formats.delimited.rows import ReadRows, Rows
+from mapreduce.data.formats.delimited.tab_dialects import Signs
+from mapreduce.data.formats.text.textfile import TextBlock
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import BadRecord
+
+_NONE = r"\N"
+_WRITTEN = {r"\t": "\t", r"\n": "\n", r"\r": "\r", r"\\": "\\"}
+_READ = {**_WRITTEN, r"\b": "\b", r"\f": "\f", r"\v": "\v"}
+_ESCAPE = re.compile(r"\\[tnrbfv\\]")
+_ESCAPES = str.maketrans({character: text for text, character in _WRITTEN.items()})
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadTsv(ReadRows):
+    """(position, fields)."""
+
+    escapes: bool | None = None
+    blank: bool = False
+
+    def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
+        super().check_header(part, names, rows)
+        is_quoted = all(name and len(name) > 1 and name[0] == name[-1] == '"' for name in names)
+        if is_quoted and not self.escapes:
+            raise self._other_dialect(part, "the names in its header are in quotes")
+
+    def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
+        signs = Signs()
+        for block in super()._content(part, reader, top):
+            if not self.escapes:
+                self._check_dialect(part, signs, block.utf8())
+            yield block
+
+    def _check_dialect(self, part: Slice, signs: Signs, data: bytes) -> None:
+        if field := signs.quoted_field(data):
+            raise self._other_dialect(part, f"the field {_shown(field)} is in quotes")
+        if self.escapes is None and (field := signs.false_escape(data)):
+            raise self._other_dialect(part, f"a backslash in {_shown(field)} may be no escape")
+
+    def _other_dialect(self, part: Slice, sign: str) -> BadRecord:
+        header = {0: "", 1: ":header=yes"}.get(self.header, f":header={self.header}")
+        options = header + ":pairs=yes" * self.pairs
+        quoted = f"csv{options}:delimiter=tab"
+        plain = f"tsv{options}:escapes=yes" if self.escapes is None else f"{quoted}:quotes=no"
+        return BadRecord(
+            f"{part.path!r} seems to be saved by pandas or a spreadsheet, as {sign}: read it with "
+            f"the format {quoted}, or with {plain} if a database or a job wrote it"
+        )
+
+    @property
+    def separator(self) -> str:
+        return "\t"
+
+    def sample(self, lines: list[str]) -> dict[int, Row]:
+        return {at: line.split("\t") if line else [] for at, line in enumerate(lines)}
+
+    def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
+        for block in blocks:
+            lines = block.lines()
+            texts, positions = lines.texts, list(lines.positions())[: len(lines.texts)]
+            if b"\r\r\n" in block.data:
+                texts = [text.removesuffix("\r") for text in texts]
+            rows: list[Any] = [line.split("\t") for line in texts if line or self.blank]
+            if len(rows) != len(texts):
+                positions = [at for at, line in zip(positions, texts) if line]
+            if self.escapes is not False and b"\\" in block.data:
+                rows = [[_unescaped(field) for field in row] for row in rows]
+            yield rows, positions
+
+
+@dataclass(frozen=True, kw_only=True)
+class WriteTsv(WriteRows):
+    """Rows of fields separated by tabs."""
+
+    suffix: ClassVar[str] = ".tsv"
+
+    def lines(self, rows: list[list[Any]]) -> list[str]:
+        lines = ["\t".join([str(field) for field in row]) + "\n" for row in rows]
+        if _needs_escapes("".join(lines), rows):
+            lines = ["\t".join([_escaped(field) for field in row]) + "\n" for row in rows]
+        return lines
+
+    def reads_back(self) -> ReadFormat:
+        return ReadTsv(
+            pairs=self.keys,
+            header=self.has_header,
+            key_fields=self.key_fields,
+            escapes=True,
+            blank=not self.keys,
+            errors=self.errors,
+        )
+
+
+def _shown(field: bytes) -> str:
+    return shown(field.decode(errors="replace"))
+
+
+def _unescaped(field: str) -> str | None:
+    if "\\" not in field:
+        return field
+    if field == _NONE:
+        return None
+    return _ESCAPE.sub(lambda escape: _READ[escape[0]], field)
+
+
+def _needs_escapes(text: str, rows: list[list[Any]]) -> bool:
+    """True if a field is None or contains a backslash, CR, tab or newline."""
+    return (
+        "\\" in text
+        or "\r" in text
+        or text.count("\n") != len(rows)
+        or text.count("\t") != sum(map(len, rows)) - len(rows)
+        or type(None) in set(map(type, itertools.chain.from_iterable(rows)))
+    )
+
+
+def _escaped(field: Any) -> str:
+    if field is None:
+        return _NONE
+    return str(field).translate(_ESCAPES)

@@ -1,0 +1,237 @@
+"""The format "json": each file is one JSON value (RFC 8259), however it is indented.
+
+    read:     each element of an array is a record; any other value is one record. The key is the
+              position in the file's text in UTF-8, without a byte-order mark.
+
+An array is read element by element, so it need not fit in memory.
+
+Many programs name files of JSON lines ".json" too. With lines=yes these are read as "jsonlines",
+and may be split. The first slice of any other file reads all of it.
+"""
+
+import dataclasses
+import json
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from mapreduce.data.formats.contract import BLOCK_PAIRS, Batch, TableBatch, shown
+from mapreduce.data.formats.json.json_depth import is_deeper
+from mapreduce.data.formats.json.json_lines import ReadJsonLines, Values, too_deep
+from mapreduce.data.formats.ranges import HEAD_BYTES, Lookahead, bytes_from, whole_file
+from mapreduce.data.formats.text.encodings import UTF8
+from mapreduce.data.formats.text.textfile import place
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import BadRecord
+
+BATCH_BYTES = 1 << 20
+_SPACE = " \t\r\n"
+_NOT_SPACE = re.compile(f"[^{_SPACE}]")
+_TOKEN_CHARACTERS = 16
+"""More than a token needs to be told from its beginning, as "-Infinity" from "-", or 1e5 from 1."""
+_DECODER = json.JSONDecoder()
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadJson(ReadJsonLines):
+    """(position, element)."""
+
+    lines: bool = False
+
+    @property
+    def splittable(self) -> bool:
+        return self.lines and super().splittable
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        ahead = Lookahead(part, reader)
+        if self._has_lines(part, ahead):
+            yield from super().read(part, ahead)
+        elif part.start == 0:
+            yield from self.batches(part, self._elements(part, ahead))
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        ahead = Lookahead(part, reader)
+        if self._has_lines(part, ahead):
+            yield from super().read_tables(part, ahead)
+        elif part.start == 0:
+            yield from self.tables(whole_file(part.path), lambda _: self._elements(part, ahead))
+
+    def _has_lines(self, part: Slice, ahead: Lookahead) -> bool:
+        """True if the slice is to be read as "jsonlines". All slices with records agree."""
+        if not self.lines:
+            return False
+        lenient = dataclasses.replace(self, errors="replace")  # errors are reported when it is read
+
+        def text() -> Iterator[str]:
+            for piece in lenient.text_of_file(part, ahead.from_beginning()):
+                yield piece.replace("\r", "\n") if self.ends_with_cr else piece
+
+        first = _first_line(text(), HEAD_BYTES)
+        # If the file is one long line, its later slices have no line, and must not each read it.
+        if first is None and (part.start == 0 or next(self.blocks(part, ahead), None)):
+            first = _first_line(text(), self.max_line_bytes)
+        if first is None:
+            return False
+        pieces, is_only_line = first
+        if is_only_line:
+            return not pieces or not pieces[0].startswith("[")
+        return not pieces[0].startswith(("[", "{")) or _is_complete("".join(pieces))
+
+    def _elements(self, part: Slice, reader: Reader) -> Iterator[Values]:
+        text = self.text_of_file(part, bytes_from(part, reader, 0))
+        values: list[Any] = []
+        positions: list[int] = []
+        for value, position in _Parser(part, text, self.max_line_bytes, self.max_depth).records():
+            if positions and (len(values) == BLOCK_PAIRS or position - positions[0] > BATCH_BYTES):
+                yield values, positions
+                values, positions = [], []
+            values.append(value)
+            positions.append(position)
+        if values:
+            yield values, positions
+
+
+def _first_line(text: Iterator[str], most: int) -> tuple[list[str], bool] | None:
+    """The pieces of the first line that is not blank, without its indent, and whether it is the
+    only one. None if it has more than `most` characters."""
+    pieces: list[str] = []
+    for piece in text:
+        line, end, rest = (piece if pieces else piece.lstrip(_SPACE)).partition("\n")
+        if line:
+            pieces.append(line)
+        if (most := most - len(line)) < 0:
+            return None
+        if end:
+            return pieces, not (_NOT_SPACE.search(rest) or any(map(_NOT_SPACE.search, text)))
+    return pieces, True
+
+
+def _is_complete(line: str) -> bool:
+    """False if a line is no JSON value by itself."""
+    try:
+        json.loads(line)
+    except (ValueError, RecursionError) as error:
+        return not isinstance(error, json.JSONDecodeError)
+    return True
+
+
+class _Parser:
+    """Parses a JSON text that arrives in pieces. It holds little more than one record."""
+
+    def __init__(self, part: Slice, text: Iterable[str], max_bytes: int, max_depth: int) -> None:
+        self._part = part
+        self._pieces = iter(text)
+        self._max_bytes = max_bytes
+        self._max_depth = max_depth
+        self._text = ""
+        self._at = 0
+        """The index in `_text` of the first character that is not parsed yet."""
+        self._position = 0
+        """The position of that character in the file."""
+
+    def records(self) -> Iterator[tuple[Any, int]]:
+        """The elements of an array, or else the value itself, with their positions."""
+        if self._take("["):
+            yield from self._elements()
+        elif self._next_character():
+            yield self._value()
+        if self._next_character():
+            raise self._invalid(
+                "more follows the file's value; if each line is a value, read it with the format "
+                "jsonlines (`jq -c .` writes it so)"
+            )
+
+    def _elements(self) -> Iterator[tuple[Any, int]]:
+        if self._take("]"):
+            return
+        yield self._value()
+        while self._take(","):
+            yield self._value()
+        if not self._take("]"):
+            raise self._invalid("Expecting ',' or ']'")
+
+    def _value(self) -> tuple[Any, int]:
+        self._next_character()
+        value, end = self._decoded()
+        position, source = self._position, self._text[self._at : end]
+        self._advance(end)
+        if self._position - position > self._max_bytes:
+            raise self._too_long(position)
+        if len(source) > 2 * self._max_depth and is_deeper(_encoded(source), self._max_depth):
+            raise too_deep(self._part, position, self._max_depth)
+        return value, position
+
+    def _decoded(self) -> tuple[Any, int]:
+        """The next value, and the index of its end. Reads on if the text may end inside it."""
+        while True:
+            safe_end = len(self._text) - _TOKEN_CHARACTERS
+            try:
+                value, end = _DECODER.raw_decode(self._text, self._at)
+            except json.JSONDecodeError as error:
+                may_be_cut = error.pos > safe_end or error.msg.startswith("Unterminated string")
+                if not (may_be_cut and self._read_on()):
+                    self._advance(error.pos)
+                    raise self._invalid(error.msg.removesuffix(" at")) from None
+            except RecursionError:
+                raise too_deep(self._part, self._position, self._max_depth) from None
+            except ValueError as error:  # a number with thousands of digits
+                raise self._invalid(str(error)) from None
+            else:
+                if end <= safe_end or not self._read_on():
+                    return value, end
+
+    def _take(self, character: str) -> bool:
+        """Skip `character` if it is the next one."""
+        is_next = self._next_character() == character
+        self._at += is_next
+        self._position += is_next
+        return is_next
+
+    def _next_character(self) -> str:
+        """Skip white space. Returns "" at the end of the file."""
+        while not (found := _NOT_SPACE.search(self._text, self._at)):
+            self._advance(len(self._text))
+            if not self._read_on():
+                return ""
+        self._position += found.start() - self._at
+        self._at = found.start()
+        return found[0]
+
+    def _advance(self, end: int) -> None:
+        is_ascii = self._text.isascii()  # a flag of the string, not a search
+        self._position += end - self._at if is_ascii else len(_encoded(self._text[self._at : end]))
+        self._at = end
+
+    def _read_on(self) -> bool:
+        """Double the text that is not parsed yet, so that a large value is tried only a few times.
+        Returns False at the end of the file."""
+        pieces = [self._text[self._at :]]
+        missing = len(pieces[0])
+        if missing > self._max_bytes + _TOKEN_CHARACTERS:
+            raise self._too_long(self._position)
+        for piece in self._pieces:
+            pieces.append(piece)
+            if (missing := missing - len(piece)) <= 0:
+                break
+        if len(pieces) == 1:
+            return False
+        self._text, self._at = "".join(pieces), 0
+        return True
+
+    def _invalid(self, reason: str) -> BadRecord:
+        rest = self._text[self._at : self._at + 40]
+        found = (
+            f"the text there is {shown(rest)}" if rest else "the file ends there: is it cut off?"
+        )
+        return BadRecord(f"{place(self._part, self._position)}: not JSON: {reason}; {found}")
+
+    def _too_long(self, position: int) -> BadRecord:
+        return BadRecord(
+            f"{place(self._part, position)}: the JSON value is longer than the limit of "
+            f"{self._max_bytes >> 20} MiB for one record: raise the option max_line_mib"
+        )
+
+
+def _encoded(text: str) -> bytes:
+    return text.encode(UTF8, "replace")  # an escaped byte is one byte again

@@ -1,0 +1,217 @@
+"""The format "jsonlines": each line is a JSON value.
+
+    file   = *(value end) [value]          end = LF / CR LF
+
+    read:     key: the position of the line in its file in bytes; value: the JSON value. With
+              pairs=yes each line is an array with two items, the key and the value.
+    written:  [key, value]; with keys=no only the value.
+
+Blank lines are skipped. Sources: jsonlines.org and RFC 8259. NaN, Infinity and -Infinity are read
+too, because other programs write them. Types that JSON lacks are converted: tuples and sets to
+arrays, bytes to base64, dates to ISO 8601, NaN and infinity to null. numpy values are written like
+those of Python.
+"""
+
+import itertools
+import json
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from datetime import date, time
+from typing import Any, ClassVar
+
+import msgspec
+
+from mapreduce.api import Pair
+from mapreduce.data.formats.contract import (
+    Batch,
+    BlockFormat,
+    ReadFormat,
+    TableBatch,
+    shown,
+)
+from mapreduce.data.formats.json.json_depth import is_deeper
+from mapreduce.data.formats.text.encodings import UTF8
+from mapreduce.data.formats.text.textfile import LineFormat, TextBlock, decoded, place
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import BadRecord
+
+Values = tuple[list[Any], list[int]]
+"""JSON values, and their positions in the file."""
+
+_DECODER = msgspec.json.Decoder()
+
+
+def _plain(value: Any) -> Any:
+    """Convert a value that msgspec does not support: a numpy value, or an instance of a subclass of
+    a built-in type. numpy values are recognized by their `dtype`, without importing numpy."""
+    kind = getattr(getattr(value, "dtype", None), "kind", "")
+    if kind and getattr(value, "ndim", 0):
+        return list(value)
+    if kind == "f":
+        return float(str(value))  # 0.1 for float32(0.1), as other formats write it
+    if kind == "M":
+        return str(value) if value == value else None  # NaT, which does not equal itself
+    if kind and kind in "biuSU":
+        return value.item()
+    if isinstance(value, date | time):
+        return value.isoformat()  # of a subclass, such as pandas' Timestamp
+    for plain in (str, int, float):
+        if isinstance(value, plain) and type(value) is not bool:
+            return plain(value)
+    if type(value) in (bool, type(None), tuple):
+        raise TypeError(f"a dict has the key {shown(value)}, and in JSON keys are texts or numbers")
+    raise TypeError(f"there is no JSON for objects of type {type(value).__name__}")
+
+
+ENCODER = msgspec.json.Encoder(enc_hook=_plain)
+"""Encodes any value that JSON can represent."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadJsonLines(LineFormat):
+    """(position, value)."""
+
+    pairs: bool = False
+    hive: bool = False
+    values: bool = False
+    """True: in tables, a line that is no object is the column `value`, instead of an error."""
+    max_depth: int = 256
+    """The most arrays and objects inside each other. Python can't pickle about twice as many."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.max_depth < 1:
+            raise ValueError(f"max_depth is at least 1, not {self.max_depth}")
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        return self.batches(part, self._lines(part, reader))
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        """The records as tables with a column for each key of the objects."""
+        return self.tables(part, lambda one: self._lines(one, reader))
+
+    def batches(self, part: Slice, parsed: Iterable[Values]) -> Iterator[Batch]:
+        """The records of the values in a slice."""
+        for values, positions in parsed:
+            if self.pairs:
+                yield Batch(_as_pairs(part, values, positions))
+            else:
+                yield Batch(values, positions.__iter__)
+
+    def tables(
+        self, part: Slice, parse: Callable[[Slice], Iterable[Values]]
+    ) -> Iterator[TableBatch]:
+        """The tables of the values in a slice. `parse` reads any slice of the same file."""
+        from mapreduce.data.formats.arrow.json_tables import read_tables
+
+        return read_tables(part, lambda one: map(self._objects, parse(one)))
+
+    def _lines(self, part: Slice, reader: Reader) -> Iterator[Values]:
+        return (_values(block, self.max_depth) for block in self.blocks(part, reader))
+
+    def _objects(self, parsed: Values) -> Values:
+        found, positions = parsed
+        if self.values:
+            found = [one if type(one) is dict else {"value": one} for one in found]
+        return found, positions
+
+
+def _values(block: TextBlock, max_depth: int) -> Values:
+    """The values of the lines in a block, and their positions."""
+    lines = block.utf8().split(b"\n")
+    if not lines[-1]:
+        lines.pop()
+    positions = list(itertools.islice(block.positions(), len(lines)))
+    _check_depth(block.part, lines, positions, max_depth)
+    try:
+        return list(map(_DECODER.decode, lines)), positions
+    except (ValueError, RecursionError):  # or a blank line, or NaN
+        return _one_by_one(block, lines, positions)
+
+
+def _check_depth(part: Slice, lines: list[bytes], positions: list[int], max_depth: int) -> None:
+    short_bytes = 2 * max_depth  # each level takes two brackets
+    if max(map(len, lines), default=0) <= short_bytes:
+        return
+    for line, position in zip(lines, positions):
+        if len(line) > short_bytes and is_deeper(line, max_depth):
+            raise too_deep(part, position, max_depth)
+
+
+def too_deep(part: Slice, position: int, max_depth: int) -> BadRecord:
+    """The error for a value with more than `max_depth` levels."""
+    return BadRecord(
+        f"{place(part, position)}: the JSON value is nested deeper than the limit of {max_depth} "
+        "levels: correct it, or raise the option max_depth"
+    )
+
+
+def _one_by_one(block: TextBlock, lines: list[bytes], positions: list[int]) -> Values:
+    values = [
+        (_value(block.part, at, decoded(block.part, at, line, UTF8, block.errors)), at)
+        for line, at in zip(lines, positions)
+        if line.strip()
+    ]
+    return [value for value, _ in values], [at for _, at in values]
+
+
+@dataclass(frozen=True, kw_only=True)
+class WriteJsonLines(BlockFormat):
+    """Arrays of key and value."""
+
+    suffix: ClassVar[str] = ".jsonl"
+    keys: bool = True
+
+    def write(self, pairs: list[Pair]) -> bytes:
+        values = pairs if self.keys else [value for _, value in pairs]
+        try:
+            return ENCODER.encode_lines(values)
+        except Exception as error:
+            raise _not_json(pairs, error) from None
+
+    def reads_back(self) -> ReadFormat:
+        return ReadJsonLines(pairs=self.keys)
+
+
+def _value(part: Slice, position: int, line: str) -> Any:
+    try:
+        return json.loads(line)
+    except json.JSONDecodeError as error:
+        at = position + len(line[: error.pos].encode("utf-8", "surrogatepass"))
+        reason = f"{error.msg} at byte {at:,}"
+        if error.pos >= len(line.rstrip()):
+            reason += "; if the file is one JSON value in several lines, use the format json"
+    except (ValueError, RecursionError) as error:
+        reason = str(error)
+    if "\r" in line.strip():
+        reason += "; if the lines end with CR alone, read them with the option ends=cr"
+    raise BadRecord(
+        f"{place(part, position)}: not a JSON value: {reason}; the line is {shown(line)}"
+    )
+
+
+def _as_pairs(part: Slice, values: list[Any], positions: list[int]) -> list[Pair]:
+    if set(map(type, values)) <= {list} and set(map(len, values)) <= {2}:
+        return list(map(tuple, values))
+    value, position = next(
+        (value, at)
+        for value, at in zip(values, positions)
+        if type(value) is not list or len(value) != 2
+    )
+    raise BadRecord(
+        f"{place(part, position)}: with pairs=yes a line is an array [key, value], not "
+        f"{shown(value)}"
+    )
+
+
+def _not_json(pairs: list[Pair], error: Exception) -> BadRecord:
+    """An error that names the pair that can't be encoded."""
+    for pair in pairs:
+        try:
+            ENCODER.encode(pair)
+        except Exception as reason:
+            return BadRecord(
+                f"the pair {shown(pair)} can't be written as JSON: {reason}; yield texts, numbers, "
+                "lists and dicts, or write the format pickle"
+            )
+    return BadRecord(f"pairs can't be written as JSON: {error}")

@@ -1,0 +1,62 @@
+"""The format "parquet": Apache Parquet files (parquet.apache.org). It needs pyarrow, which is in
+the extra "parquet".
+
+    read:     key: the number of the row in its file; value: a dict by column name. With pairs=yes
+              the first column is the key, and the value is the second column, or the list of the
+              others if there are several. columns=name,name,... reads only these columns, in this
+              order. The whole file is read into memory by one map task; with split=yes several
+              tasks read its row groups one after the other. Times have Python's types if these
+              represent all values of a column exactly, otherwise they are texts; with times=text
+              they are always texts. Folders such as year=2024 add columns (`hive`).
+    written:  the columns `key` and `value`. columns=name,name,... sets other names. With more than
+              two columns the value is a list, tuple or dict with the fields after the key. With
+              keys=no all columns are from the value; by default those of a dict are its fields.
+              types=string,int64,... sets the types of the columns (`column_types`), and
+              types=input prefers those of the input (`mapreduce.tasks.input_types`); otherwise the
+              values determine them. A value that would not be read back unchanged is refused.
+
+`compress` is the codec inside the file. Files can't be concatenated. `mapreduce.runs.schemas` gives
+all parts of an output one schema.
+"""
+
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from mapreduce.data.formats.contract import (
+    Encoder,
+    ReadFormat,
+    WriteFormat,
+)
+from mapreduce.data.formats.parquet.options import ParquetOptions
+from mapreduce.data.formats.parquet.reading import ReadParquet
+
+
+@dataclass(frozen=True, kw_only=True)
+class WriteParquet(ParquetOptions, WriteFormat):
+    """A column for each field of a pair."""
+
+    extension: ClassVar[str] = ".parquet"
+    mergeable: ClassVar[bool] = False
+
+    def encoder(self, first_part: bool = True) -> Encoder:
+        from mapreduce.data.formats.parquet.writing import ParquetEncoder
+
+        return ParquetEncoder(self, {})
+
+    def encoder_like(self, row_type: Any, *, by_position: bool) -> Encoder:
+        """An encoder that keeps the types of an input, whose columns are the fields of the struct
+        `row_type`. `by_position` is True if the input is read as pairs, without its names."""
+        from mapreduce.data.formats.parquet.writing import ParquetEncoder
+
+        if by_position:
+            types = [field.type for field in row_type]
+            return ParquetEncoder(self, dict(zip(reversed(self.names), reversed(types))))
+        by_name = {field.name: field.type for field in row_type}
+        if self.spreads_dicts or (self.columns and self.names[-1] in by_name):
+            return ParquetEncoder(self, by_name)
+        return ParquetEncoder(self, {self.names[-1]: row_type})
+
+    def reads_back(self) -> ReadFormat:
+        if self.keys:
+            return ReadParquet(pairs=True, key_fields=self.key_fields)
+        return ReadParquet(key_fields=self.key_fields, hive=False)

@@ -1,0 +1,138 @@
+"""Hive's partition columns, which are in the names of folders instead of in the files.
+
+    folder = name "=" value        both percent-encoded, as in sales/year=2024/town=San%20Remo/
+
+The value __HIVE_DEFAULT_PARTITION__ is null. A column has integers if its values in all input files
+are integers, otherwise texts. 007 is a text, because the integer would lose the zeros.
+"""
+
+import datetime
+import functools
+import numbers
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+from urllib.parse import quote, unquote
+
+import msgspec
+
+from mapreduce.api import Pair
+from mapreduce.data import formats
+from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, shown
+from mapreduce.data.locations import file_name
+from mapreduce.data.slices import InputSpec, Reader, Slice
+
+_NULL = "__HIVE_DEFAULT_PARTITION__"
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
+_TYPES = ("int32", "int64", "string")
+"""Each holds the values of those before it."""
+NAME_BYTES = 255
+"""The longest name of a folder in common file systems."""
+
+
+def folder(name: str, value: Any) -> str:
+    """The folder for a column's value. Raises `ValueError` if the value can't be part of a name.
+
+    >>> folder("town", "San Remo"), folder("year", None)
+    ('town=San%20Remo', 'year=__HIVE_DEFAULT_PARTITION__')
+    """
+    if type(value).__module__ == "numpy" and value.shape == ():
+        value = value.item()
+    if isinstance(value, bool):
+        value = str(value).lower()
+    if not isinstance(value, str | numbers.Number | datetime.date | None) or value == _NULL:
+        raise ValueError(f"{name} must be a text, a number, a date or None, not {shown(value)}")
+    return _folder(name, _NULL if value is None else str(value))
+
+
+@functools.lru_cache(maxsize=4096)
+def _folder(name: str, text: str) -> str:
+    quoted = f"{quote(name, safe='')}={quote(text, safe='')}"
+    if len(quoted) > NAME_BYTES:
+        raise ValueError(f"its name would have {len(quoted):,} bytes, and {NAME_BYTES} is the most")
+    return quoted
+
+
+def with_columns(slices: Iterable[Slice], inputs: Sequence[InputSpec]) -> Iterable[Slice]:
+    """The slices of a job, with `hive_columns` if their format reads these."""
+    reads = [getattr(formats.reading(spec.format), "hive", False) for spec in inputs]
+    if not any(reads):
+        return slices
+    slices = list(slices)
+    types = types_in(part.path for part in slices if reads[part.input])
+    return [
+        msgspec.structs.replace(
+            part, hive_columns=tuple((name, types[name]) for name in _texts(part.path))
+        )
+        if reads[part.input]
+        else part
+        for part in slices
+    ]
+
+
+def types_in(paths: Iterable[str]) -> dict[str, str]:
+    """The type of each partition column of some files."""
+    types: dict[str, str] = {}
+    for path in paths:
+        for name, text in _texts(path).items():
+            types[name] = max(types.get(name, _TYPES[0]), _type_of(text), key=_TYPES.index)
+    return types
+
+
+def added(pairs: Iterable[Pair], path: str, types: Mapping[str, str]) -> Iterator[Pair]:
+    """The records of a file, with its partition columns in each value that is a dict."""
+    columns = values(Slice(path, 0, 0, hive_columns=tuple(types.items())))
+    for key, row in pairs:
+        for name, (value, _) in columns.items() if isinstance(row, dict) else ():
+            row.setdefault(name, value)
+        yield key, row
+
+
+class WithColumns(ReadFormat):
+    """Adds the partition columns to the records of a format with lines."""
+
+    def __init__(self, read_format: ReadFormat) -> None:
+        self._format = read_format
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        batches, types = self._format.read(part, reader), dict(part.hive_columns)
+        if not _texts(part.path):
+            return batches
+        return (Batch(list(added(batch.pairs, part.path, types))) for batch in batches)
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        from mapreduce.data.formats.arrow.tables import with_constants  # it needs pyarrow
+
+        for batch in formats.table_reader(self._format)(part, reader):
+            yield TableBatch(with_constants(batch.table, values(part)), batch.keys)
+
+
+def values(part: Slice) -> dict[str, tuple[int | str | None, str]]:
+    """The partition columns of a file: name -> value and type. Folders inside an archive are not
+    known when a job is planned, so their values are texts.
+
+    >>> values(Slice("/y=2024/town=San%20Remo/a=b", 0, 0, hive_columns=(("y", "int32"),)))
+    {'y': (2024, 'int32'), 'town': ('San Remo', 'string')}
+    """
+    types = dict(part.hive_columns)
+    columns = {}
+    for name, text in _texts(part.path).items():
+        kind = types.get(name, "string")
+        columns[name] = (text if text is None or kind == "string" else int(text)), kind
+    return columns
+
+
+def _texts(path: str) -> dict[str, str | None]:
+    folders = (folder.partition("=") for folder in file_name(path).split("/")[:-1])
+    return {
+        unquote(name): None if text == _NULL else unquote(text)
+        for name, equals, text in folders
+        if name and equals
+    }
+
+
+def _type_of(text: str | None) -> str:
+    if text is not None and not _INTEGER.fullmatch(text):
+        return "string"
+    bits = int(text or 0).bit_length()
+    return "int32" if bits < 32 else "int64" if bits < 64 else "string"

@@ -1,0 +1,310 @@
+"""Reads Parquet files. `mapreduce.data.formats.parquet` describes the format."""
+
+import contextlib
+import io
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar, Literal, NamedTuple
+
+from dynamo.errors import DynamoError
+from mapreduce.api import Pair
+from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, as_pair, check_pyarrow
+from mapreduce.data.formats.parquet import hive
+from mapreduce.data.formats.separators import check_key_fields
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import BadRecord
+
+BATCH_ROWS = 4096
+TABLE_ROWS = 1 << 18
+TABLE_BYTES = 16 << 20
+"""The limits of a table. Folding many smaller ones takes a third longer."""
+BUFFER_BYTES = 8 << 20
+"""The size of each read from a column, if the columns of a row group are much larger."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadParquet(ReadFormat):
+    """(number of the row, dict)."""
+
+    pairs: bool = False
+    key_fields: int = 1
+    times: Literal["exact", "text"] = "exact"
+    columns: str = ""
+    split: bool = False
+    hive: bool = True
+
+    def __post_init__(self) -> None:
+        check_pyarrow("the format parquet")
+        check_key_fields(self.key_fields)
+
+    splittable: ClassVar[bool] = False
+
+    @property
+    def has_index(self) -> bool:
+        """True if the file's index of row groups divides it between map tasks."""
+        return self.split
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        return self._read(part, reader, as_tables=False)
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
+        """The records as tables with the columns of the file, or those of the option `columns`."""
+        return self._read(part, reader, as_tables=True)
+
+    def row_type(self, part: Slice, reader: Reader) -> Any:
+        """A struct type with the columns that `read` returns. With times=text, the type of columns
+        with times is left open: it is null."""
+        return self._row_type(*self._opened(part, reader, as_tables=False))
+
+    def _row_type(self, file: Any, selection: "_Selection") -> Any:
+        import pyarrow
+
+        from mapreduce.data.formats.arrow.columns import has_times
+
+        schema = file.schema_arrow
+        empty = pyarrow.record_batch(
+            [pyarrow.nulls(0, kind) for kind in schema.types], schema.names
+        )
+        return pyarrow.struct(
+            (field.name, "null" if self.times == "text" and has_times(field.type) else field.type)
+            for field in selection.of(empty).schema
+        )
+
+    def _read(self, part: Slice, reader: Reader, *, as_tables: bool) -> Iterator[Any]:
+        import pyarrow
+
+        from mapreduce.data.formats.arrow.travelling_types import line_for
+        from mapreduce.data.formats.parquet.times import check_zones, text_columns
+
+        file, selection = self._opened(part, reader, as_tables=as_tables)
+        if self.times == "exact" and not as_tables:
+            check_zones(part.path, file, selection.stored)
+        with _explained(part):
+            texts = set() if as_tables else text_columns(file, self.times, selection.stored)
+        known = "" if as_tables or self.pairs else line_for(self._row_type(file, selection), texts)
+        if known and not file.metadata.num_rows:
+            yield Batch([]).with_types(known)
+        for first, stored in _batches(file, part, selection.stored, as_tables=as_tables):
+            batch = selection.of(stored)
+            rows = range(first, first + batch.num_rows)
+            if as_tables:
+                yield TableBatch(pyarrow.Table.from_batches([batch]), rows.__iter__)
+            else:
+                yield self._records(part, batch, texts, rows).with_types(known)
+
+    def _opened(self, part: Slice, reader: Reader, *, as_tables: bool) -> tuple[Any, "_Selection"]:
+        """The file, and the columns to return. INT96 times, as written by Spark and Hive, are read
+        as nanoseconds, or as microseconds if any in these columns is outside the range of
+        nanoseconds. By default pyarrow would silently return wrong times for those."""
+        from pyarrow.parquet import ParquetFile
+
+        from mapreduce.data.formats.parquet.times import has_int96_for_nanoseconds
+
+        source = _source(part, reader)
+        with _explained(part):
+            metadata = ParquetFile(source()).metadata
+            options = {"metadata": metadata, **_buffering(part, metadata)}
+            file = ParquetFile(source(), coerce_int96_timestamp_unit="us", **options)
+            selection = self._selection(part, file.schema_arrow.names, as_tables=as_tables)
+            if has_int96_for_nanoseconds(file, selection.stored):
+                file = ParquetFile(source(), **options)
+        return file, selection
+
+    def _records(self, part: Slice, batch: Any, texts: set[str], rows: range) -> Batch:
+        try:
+            if self.pairs:
+                return Batch(_as_pairs(part, batch, texts, self.key_fields))
+            return Batch(_as_dicts(part, batch, texts), rows.__iter__)
+        except BadRecord:
+            raise
+        except (ValueError, KeyError, OverflowError, NotImplementedError) as error:
+            raise BadRecord(
+                f"{part.path!r} has a value from row {rows.start:,} on that can't become a Python "
+                f"object: {error}; leave its column out with columns=, or define map_table"
+            ) from None
+
+    def _selection(self, part: Slice, stored: list[str], *, as_tables: bool) -> "_Selection":
+        # Pairs have their fields by position, which a further column would change.
+        by_name = as_tables or self.columns or not self.pairs
+        in_path = hive.values(part) if self.hive and by_name else {}
+        added = {name: value for name, value in in_path.items() if name not in stored}
+        return _Selection(_chosen(part, [*stored, *added], self.columns), added)
+
+
+class _Selection(NamedTuple):
+    """The columns to return of one file."""
+
+    names: list[str] | None
+    """None: all."""
+    in_path: dict[str, tuple[Any, str]]
+    """The value and type of each partition column."""
+
+    @property
+    def stored(self) -> list[str] | None:
+        """The columns to read from the file; None: all."""
+        return self.names and [name for name in self.names if name not in self.in_path]
+
+    def of(self, batch: Any) -> Any:
+        """The selected columns, for a batch of the stored ones."""
+        from mapreduce.data.formats.arrow.tables import with_constants  # it needs pyarrow
+
+        batch = with_constants(batch, self.in_path)
+        return batch if self.names is None else batch.select(self.names)
+
+
+@contextlib.contextmanager
+def _explained(part: Slice, row: int = 0) -> Iterator[None]:
+    """Name the file in the errors of pyarrow's decoder. Others, such as those of the disk or the
+    network, say nothing about the file's content and are raised unchanged."""
+    try:
+        yield
+    except (OSError, ValueError, NotImplementedError) as error:
+        is_io = isinstance(error, OSError) and (error.errno or type(error) is not OSError)
+        if is_io or isinstance(error, DynamoError):
+            raise
+        if isinstance(error, NotImplementedError) or "crypt" in str(error):
+            raise BadRecord(
+                f"{part.path!r} uses a feature of Parquet that can't be read here: {error}"
+            ) from None
+        raise BadRecord(
+            f"{part.path!r} is not in the format parquet, or is corrupt from row {row:,} on: "
+            f"{error}"
+        ) from None
+
+
+class _RangeFile(io.RawIOBase):
+    """The file of a slice, of which only the needed ranges are read."""
+
+    def __init__(self, part: Slice, reader: Reader) -> None:
+        self._part = part
+        self._reader = reader
+        self._at = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        start = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: self._part.file_bytes}
+        self._at = start[whence] + offset
+        return self._at
+
+    def read(self, size: int = -1) -> bytes:
+        stop = self._part.file_bytes if size < 0 else self._at + size
+        data = b"".join(self._reader.read(self._part, self._at, stop))
+        self._at += len(data)
+        return data
+
+
+def _source(part: Slice, reader: Reader) -> Callable[[], Any]:
+    """Opens the file. Without its size, its whole content is in memory."""
+    import pyarrow
+
+    if part.file_bytes:
+        return lambda: pyarrow.PythonFile(_RangeFile(part, reader), mode="r")
+    content = b"".join(reader.read(part, part.start, part.stop))
+    return lambda: pyarrow.BufferReader(content)
+
+
+def _buffering(part: Slice, metadata: Any) -> dict[str, Any]:
+    """The options with which pyarrow reads a file. By default it fetches all of a row group before
+    its first row. That needs the fewest requests, but a row group may have gigabytes."""
+    chunks = max(1, metadata.num_row_groups * metadata.num_columns)
+    is_large = part.file_bytes / chunks > 2 * BUFFER_BYTES
+    return {"buffer_size": BUFFER_BYTES, "pre_buffer": False} if is_large else {}
+
+
+def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
+    """The columns to read; None for all."""
+    if not columns:
+        return None
+    chosen = columns.split(",")
+    if missing := [name for name in chosen if name not in names]:
+        raise BadRecord(
+            f"{part.path!r} has no column {', '.join(map(repr, missing))}, only {', '.join(names)}"
+        )
+    if repeated := [name for name in chosen if names.count(name) > 1]:
+        raise BadRecord(
+            f"{part.path!r} has two columns called {repeated[0]!r}; read all columns by position, "
+            "with pairs=yes"
+        )
+    return chosen
+
+
+def _batches(
+    file: Any, part: Slice, names: Sequence[str] | None, *, as_tables: bool
+) -> Iterator[tuple[int, Any]]:
+    """The rows of a slice, each batch with the number of its first row in the file. A row group
+    belongs to the slice in which it begins."""
+    number = 0
+    for group in range(file.num_row_groups):
+        metadata = file.metadata.row_group(group)
+        if not metadata.num_rows:
+            continue  # it has no pages, and so no position
+        if part.file_bytes and not part.start <= _start(metadata) < part.stop:
+            number += metadata.num_rows
+            continue
+        rows = _table_rows(metadata) if as_tables else BATCH_ROWS
+        with _explained(part, number):
+            for batch in file.iter_batches(rows, row_groups=[group], columns=names):
+                yield number, batch
+                number += batch.num_rows
+
+
+def _table_rows(row_group: Any) -> int:
+    """The number of rows in a table."""
+    fitting: int = TABLE_BYTES * row_group.num_rows // max(row_group.total_byte_size, 1)
+    return max(1, min(TABLE_ROWS, fitting))
+
+
+def _start(row_group: Any) -> Any:
+    """The position of a row group in its file."""
+    columns = map(row_group.column, range(row_group.num_columns))
+    pages = ((column.dictionary_page_offset, column.data_page_offset) for column in columns)
+    # Not all columns have a dictionary.
+    return min((start for starts in pages for start in starts if start), default=0)
+
+
+def _as_dicts(part: Slice, batch: Any, texts: set[str]) -> list[dict[str, Any]]:
+    import pyarrow
+
+    from mapreduce.data.formats.arrow import columns
+
+    names = batch.schema.names
+    if len(set(names)) != len(names):
+        duplicate = next(name for name in names if names.count(name) > 1)
+        raise BadRecord(
+            f"{part.path!r} has two columns called {duplicate!r}; read the columns by position, "
+            "with pairs=yes"
+        )
+    # pyarrow creates dicts fastest. Columns that it would convert differently are filled in later.
+    others = {
+        field.name: columns.values(column, times_as_text=field.name in texts)
+        for field, column in zip(batch.schema, batch.columns)
+        if field.name in texts or not columns.is_plain(field.type)
+    }
+    for name in others:
+        batch = batch.set_column(names.index(name), name, pyarrow.nulls(batch.num_rows))
+    rows: list[dict[str, Any]] = batch.to_pylist()
+    for name, column in others.items():
+        for row, value in zip(rows, column):
+            row[name] = value
+    return rows
+
+
+def _as_pairs(part: Slice, batch: Any, texts: set[str], count: int) -> list[Pair]:
+    from mapreduce.data.formats.arrow.columns import values
+
+    if batch.num_columns <= count:
+        raise BadRecord(
+            f"{part.path!r} has {batch.num_columns} columns, and pairs=yes needs at least "
+            f"{'two' if count == 1 else count + 1}"
+        )
+    rows = zip(
+        *(
+            values(column, times_as_text=name in texts)
+            for name, column in zip(batch.schema.names, batch.columns)
+        )
+    )
+    if batch.num_columns == 2:
+        return list(rows)
+    return [as_pair(row, count) for row in rows]

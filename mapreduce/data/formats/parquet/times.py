@@ -1,0 +1,154 @@
+"""Decides the types of the times in a Parquet file, from as few of its pages as possible.
+
+A column has one type in all of its file (`mapreduce.data.formats.arrow.columns`), so the last row
+can decide that of the first. Mostly the statistics in the file's index settle it. A row group is
+read only for the columns that they leave open, and only until a value settles it.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+import pyarrow
+
+from mapreduce.data.formats.arrow import columns
+from mapreduce.errors import BadRecord
+
+SCAN_ROWS = 1 << 16
+
+
+class _Leaf(NamedTuple):
+    """Times as Parquet stores them: a column, or one field of a nested column."""
+
+    column: str
+    place: int
+    """Its number among all leaves of the file."""
+    kind: Any
+    is_int96: bool
+
+
+def text_columns(file: Any, times: str, chosen: Sequence[str] | None) -> set[str]:
+    """Of the `chosen` columns (None: all), those whose times are read as texts."""
+    leaves = _leaves(file, chosen)
+    if times == "text":
+        return {leaf.column for leaf in leaves}
+    statistics = {leaf: _statistics(file, leaf) for leaf in leaves}
+    inexact = {leaf.column for leaf in leaves if not _has_exact_ends(leaf, statistics[leaf])}
+    for group in range(file.num_row_groups):
+        undecided = [
+            leaf
+            for leaf in leaves
+            if leaf.column not in inexact and not _ends_decide(leaf, statistics[leaf][group])
+        ]
+        inexact.update(_failing(columns.is_exact, file, group, undecided))
+    return inexact
+
+
+def check_zones(path: str, file: Any, chosen: Sequence[str] | None) -> None:
+    """Raise BadRecord if this machine doesn't know a time zone of the `chosen` columns. It would
+    read them as texts in UTC, and other machines as local times."""
+    for leaf in _leaves(file, chosen):
+        zone = getattr(leaf.kind, "tz", None)
+        if zone and not columns.is_known_zone(zone):
+            raise BadRecord(
+                f"the column {leaf.column!r} of {path!r} has the time zone {zone!r}, which this "
+                "machine doesn't know; install tzdata, or read it in UTC with times=text"
+            )
+
+
+def has_int96_for_nanoseconds(file: Any, chosen: Sequence[str] | None) -> bool:
+    """True if the `chosen` columns have INT96 times, and all are in the range of nanoseconds.
+    `file` reads them as microseconds. INT96 has no statistics that could tell."""
+    leaves = [leaf for leaf in _leaves(file, chosen) if leaf.is_int96]
+    groups = range(file.num_row_groups)
+    too_far = (name for group in groups for name in _failing(_fits, file, group, leaves))
+    return bool(leaves) and next(too_far, None) is None
+
+
+def _leaves(file: Any, chosen: Sequence[str] | None) -> list[_Leaf]:
+    every = ((field.name, kind) for field in file.schema_arrow for kind in _leaf_types(field.type))
+    return [
+        _Leaf(name, place, kind, file.schema.column(place).physical_type == "INT96")
+        for place, (name, kind) in enumerate(every)
+        if pyarrow.types.is_temporal(kind) and (chosen is None or name in chosen)
+    ]
+
+
+def _leaf_types(kind: Any) -> list[Any]:
+    """In the order of the file. An extension type converts its leaves itself, so they have it."""
+    if isinstance(kind, pyarrow.BaseExtensionType):
+        return [kind] * len(_leaf_types(kind.storage_type))
+    fields = map(kind.field, range(kind.num_fields))
+    return [leaf for field in fields for leaf in _leaf_types(field.type)] or [kind]
+
+
+# Statistics --------------------------------------------------------------------------------------
+
+_Ends = tuple[int, ...] | None
+"""The least and the greatest time of a leaf in a row group; () if it has none, None if unknown."""
+
+
+def _statistics(file: Any, leaf: _Leaf) -> list[_Ends]:
+    """For each row group."""
+    groups = map(file.metadata.row_group, range(file.num_row_groups))
+    return [_ends(leaf, group.column(leaf.place)) for group in groups]
+
+
+def _ends(leaf: _Leaf, chunk: Any) -> _Ends:
+    found = chunk.statistics
+    if found is None:
+        return None
+    if found.has_null_count and found.null_count == chunk.num_values:
+        return ()
+    has_arrows_integers = chunk.physical_type == f"INT{leaf.kind.bit_width}"
+    return (found.min_raw, found.max_raw) if found.has_min_max and has_arrows_integers else None
+
+
+def _has_exact_ends(leaf: _Leaf, statistics: Sequence[_Ends]) -> bool:
+    counts = [count for ends in statistics for count in ends or ()]
+    return columns.is_exact(pyarrow.array(counts, f"int{leaf.kind.bit_width}").view(leaf.kind))
+
+
+def _ends_decide(leaf: _Leaf, ends: _Ends) -> bool:
+    """True if all times of a row group are exact if its ends are. Between two whole microseconds
+    there may be nanoseconds."""
+    return ends is not None and (getattr(leaf.kind, "unit", "") != "ns" or len(set(ends)) < 2)
+
+
+# Pages -------------------------------------------------------------------------------------------
+
+
+def _failing(
+    passes: Callable[[Any], bool], file: Any, group: int, leaves: Sequence[_Leaf]
+) -> Iterator[str]:
+    """The columns that fail a check of their `leaves` in a row group, each once."""
+    passing = {leaf.column for leaf in leaves}
+    if not passing:
+        return
+    places = [leaf.place for leaf in leaves]
+    for batch in file.reader.iter_batches(SCAN_ROWS, [group], column_indices=places):
+        for name, column in zip(batch.schema.names, batch.columns):
+            if name in passing and not all(map(passes, _times_in(column))):
+                passing.remove(name)
+                yield name
+        if not passing:
+            return
+
+
+def _times_in(column: Any) -> list[Any]:
+    """Flat arrays with the times of a column, of which only leaves with times were read."""
+    if pyarrow.types.is_temporal(column.type):
+        return [column]
+    if pyarrow.types.is_map(column.type):
+        parts = [column.keys, column.items]
+    else:
+        parts = column.flatten() if pyarrow.types.is_struct(column.type) else [column.flatten()]
+    return [times for part in parts for times in _times_in(part)]
+
+
+def _fits(times: Any) -> bool:
+    """True if timestamps are in the range of nanoseconds."""
+    try:
+        times.cast(pyarrow.timestamp("ns", times.type.tz))
+    except pyarrow.ArrowInvalid:
+        return False
+    return True

@@ -1,0 +1,1 @@
+"""Text files: their encodings and lines, and the formats "text" and "pairs"."""

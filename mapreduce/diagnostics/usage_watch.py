@@ -1,0 +1,88 @@
+"""Measures an attempt from outside its process.
+
+An attempt that ends reports its own usage (`mapreduce.diagnostics.metering`). One that is killed
+can't, and neither can a thread beside C code that has the GIL. So the parent measures too: at
+intervals, and just before it kills the process.
+"""
+
+import contextlib
+import os
+import resource
+import subprocess
+import time
+
+from mapreduce.outcomes import Outcome
+from mapreduce.processes import peak_memory, process_tree
+from mapreduce.scheduling.usage import Usage
+
+FIRST_S = 0.1
+"""Shorter attempts are not measured, so that they stay cheap."""
+EVERY_S = 0.5
+"""The intervals double up to this."""
+_MOST_PROCESSES = 100
+"""More are not measured: a fork bomb must not delay its own end."""
+
+
+class UsageWatch:
+    """The usage of the current attempt of one process. Any thread may call `measure`."""
+
+    def __init__(self, process: "subprocess.Popen[bytes]") -> None:
+        self._process = process
+        self._cpu_before_s = 0.0
+        self._earlier_peak_bytes = 0
+        self.begin()
+
+    def begin(self) -> None:
+        """An attempt begins."""
+        self.records = 0
+        """As the process has last reported."""
+        self._cpu_s, self._peak_bytes = 0.0, 0
+        self._began_at = time.monotonic()
+        self.due_at = self._began_at + FIRST_S
+
+    def end(self, outcome: Outcome) -> None:
+        """The attempt has ended by itself."""
+        self._cpu_before_s = outcome.process_cpu_seconds
+        own_bytes = outcome.usage.peak_memory_bytes if outcome.usage else 0
+        self._earlier_peak_bytes = max(self._earlier_peak_bytes, self._peak_bytes, own_bytes)
+
+    def reset_peaks(self) -> None:
+        """For a sandboxed process, which can't do it itself: its /proc is read-only."""
+        for pid in self._tree():
+            peak_memory.reset(pid)
+
+    @property
+    def usage(self) -> Usage | None:
+        """None if the process has gone before anything was measured."""
+        if not self._peak_bytes:
+            return None
+        cpu_s = round(self._cpu_s, 3)
+        return Usage(cpu_seconds=cpu_s, peak_memory_bytes=self._peak_bytes, records=self.records)
+
+    def measure(self) -> None:
+        now = time.monotonic()
+        self.due_at = now + min(EVERY_S, now - self._began_at)
+        if tree := self._tree():
+            self._add(process_tree.cpu_s(tree), max(map(peak_memory.of_process, tree)))
+
+    def wait(self) -> int:
+        """Wait for the process, which was killed or has crashed. Returns its exit code."""
+        if self._process.returncode is None:
+            with contextlib.suppress(ChildProcessError):  # another thread has just waited for it
+                _, status, used = os.wait4(self._process.pid, 0)
+                self._process.returncode = os.waitstatus_to_exitcode(status)
+                # The kernel's mark also covers earlier attempts, and this process before exec.
+                own_bytes = peak_memory.maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF))
+                peak_bytes = peak_memory.maxrss_bytes(used)
+                is_new = peak_bytes > max(own_bytes, self._earlier_peak_bytes)
+                self._add(used.ru_utime + used.ru_stime, peak_bytes if is_new else 0)
+        return self._process.wait()
+
+    def _tree(self) -> list[int]:
+        if self._process.returncode is not None:  # another process may have its id by now
+            return []
+        return process_tree.processes_of(self._process.pid)[:_MOST_PROCESSES]
+
+    def _add(self, process_cpu_s: float, peak_bytes: int) -> None:
+        self._cpu_s = max(self._cpu_s, process_cpu_s - self._cpu_before_s)
+        self._peak_bytes = max(self._peak_bytes, peak_bytes)

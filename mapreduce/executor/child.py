@@ -1,0 +1,259 @@
+"""The child process that runs tasks, one at a time, as its parent sends them.
+
+`mapreduce.executor.executor` starts it in its own session. When the parent exits, the child kills
+itself and every process that user code has started.
+"""
+
+import contextlib
+import ctypes
+import errno
+import functools
+import gc
+import os
+import pickle
+import signal
+import sys
+import threading
+import traceback
+from collections import deque
+from collections.abc import Mapping
+from multiprocessing.connection import Connection
+from pathlib import Path
+
+import msgspec
+
+from dynamo import people
+from dynamo.errors import CorruptData, DynamoError
+from dynamo.store import Store
+from mapreduce.diagnostics.metering import Meter, process_cpu_s
+from mapreduce.environments import masking
+from mapreduce.errors import InputChanged, OutputChanged, PieceLost, ScratchFailed
+from mapreduce.executor import handlers
+from mapreduce.executor.loaded_code import CodeLoader
+from mapreduce.executor.messages import ChildConfig, Message
+from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
+from mapreduce.outcomes import FullResult, Outcome
+from mapreduce.processes import killing, sandbox, task_limits, worker_limits
+from mapreduce.processes.scratch import remove
+from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.tasks.progress import STATUS_CHARACTERS, AttemptProgress, ProgressReporter
+from mapreduce.usercode.isolation import pools
+from mapreduce.usercode.isolation.taskcode import LoadedOnce
+from mapreduce.usercode.shipping.ownership import has_own_thread
+
+_PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/data/shuffle/"
+"""Tracebacks are shown from the first frame outside of this folder. Frames of the compiled core
+have the relative paths of its build."""
+_THREAD_LEFT = (
+    "warning: a thread still runs the job's code after its task has ended, and what it emits is "
+    "lost: join it in cleanup()"
+)
+
+_messages: msgspec.msgpack.Decoder[list[Message]] = msgspec.msgpack.Decoder(list[Message])
+
+
+def main(fd: int, parent_pipe: int, scratch: str) -> None:
+    """Run tasks that arrive on the socket `fd` until the parent exits, which closes `parent_pipe`.
+    `scratch` is the process's own folder."""
+    for inherited in (fd, parent_pipe):
+        os.set_inheritable(inherited, False)
+    killing.adopt_orphans()
+    killing.resume_on_parent_death()  # the parent may have stopped this process
+    threading.Thread(target=_end_with_parent, args=(parent_pipe, scratch), daemon=True).start()
+    for stream in (sys.stdout, sys.stderr):
+        # Line buffering, so that a crash loses no complete line.
+        stream.reconfigure(line_buffering=True, errors="backslashreplace")  # type: ignore[union-attr]
+    collect_seldom()
+    with contextlib.suppress(OSError, EOFError):  # the parent has exited; `_end_with_parent` acts
+        connection: Connection[bytes, bytes] = Connection(fd)
+        config = msgspec.msgpack.decode(connection.recv_bytes(), type=ChildConfig)
+        Child(config, connection, scratch).serve()
+    threading.Event().wait()
+
+
+def collect_seldom() -> None:
+    """With millions of live pairs, garbage collections are slow and free nothing."""
+    gc.freeze()
+    gc.set_threshold(100_000, 50, 100)
+    gc.enable()
+
+
+def _end_with_parent(parent_pipe: int, scratch: str) -> None:
+    """Wait for the parent to exit, then clean up. Nothing is ever written to the pipe, so the read
+    returns only when the parent's end is closed."""
+    os.read(parent_pipe, 1)
+    # A parent that exits normally does this itself; one that was killed can't.
+    remove(scratch)
+    killing.kill_descendants()
+    os.killpg(os.getpgrp(), signal.SIGKILL)
+
+
+def _flush() -> None:
+    """Flush everything that was printed, by C code too."""
+    for stream in (sys.stdout, sys.stderr):
+        try:  # noqa: SIM105 - `suppress` would take longer than the flush
+            stream.flush()
+        except (OSError, ValueError):
+            pass
+    with contextlib.suppress(OSError, AttributeError):
+        _libc().fflush(None)
+
+
+@functools.cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None)
+
+
+class Child:
+    """Runs attempts; keeps the store open and the code of the last job loaded."""
+
+    def __init__(
+        self, config: ChildConfig, connection: "Connection[bytes, bytes]", scratch: str
+    ) -> None:
+        self._config = config
+        self._connection = connection
+        self._sending = threading.Lock()
+        self._reporter = ProgressReporter(self._send)
+        self._scratch = Path(scratch)
+        self._store: Store | None = None
+        self._subjob: SubjobSpec | None = None
+        installed = Path(sandbox.REQUIREMENTS) if config.allowance.is_sandboxed else None
+        self._code = CodeLoader(config.files, self._scratch, can_restart=True, installed=installed)
+        self._threads = 0
+        """The number of threads before user code has started any."""
+        self._updates: deque[MapOutputUpdate] = deque()
+
+    def serve(self) -> None:
+        """Carry out the parent's messages until it exits."""
+        while True:
+            for message in self._next():
+                match message:
+                    case SubjobSpec():
+                        self._subjob = within(self._config.allowance, message)
+                        people.act_for(message.spec.owner)
+                    case Task():
+                        assert self._subjob is not None
+                        meter = Meter(owns_process=True)
+                        outcome = self._attempt(self._subjob, message, meter)
+                        if not self._clean_up():
+                            outcome = msgspec.structs.replace(outcome, spent=True)
+                        elif self._code.has_results:
+                            outcome = msgspec.structs.replace(outcome, keeps_results=True)
+                        _flush()
+                        used = {"usage": meter.usage, "process_cpu_seconds": process_cpu_s()}
+                        self._send(msgspec.structs.replace(outcome, **used))
+                        self._updates.clear()
+                    case MapOutputUpdate():
+                        self._updates.append(message)  # it may arrive before its attempt
+
+    def _next_update(self) -> MapOutputUpdate:
+        """The next update for the running attempt. No other messages arrive while it runs."""
+        while not self._updates:
+            self._updates += (m for m in self._next() if isinstance(m, MapOutputUpdate))
+        return self._updates.popleft()
+
+    def _next(self) -> list[Message]:
+        return _messages.decode(self._connection.recv_bytes())
+
+    def _send(self, message: Outcome | AttemptProgress) -> None:
+        with self._sending:
+            self._connection.send_bytes(msgspec.msgpack.encode(message))
+
+    def _attempt(self, subjob: SubjobSpec, task_spec: Task, meter: Meter) -> Outcome:
+        """Run one attempt. Every error, also of user code, becomes part of the outcome."""
+        try:
+            with task_limits.memory(subjob.spec.memory_limit_bytes):
+                result = self._result(subjob, task_spec, meter)
+        except PieceLost as error:
+            lost = TaskId(task_spec.attempt.task.job, "map", error.map_index)
+            return Outcome(attempt=task_spec.attempt, error=str(error), lost=(lost,))
+        except LoadedOnce:
+            return Outcome(attempt=task_spec.attempt, spent=True)
+        except BaseException as error:
+            # Also SystemExit: later tasks need this process.
+            return Outcome(
+                attempt=task_spec.attempt,
+                error=self._described(error, subjob),
+                is_input_changed=isinstance(error, CorruptData | InputChanged | OutputChanged),
+            )
+        return Outcome(attempt=task_spec.attempt, result=result)
+
+    def _clean_up(self) -> bool:
+        """Kill the processes that a task has left. Returns True if this one can run more tasks."""
+        has_thread = threading.active_count() > self._threads and has_own_thread()
+        if has_thread:
+            with contextlib.suppress(OSError, ValueError):  # user code may have closed the stream
+                print(_THREAD_LEFT, file=sys.stderr)
+        if killing.kill_descendants():
+            self._code.unload()  # its modules may depend on the killed processes
+            if pools.may_have_servers():
+                pools.remove_leftovers()
+                return False
+        return not has_thread
+
+    def _result(self, subjob: SubjobSpec, task_spec: Task, meter: Meter) -> FullResult:
+        if self._store is None:
+            self._store = pickle.loads(self._config.open_store)()
+            # Before any user code runs, and after the threads of this package have started.
+            worker_limits.apply_rlimits(self._config.allowance)
+            self._threads = threading.active_count()
+        tell = functools.partial(self._tell_of_installing, task_spec.attempt)
+        load = functools.partial(self._code.load, subjob, self._store, tell)
+        host = handlers.Host(
+            self._store,
+            self._config.files,
+            self._scratch,
+            load,
+            meter,
+            self._config.allowance,
+            self._reporter,
+            self._next_update,
+            tell,
+        )
+        return handlers.run(host, subjob, task_spec)
+
+    def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
+        """While the job's requirements are installed, that is the attempt's status."""
+        text = f"requirements: {line}" if line else ""
+        if text:
+            print(text, file=sys.stderr)
+        status = text[:STATUS_CHARACTERS]
+        self._send(AttemptProgress(attempt=attempt, status=status, is_installing=bool(line)))
+
+    def _described(self, error: BaseException, subjob: SubjobSpec) -> str:
+        text = describe(error, subjob.spec.env)
+        if isinstance(error, ScratchFailed) or full_disk(error):
+            text += f"\n{task_limits.room(self._config.place, self._scratch)}"
+        if explained := self._config.allowance.explained(error):
+            text = f"{text.rstrip()}\n{explained}"
+        return text
+
+
+def within(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> SubjobSpec:
+    """Lower the job's `memory_bytes` to half of the worker's memory limit, so that tasks spill
+    before they reach the limit."""
+    limit = allowed.task_memory_bytes // 2
+    if not limit or subjob.spec.memory_bytes <= limit:
+        return subjob
+    spec = msgspec.structs.replace(subjob.spec, memory_bytes=limit)
+    return msgspec.structs.replace(subjob, spec=spec)
+
+
+def full_disk(error: BaseException) -> bool:
+    """True if the error means that a disk is full."""
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
+def describe(error: BaseException, env: Mapping[str, str]) -> str:
+    """Format an error for the user, with the traceback from the first frame of user code, and
+    without the values of the job's variables `env`.
+
+    An error of this system without user code in its traceback is one line.
+    """
+    trace = error.__traceback__
+    while trace is not None and trace.tb_frame.f_code.co_filename.startswith(_PACKAGE):
+        trace = trace.tb_next
+    if trace is None and isinstance(error, DynamoError):
+        return masking.masked_error(f"{type(error).__name__}: {error}", env)
+    shown = trace or error.__traceback__
+    return masking.masked_error("".join(traceback.format_exception(type(error), error, shown)), env)

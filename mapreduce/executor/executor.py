@@ -1,0 +1,370 @@
+"""Runs tasks in warm child processes that can be killed.
+
+Each slot has a thread here and a child process in its own session. These are real threads, not
+greenlets: a program that also runs a gevent hub must pass callbacks to the hub as from any other
+thread.
+"""
+
+import contextlib
+import functools
+import os
+import pickle
+import time
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from pathlib import Path
+from queue import Empty, SimpleQueue
+from threading import RLock, Thread
+
+import msgspec
+
+from dynamo.store import Store
+from mapreduce.data.inputs import Files
+from mapreduce.environments import installations, masking
+from mapreduce.environments.requirements import InstallTask
+from mapreduce.executor import sandboxed_installing
+from mapreduce.executor.messages import ChildConfig
+from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
+from mapreduce.executor.process import OpenEndpoint
+from mapreduce.executor.resource_monitor import ResourceMonitor
+from mapreduce.executor.slots import Setup, Slot, Slots
+from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task, TaskSpec, is_early
+from mapreduce.outcomes import Outcome
+from mapreduce.processes import scratch, task_limits
+from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
+from mapreduce.scheduling.events import AttemptId
+from mapreduce.skipping import search
+from mapreduce.tasks.progress import STATUS_CHARACTERS, AttemptProgress
+
+IDLE_S = 60.0
+"""A process with a job's variables, libraries or resources ends after this time without a task."""
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """An attempt that was started."""
+
+    subjob: SubjobSpec
+    task_spec: Task
+    """Includes all map output updates so far."""
+    slot: Slot | None = None
+    """None while it waits for one."""
+    began: float = 0.0
+    is_installing: bool = False
+    """True while its process says that it waits for the job's requirements."""
+    has_installer: bool = False
+    """True while its slot runs the sandbox that installs them."""
+    installer_output: str = ""
+
+    def limit_time(self) -> None:
+        """Start its time limit, which covers neither installing nor waiting for maps."""
+        if self.slot and self.slot.process:
+            is_free = self.is_installing or self.has_installer or is_early(self.task_spec)
+            self.slot.process.limit_time(0.0 if is_free else self.subjob.spec.time_limit_s)
+
+
+class _Killed(Exception):
+    """The attempt was killed before its next run in a process could start."""
+
+
+def _clean(limits: WorkerLimits, cache: Path) -> None:
+    scratch.remove_abandoned(limits.scratch_root)
+    installations.trim(cache)
+
+
+class Executor:
+    """Runs attempts in `slots` warm child processes, each in its own session.
+
+    `open_store` is pickled and called once in each child. It returns the store with the job's code
+    (`store_keys.code(run)`), the pieces and, with `files="store"`, the inputs and outputs.
+    `on_done` is called from a thread of the executor, once for each started attempt that was
+    neither killed nor returned. `place` names this machine in errors. `allowance` has the limits
+    set by the machine's owner. `open_gate` opens a connection to the store for each sandboxed
+    process.
+    """
+
+    def __init__(
+        self,
+        slots: int,
+        open_store: Callable[[], Store],
+        on_done: Callable[[Outcome], None],
+        *,
+        files: Files = "store",
+        place: str = "this machine",
+        allowance: WorkerLimits = UNLIMITED,
+        open_gate: OpenEndpoint | None = None,
+    ) -> None:
+        self._open_gate = open_gate
+        allowance = msgspec.structs.replace(allowance, slots=slots)
+        self._config = ChildConfig(pickle.dumps(open_store), files, place, allowance=allowance)
+        self._monitor = ResourceMonitor(allowance) if allowance.limited else None
+        self._on_done = on_done
+        self._lock = RLock()
+        """Protects the tables below."""
+        self._slots = Slots(allowance)
+        self._inboxes: dict[Slot, SimpleQueue[_Attempt | None]] = {}
+        """The next attempt of each slot; None only wakes its thread."""
+        self._waiting: dict[AttemptId, _Attempt] = {}
+        self._running: dict[AttemptId, _Attempt] = {}
+        self._progress: dict[AttemptId, AttemptProgress] = {}
+        self._window = PrefetchWindow()
+        self._closed = False
+        self._threads = [
+            Thread(target=self._serve, name=f"slot-{number}", daemon=True)
+            for number in range(slots)
+        ]
+        cleaner = Thread(target=_clean, args=(allowance, installations.cache_folder()), daemon=True)
+        try:
+            cleaner.start()
+            for thread in self._threads:
+                thread.start()
+        except BaseException:  # such as a signal: without an object, no caller could stop them
+            self.close()
+            raise
+
+    # Status --------------------------------------------------------------------------------------
+
+    @property
+    def running(self) -> tuple[AttemptId, ...]:
+        """The attempts that were started and have neither ended nor been killed."""
+        with self._lock:
+            return (*self._running, *self._waiting)
+
+    @property
+    def progress(self) -> tuple[AttemptProgress, ...]:
+        """The last progress report of each running attempt that has sent one."""
+        with self._lock:
+            return tuple(self._progress.values())
+
+    def printed(self) -> dict[AttemptId, str]:
+        """The end of the output that each running attempt has printed so far."""
+        with self._lock:
+            return {
+                id: masking.masked(
+                    attempt.installer_output + process.printed, attempt.subjob.spec.env
+                )
+                for id, attempt in self._running.items()
+                if attempt.slot and (process := attempt.slot.process) and not process.spent
+            }
+
+    @property
+    def prefetch(self) -> int:
+        """How many attempts should be prefetched, to wait here for a free slot."""
+        with self._lock:
+            return self._window.size(max(0, len(self._threads) - self._stuck()))
+
+    def _stuck(self) -> int:
+        """How many slots run a long task."""
+        now = time.monotonic()
+        running = self._running.values()
+        return sum(a.slot.claim.slots for a in running if a.slot and now - a.began > STUCK_S)
+
+    # Starting and ending -------------------------------------------------------------------------
+
+    def start(self, subjob: SubjobSpec, task_spec: Task) -> None:
+        """Run an attempt in the next free slot. Returns immediately."""
+        with self._lock:
+            if not self._closed:
+                self._waiting[task_spec.attempt] = _Attempt(subjob, task_spec)
+                self._dispatch()
+
+    @property
+    def early(self) -> tuple[AttemptId, ...]:
+        """The reduce attempts that still wait for map output updates."""
+        with self._lock:
+            attempts = self._running | self._waiting
+            return tuple(id for id, attempt in attempts.items() if is_early(attempt.task_spec))
+
+    def update_reduce(self, update: MapOutputUpdate) -> bool:
+        """Pass further pieces to an early reduce. Returns False if an earlier update was lost: then
+        the master has to send all pieces again."""
+        with self._lock:
+            attempt = (self._running | self._waiting).get(update.attempt)
+            if attempt is None or not is_early(attempt.task_spec):
+                return True
+            if update.after_maps not in (0, attempt.task_spec.known_maps):
+                return False
+            attempt.task_spec = attempt.task_spec.with_update(update)
+            attempt.limit_time()
+            process = attempt.slot.process if attempt.slot else None
+        if process is not None:
+            process.update_reduce(update)
+        return True
+
+    def return_prefetched(self) -> tuple[AttemptId, ...]:
+        """Drop and return the waiting attempts if they wait for long tasks only."""
+        with self._lock:
+            oldest = next(iter(self._waiting.values()), None)
+            if oldest is None or not self._running or self._stuck() < self._slots.taken:
+                return ()
+            if self._slots.has_room(Setup.of(oldest.subjob)):
+                return ()
+            returned = tuple(self._waiting)
+            self._waiting.clear()
+            return returned
+
+    def kill(self, attempt: AttemptId) -> None:
+        """Kill an attempt with its whole process tree. `on_done` is not called for it.
+
+        Returns immediately. Does nothing if the attempt is not running."""
+        with self._lock:
+            self._waiting.pop(attempt, None)
+            running = self._running.pop(attempt, None)
+            self._progress.pop(attempt, None)
+            if running and running.slot:
+                running.slot.kill()
+            self._dispatch()
+
+    @property
+    def kept_for(self) -> tuple[str, ...]:
+        """The runs whose results of `per_process` are in processes here."""
+        with self._lock:
+            return tuple({run for slot in self._inboxes for run in slot.kept_for})
+
+    def forget(self, runs: Collection[str]) -> None:
+        """Free the results of `per_process` of runs that have ended."""
+        with self._lock:
+            for slot in self._slots.forget(runs):
+                self._inboxes[slot].put(None)
+
+    def close(self) -> None:
+        """Stop all child processes. Blocks until they have exited."""
+        with self._lock:
+            self._closed = True
+            self._waiting.clear()
+            slots = [attempt.slot for attempt in self._running.values() if attempt.slot]
+            self._running.clear()
+            for slot in slots:
+                slot.kill()
+            for inbox in self._inboxes.values():
+                inbox.put(None)
+        for thread in self._threads:
+            if thread.is_alive():  # else it has not started, and will end as soon as it does
+                thread.join()
+        if self._monitor is not None:
+            self._monitor.close()
+
+    def __enter__(self) -> "Executor":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    # A slot --------------------------------------------------------------------------------------
+
+    def _serve(self) -> None:
+        """The thread of one slot: run one attempt after the other."""
+        slot = Slot(self._config, self._monitor, self._open_gate)
+        with self._lock:
+            self._inboxes[slot] = SimpleQueue()
+        try:
+            while not self._closed:
+                with contextlib.suppress(OSError):  # the next attempt will report it
+                    slot.ready_process()
+                if task := self._next(slot):
+                    outcome = self._outcome(slot, task)
+                    if task.installer_output:
+                        output = task.installer_output + outcome.output
+                        outcome = msgspec.structs.replace(outcome, output=output)
+                    self._report(masking.outcome(outcome, task.subjob.spec.env))
+        finally:
+            slot.end()
+
+    def _next(self, slot: Slot) -> _Attempt | None:
+        """Wait for a task. Returns None if the thread was woken without one, or after `IDLE_S`."""
+        inbox = self._inboxes[slot]
+        with self._lock:
+            self._slots.release(slot)
+            self._dispatch()
+        with contextlib.suppress(Empty):
+            return inbox.get(timeout=IDLE_S)
+        with self._lock:
+            if not inbox.empty():
+                return inbox.get()
+            self._slots.withdraw(slot)
+            return None
+
+    def _dispatch(self) -> None:
+        """Give the waiting attempts to idle slots, the oldest first. None overtakes a large one."""
+        while self._waiting:
+            id, attempt = next(iter(self._waiting.items()))
+            if (slot := self._slots.take(Setup.of(attempt.subjob))) is None:
+                return
+            self._running[id] = self._waiting.pop(id)
+            attempt.slot, attempt.began = slot, time.monotonic()
+            self._inboxes[slot].put(attempt)
+
+    def _outcome(self, slot: Slot, task: _Attempt) -> Outcome:
+        subjob, task_spec = task.subjob, task.task_spec
+        attempt = functools.partial(self._attempt, slot, subjob)
+        try:
+            if error := self._provide_requirements(slot, task):
+                return Outcome(attempt=task_spec.attempt, error=error)
+            if isinstance(task_spec, TaskSpec) and search.is_due(subjob.spec, task_spec):
+                return search.run(task_spec, subjob.spec.skip_bad_records, attempt)
+            return attempt(task_spec)
+        except _Killed:
+            return Outcome(attempt=task_spec.attempt)
+        except OSError as error:
+            room = task_limits.room(self._config.place, Path(os.environ.get("TMPDIR") or "/tmp"))
+            message = f"no process could be started for it: {error}\n{room}"
+            return Outcome(attempt=task_spec.attempt, error=message)
+
+    def _provide_requirements(self, slot: Slot, task: _Attempt) -> str:
+        """Processes without a sandbox install them themselves. Returns an error, or ""."""
+        spec, id = task.subjob.spec, task.task_spec.attempt
+        if not (self._config.allowance.is_sandboxed and spec.requirements) or slot.libraries:
+            return ""
+
+        def install() -> str:
+            task.has_installer = True
+            outcome = self._attempt(slot, task.subjob, InstallTask(attempt=id))
+            task.has_installer = False
+            installer_output.append(outcome.output)
+            return outcome.error
+
+        def waiting() -> None:
+            if id not in self._running:
+                raise _Killed
+            status = f"requirements: {installations.WAITING}"
+            self._save_progress(AttemptProgress(attempt=id, status=status))
+
+        installer_output: list[str] = []
+        error = sandboxed_installing.provide(slot, spec, install, waiting)
+        task.installer_output = "".join(installer_output)  # no process has it any more
+        return error
+
+    def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: Task) -> Outcome:
+        """Run a task in the slot's process, or in a new one if that has exited."""
+        with self._lock:
+            running = self._running.get(task_spec.attempt)
+            if running is None:
+                raise _Killed
+            process = slot.ready_process(subjob.run)
+            if is_early(task_spec):
+                task_spec = running.task_spec
+            # Under the lock, because the update with the last maps starts the limit again.
+            running.is_installing = False
+            running.limit_time()
+        outcome = process.run(subjob, task_spec, self._save_progress)
+        has_begun = bool(outcome.result or outcome.error)
+        return outcome if has_begun or not outcome.spent else self._attempt(slot, subjob, task_spec)
+
+    def _save_progress(self, progress: AttemptProgress) -> None:
+        with self._lock:
+            if running := self._running.get(progress.attempt):
+                status = masking.masked(progress.status, running.subjob.spec.env)
+                status = status[:STATUS_CHARACTERS]
+                self._progress[progress.attempt] = msgspec.structs.replace(progress, status=status)
+                if progress.is_installing != running.is_installing:
+                    running.is_installing = progress.is_installing
+                    running.limit_time()
+
+    def _report(self, outcome: Outcome) -> None:
+        with self._lock:
+            running = self._running.pop(outcome.attempt, None)
+            self._progress.pop(outcome.attempt, None)
+            if running is not None:
+                self._window.add(time.monotonic() - running.began)
+        if running is not None:
+            self._on_done(outcome)

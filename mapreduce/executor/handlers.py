@@ -1,0 +1,157 @@
+"""What each kind of task does, wherever it runs: a child, Spark's, or the user's own."""
+
+import contextlib
+import functools
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from msgspec.structs import asdict, replace
+
+from dynamo.store import Store
+from mapreduce.data.inputs import Files
+from mapreduce.data.locations import is_url
+from mapreduce.diagnostics.metering import Meter
+from mapreduce.environments import masking
+from mapreduce.environments.requirements import InstallTask
+from mapreduce.errors import JobError
+from mapreduce.executor.loaded_code import Loaded
+from mapreduce.jobs.specs import (
+    MapOutputUpdate,
+    MapTask,
+    ReduceTask,
+    SubjobSpec,
+    Task,
+    TaskSpec,
+    slices_of,
+)
+from mapreduce.outcomes import FullResult
+from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
+from mapreduce.reuse.code import watching
+from mapreduce.reuse.prints import FingerprintTask, LookTask
+from mapreduce.skipping.selection import SelectedTask, SomeRecords
+from mapreduce.tasks import attempts
+from mapreduce.tasks.attempt_context import (
+    ALL_RECORDS,
+    AttemptContext,
+    AttemptEnvironment,
+    Selection,
+)
+from mapreduce.tasks.progress import ProgressReporter
+from mapreduce.usercode.isolation.working_folder import current_folder
+from mapreduce.usercode.shipping.sidefiles import SideFiles
+
+
+class Host(NamedTuple):
+    """What a process has for one attempt. See `AttemptEnvironment` for the first three."""
+
+    store: Store
+    files: Files
+    scratch: Path
+    load: Callable[[], Loaded]
+    """Returns the code of the attempt's run."""
+    meter: Meter
+    """Measures the attempt, also if it fails."""
+    allowance: WorkerLimits = UNLIMITED
+    reporter: ProgressReporter | None = None
+    next_update: Callable[[], MapOutputUpdate] | None = None
+    tell: Callable[[str], None] = print
+    """Hears how the job's requirements are installed."""
+
+
+def run(host: Host, subjob: SubjobSpec, task: Task) -> FullResult:
+    """Run one attempt. Raises as `mapreduce.tasks.attempts.run` does."""
+    return _HANDLERS[type(task)](host, subjob, task)
+
+
+def _map_or_reduce(
+    host: Host, subjob: SubjobSpec, task_spec: TaskSpec, selection: Selection = ALL_RECORDS
+) -> FullResult:
+    """The engine's attempt, while the features watch."""
+    _refuse_outside(host.allowance, subjob, task_spec)
+    loaded, env = host.load(), subjob.spec.env
+    environment = AttemptEnvironment(
+        host.store,
+        host.store,
+        host.files,
+        host.scratch,
+        loaded.side_files,
+        host.next_update,
+        current_folder(),
+    )
+    with (
+        loaded.code.task(subjob, task_spec) as program,
+        attempts.opened(subjob, task_spec, program, environment, selection) as task,
+    ):
+        with (
+            watching.watched(subjob, task_spec, host.scratch, loaded.side_files) as watch,
+            _reporting(host.reporter, task),
+            host.meter.measuring(task),
+        ):
+            done = attempts.run(task, functools.partial(masking.counter_name, env=env))
+        result = FullResult(
+            **asdict(done), reads=watch.reads(task.context), isolation=loaded.code.cost
+        )
+        result = host.meter.completed(result, task)
+    if warnings := masking.counter_warnings(task.context.counters, env):
+        result = replace(result, notes=result.notes + warnings)
+    if subjob.compares_libraries:
+        result = replace(result, libraries=loaded.libraries, worker=host.allowance.worker)
+    return masking.result(result, env)
+
+
+def _reporting(
+    reporter: ProgressReporter | None, task: AttemptContext
+) -> contextlib.AbstractContextManager[None]:
+    if reporter is None:
+        return contextlib.nullcontext()
+    return reporter.over(task.task_spec.attempt, task.context, task.input_records)
+
+
+def _refuse_outside(allowance: WorkerLimits, subjob: SubjobSpec, task: TaskSpec) -> None:
+    """Raise `JobError` if a sandboxed task needs the network."""
+    if not allowance.is_sandboxed:
+        return
+    urls = [part.path for part in slices_of(task) if part.source == "url"]
+    urls += [subjob.output] if is_url(subjob.output) else []
+    if urls:
+        raise JobError(
+            f"{urls[0]} can't be reached: {allowance.closed}; copy inputs into "
+            "the store (`dynamo put`), write outputs there, or run the job on other workers"
+        )
+
+
+def _select(host: Host, subjob: SubjobSpec, task: SelectedTask) -> FullResult:
+    selection = SomeRecords(task)
+    result = selection.completed(_map_or_reduce(host, subjob, task.task, selection))
+    return masking.result(result, subjob.spec.env)
+
+
+def _install(host: Host, subjob: SubjobSpec, task: InstallTask) -> FullResult:
+    """Install the job's requirements into the scratch folder, which the worker then keeps."""
+    from mapreduce.environments import installing  # few jobs need it
+
+    sent = SideFiles(subjob.spec, subjob.run, host.files, host.store, host.scratch)
+    installing.in_sandbox(subjob.spec, sent.find, host.scratch, host.tell, host.allowance)
+    sent.forget()
+    return FullResult()
+
+
+def _fingerprint(host: Host, subjob: SubjobSpec, task: FingerprintTask | LookTask) -> FullResult:
+    from mapreduce.reuse.code import task as fingerprinting  # few runs need it
+
+    loaded = host.load()
+    with loaded.code.task(subjob, task) as program:
+        if isinstance(task, LookTask):
+            return fingerprinting.look_at(task.paths)
+        return fingerprinting.run(subjob.spec, program, loaded.side_files, host.scratch)
+
+
+_HANDLERS: Mapping[type[Task], Callable[[Host, SubjobSpec, Any], FullResult]] = {
+    MapTask: _map_or_reduce,
+    ReduceTask: _map_or_reduce,
+    SelectedTask: _select,
+    InstallTask: _install,
+    FingerprintTask: _fingerprint,
+    LookTask: _fingerprint,
+}

@@ -1,0 +1,133 @@
+"""Keeps the code of one run loaded in a process that runs its tasks, one after the other."""
+
+import contextlib
+import functools
+import sys
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from dynamo.store import Store
+from mapreduce.data.inputs import Files
+from mapreduce.errors import JobError
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import JobSpec, SubjobSpec
+from mapreduce.usercode.isolation import pools
+from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
+from mapreduce.usercode.shipping import loading, sidefiles
+from mapreduce.usercode.shipping.ownership import forget_modules
+from mapreduce.usercode.shipping.shadowing import shadowed_by
+from mapreduce.usercode.shipping.sidefiles import SideFiles
+
+
+@dataclass
+class Loaded:
+    """The run whose code is loaded in this process."""
+
+    run: str
+    code: TaskCode
+    side_files: SideFiles
+
+    @functools.cached_property
+    def libraries(self) -> dict[str, str]:
+        """The versions of the libraries that the code uses."""
+        from mapreduce.reuse.code.steps import libraries_of  # slow to import
+
+        return libraries_of(self.code.program)
+
+
+def with_requirements(
+    spec: JobSpec,
+    side_files: SideFiles,
+    tell: Callable[[str], None] | None = None,
+    installed: Path | None = None,
+) -> contextlib.AbstractContextManager[None]:
+    """Install the job's requirements if needed, and make them importable during the block.
+    `installed` is their folder if a worker has provided them."""
+    if not spec.requirements:
+        return contextlib.nullcontext()
+    from mapreduce.environments import installing  # few jobs need it
+
+    if installed:
+        return installing.importable(installed)
+    return installing.activated(spec, side_files.find, tell)
+
+
+class CodeLoader:
+    """Loads the code of a run at its first task, and unloads it when a task of another run comes.
+
+    `files` says whether side files are local or in the store. `scratch` is a folder for them.
+    `can_restart` is True if the caller gets a new process after `LoadedOnce`. `installed` is
+    where a sandbox has the requirements of its job.
+    """
+
+    def __init__(
+        self,
+        files: Files,
+        scratch: Path,
+        *,
+        can_restart: bool = False,
+        installed: Path | None = None,
+    ) -> None:
+        self._installed = installed
+        self._can_restart = can_restart
+        self._has_shadowed = False
+        self._files = files
+        self._scratch = scratch
+        self._loaded: Loaded | None = None
+        self._imports = contextlib.ExitStack()
+        self._loaded_before: set[str] = set()
+        """The runs whose code was loaded in this process at some time."""
+        self._runs: set[str] = set()
+        """These, and the runs whose code has failed to load."""
+
+    def load(
+        self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None] | None = None
+    ) -> Loaded:
+        """The code of the subjob's run. Raises `LoadedOnce` if that needs a new process.
+        `tell` hears how the job's requirements are installed."""
+        spec, run = subjob.spec, subjob.run
+        if self._loaded and self._loaded.run == run:
+            return self._loaded
+        self.unload()
+        code = subjob.code
+        if code is None:
+            code = store.get(store_keys.code(run)).value
+        if code is None:
+            raise JobError(f"the store has no code for job {spec.name!r}; was it deleted?")
+        side_files = SideFiles(spec, run, self._files, store, self._scratch)
+        with contextlib.ExitStack() as imports:
+            imports.callback(side_files.forget)
+            imports.enter_context(with_requirements(spec, side_files, tell, self._installed))
+            modules = side_files.modules()
+            self._check_versions(run, modules)
+            imports.enter_context(sidefiles.importable(modules))
+            imports.enter_context(pools.code_importable(spec, code, run, self._scratch))
+            imports.callback(forget_modules, set(sys.modules))
+            try:
+                task_code = TaskCode(spec, lambda: loading.load(spec, code, run))
+            except Exception as error:
+                if run in self._loaded_before:
+                    raise LoadedOnce(str(error)) from error
+                raise
+            self._loaded_before.add(run)
+            imports.callback(task_code.close)
+            self._loaded, self._imports = Loaded(run, task_code, side_files), imports.pop_all()
+        return self._loaded
+
+    @property
+    def has_results(self) -> bool:
+        """True if the loaded run has results of `per_process` here."""
+        return self._loaded is not None and self._loaded.code.has_results
+
+    def unload(self) -> None:
+        self._loaded = None
+        self._imports.close()
+
+    def _check_versions(self, run: str, modules: list[str]) -> None:
+        """Let a run with its own version of an installed package share no process with other runs.
+        Other packages keep the version that they have imported, and C code can't be unloaded."""
+        self._runs.add(run)
+        self._has_shadowed |= bool(shadowed_by(modules))
+        if self._can_restart and self._has_shadowed and len(self._runs) > 1:
+            raise LoadedOnce("two jobs need different versions of a package")

@@ -1,0 +1,127 @@
+"""Enforces the limits that the kernel does not enforce for a whole process tree.
+
+A thread of the worker measures the resources that its tasks use. It stops and resumes them to limit
+their processor time, and kills those that exceed another limit. The limit on processor time is for
+all tasks of the worker together; those on memory, disk and processes are for each task.
+"""
+
+import os
+import signal
+import time
+from collections.abc import Iterable
+from threading import Event, Lock, Thread
+
+from mapreduce.executor.process import TaskProcess
+from mapreduce.processes import process_tree, sandbox
+from mapreduce.processes.throttle import POLL_S, Throttle
+from mapreduce.processes.worker_limits import WorkerLimits
+
+DISK_POLL_S = 0.5
+"""The minimum time between disk measurements, which have to read whole folders."""
+_DISK_INTERVALS = 20
+"""Disk measurements take at most 1/20 of the time."""
+
+
+class ResourceMonitor:
+    """Monitors processes from `add` to `remove`."""
+
+    def __init__(self, allowance: WorkerLimits) -> None:
+        self._allowance = allowance
+        self._lock = Lock()
+        """Held while processes get signals, so that a removed process gets none."""
+        self._cpu_s: dict[TaskProcess, float] = {}
+        """The processor time of each process at the last measurement."""
+        self._throttle = self._new_throttle()
+        self._measured_at = time.monotonic()
+        self._next_sizes = self._next_disk = self._measured_at
+        self._closing = Event()
+        self._thread = Thread(target=self._run, name="resource-monitor", daemon=True)
+        self._thread.start()
+
+    def add(self, process: TaskProcess) -> None:
+        with self._lock:
+            self._cpu_s[process] = 0.0
+
+    def remove(self, process: TaskProcess) -> None:
+        with self._lock:
+            self._cpu_s.pop(process, None)
+
+    def close(self) -> None:
+        self._closing.set()
+        self._thread.join()
+
+    def _new_throttle(self) -> Throttle:
+        return Throttle(self._allowance.cpu_share or 1.0, os.cpu_count() or 1)
+
+    def _run(self) -> None:
+        pause_s = 0.0
+        try:
+            while not self._closing.wait(pause_s):
+                with self._lock:
+                    pause_s = self._check(time.monotonic())
+        except BaseException:
+            os.kill(os.getpid(), signal.SIGTERM)  # a worker must not run without its limits
+            raise
+
+    def _check(self, now: float) -> float:
+        """Measure all processes and enforce the limits. Returns the time until the next check."""
+        trees = {p: process_tree.processes_of(p.pid) for p in self._cpu_s if p.alive}
+        if self._allowance.cpu_share:
+            self._check_cpu(trees, now)
+        if now >= self._next_sizes:
+            self._next_sizes = now + POLL_S
+            self._check_sizes(trees)
+        if self._allowance.disk_mb and now >= self._next_disk:
+            self._check_disk(trees)
+            took_s = time.monotonic() - now
+            self._next_disk = now + max(DISK_POLL_S, took_s * _DISK_INTERVALS)
+        return min(POLL_S, self._throttle.pause_s) if self._allowance.cpu_share else POLL_S
+
+    # Processor time ------------------------------------------------------------------------------
+
+    def _check_cpu(self, trees: dict[TaskProcess, list[int]], now: float) -> None:
+        used = {process: self._used_s(process, trees[process]) for process in trees}
+        throttle, was_stopped = self._throttle, self._throttle.stopped
+        throttle.spend(sum(used.values()), now - self._measured_at)
+        self._measured_at = now
+        if throttle.stopped:
+            for process in trees:
+                process_tree.stop(process.pid)
+        elif was_stopped:
+            self._resume(trees)
+        if throttle.evaded and used:
+            worst = max(used, key=used.__getitem__)
+            worst.fail(self._allowance.exceeded("cpu_share", throttle.owed_s))
+            self._throttle = self._new_throttle()  # the other tasks must not pay for it
+            self._resume(process for process in trees if process is not worst)
+
+    @staticmethod
+    def _resume(processes: Iterable[TaskProcess]) -> None:
+        for process in processes:
+            process_tree.resume(process.pid)
+
+    def _used_s(self, process: TaskProcess, tree: list[int]) -> float:
+        """The processor time that a process tree has used since the last measurement. The total can
+        shrink, as the time of a child that is never waited for is lost when it exits."""
+        total_s, before_s = process_tree.cpu_s(tree), self._cpu_s[process]
+        self._cpu_s[process] = total_s
+        return max(0.0, total_s - before_s)
+
+    # Sizes ---------------------------------------------------------------------------------------
+
+    def _check_sizes(self, trees: dict[TaskProcess, list[int]]) -> None:
+        own = sandbox.OWN_PROCESSES if self._allowance.is_sandboxed else 0
+        for process, tree in trees.items():
+            allowance = process.allowance
+            if allowance.processes and len(tree) - own > allowance.processes:
+                process.fail(allowance.exceeded("processes", len(tree) - own))
+            elif most := allowance.task_memory_bytes:
+                size = process_tree.memory_bytes(tree, enough=most)
+                if size > most:
+                    process.fail(allowance.exceeded("memory_mb", size))
+
+    def _check_disk(self, trees: dict[TaskProcess, list[int]]) -> None:
+        for process, tree in trees.items():
+            size = process_tree.disk_bytes(process.scratch, tree)
+            if size > process.allowance.task_disk_bytes:
+                process.fail(process.allowance.exceeded("disk_mb", size))

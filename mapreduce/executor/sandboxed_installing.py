@@ -1,0 +1,56 @@
+"""Gives the sandboxes of a slot the libraries that their job requires.
+
+Installing runs the code of packages. So it gets a sandbox of its own, with all limits of a task and
+without a way to the cache: it writes to its scratch folder. When it has ended, the worker renames
+that folder into the cache, and mounts it read-only for tasks.
+"""
+
+import contextlib
+from collections.abc import Callable
+from pathlib import Path
+
+from mapreduce.environments import installations
+from mapreduce.environments.installations import Installation
+from mapreduce.executor.slots import Slot
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.processes import process_tree
+
+
+def provide(
+    slot: Slot, spec: JobSpec, install: Callable[[], str], waiting: Callable[[], None]
+) -> str:
+    """Mount the job's libraries in the slot's future processes. Returns an error, or "".
+
+    If they are not in the cache, `install` runs the installer in the slot, and returns its error.
+    `waiting` is called while another slot or worker does that.
+    """
+    try:
+        with contextlib.ExitStack() as unused:
+            installation = Installation(installations.key_of(spec, is_sandboxed=True))
+            unused.callback(installation.close)
+            with installation.turn_to_build(waiting) as turn:
+                if turn is not None and (error := _build(slot, installation, install)):
+                    return f"the job's requirements were not installed: {error}"
+            slot.renew(libraries=installation)
+            unused.pop_all()
+    except OSError as error:
+        return installations.no_room(error)
+    return ""
+
+
+def _build(slot: Slot, installation: Installation, install: Callable[[], str]) -> str:
+    slot.renew(scratch_root=str(installation.folder.parent))  # a rename stays in its file system
+    try:
+        if error := install():
+            return error
+        assert slot.process is not None
+        slot.process.kill_and_wait()
+        limits = slot.process.allowance
+        # It may have written faster than the worker measures, and these files stay.
+        size = process_tree.disk_bytes(slot.process.scratch, []) if limits.disk_mb else 0
+        if size > limits.task_disk_bytes:
+            return limits.exceeded("disk_mb", size)
+        Path(slot.process.scratch).rename(installation.folder)
+        return ""
+    finally:
+        slot.renew()

@@ -1,0 +1,273 @@
+"""The slots of a worker: which one runs the next attempt, and how its process is started.
+
+Libraries read their threads and devices once, and a process can't forget a secret or unload a
+library. So a warm process serves only tasks with the same `Setup`. While it is idle it still has
+its model in memory and on its GPUs; it is killed when another task needs these.
+
+A process with results of `per_process` belongs to its run, and is killed when that has ended. If a
+slot serves several runs in turn, such a process is parked, so that its model is not loaded again.
+"""
+
+import os
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+import msgspec
+
+from mapreduce.environments.installations import Installation
+from mapreduce.executor.messages import ChildConfig
+from mapreduce.executor.process import OpenEndpoint, TaskProcess
+from mapreduce.executor.resource_monitor import ResourceMonitor
+from mapreduce.jobs.specs import SubjobSpec
+from mapreduce.processes import sandbox
+from mapreduce.processes.machine import VISIBLE_DEVICES
+from mapreduce.processes.worker_limits import BindMount, WorkerLimits
+from mapreduce.scheduling.resources import ONE_SLOT, Claim, Resources
+
+THREAD_COUNTS = (
+    "OMP_NUM_THREADS",
+    "OPENBLAS_NUM_THREADS",
+    "MKL_NUM_THREADS",
+    "BLIS_NUM_THREADS",
+    "VECLIB_MAXIMUM_THREADS",
+    "NUMEXPR_NUM_THREADS",
+    "NUMBA_NUM_THREADS",
+    "RAYON_NUM_THREADS",
+    "POLARS_MAX_THREADS",
+)
+PARKED = 2
+"""How many processes a slot keeps for other runs than that of its task."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """What a task needs of its process."""
+
+    request: Resources = field(default_factory=Resources)
+    env: Mapping[str, str] = field(default_factory=dict, repr=False)
+    requirements: str = ""
+    owner: str = ""
+    """Of the requirements: sandboxes don't share those of different people."""
+
+    @classmethod
+    def of(cls, subjob: SubjobSpec) -> "Setup":
+        spec = subjob.spec
+        owner = spec.owner if spec.requirements else ""
+        return cls(subjob.step_spec.request, spec.env, spec.requirements, owner)
+
+
+PLAIN = Setup()
+
+
+def thread_counts(threads: int, users: Mapping[str, str]) -> dict[str, str]:
+    """The variables that limit the threads of libraries; those in `users` stay. Libraries follow
+    OMP_NUM_THREADS only if their own variable is not set, so the user's value holds for all.
+
+    >>> counts = thread_counts(2, {"OMP_NUM_THREADS": "8", "MKL_NUM_THREADS": "1"})
+    >>> counts["OPENBLAS_NUM_THREADS"], counts["MKL_NUM_THREADS"]
+    ('8', '1')
+    """
+    general = users.get("OMP_NUM_THREADS", "").partition(",")[0]
+    default = general if general.isdigit() else str(threads)
+    return {name: users.get(name, default) for name in THREAD_COUNTS}
+
+
+class Slot:
+    """A slot with its current process, and what that has of the worker."""
+
+    def __init__(
+        self, config: ChildConfig, monitor: ResourceMonitor | None, open_gate: OpenEndpoint | None
+    ) -> None:
+        self._config = config
+        self._monitor = monitor
+        self._open_gate = open_gate
+        self.process: TaskProcess | None = None
+        self._parked: list[TaskProcess] = []
+        """The one that was used last comes first."""
+        self.setup = PLAIN
+        self.claim = ONE_SLOT
+        self.devices: tuple[str, ...] = ()
+        self.libraries: Installation | None = None
+        """What its sandboxes have of the setup's requirements."""
+        self._scratch_root = ""
+
+    def change(self, setup: Setup, claim: Claim = ONE_SLOT, devices: tuple[str, ...] = ()) -> None:
+        """Kill the process. The next one is started for `setup`."""
+        for process in self._processes():
+            process.spent = True
+            process.kill()
+        self._release_libraries()
+        self.setup, self.claim, self.devices = setup, claim, devices
+
+    def renew(self, *, scratch_root: str = "", libraries: Installation | None = None) -> None:
+        """End the processes. The next ones have their scratch folders in `scratch_root`, if it is
+        given, and can read `libraries`."""
+        self.end()
+        self._scratch_root, self.libraries = scratch_root, libraries
+
+    def _release_libraries(self) -> None:
+        if self.libraries is not None:
+            self.libraries.close()
+            self.libraries = None
+
+    @property
+    def kept_for(self) -> set[str]:
+        """The runs whose results of `per_process` it has."""
+        return {one.kept_for for one in self._processes() if one.kept_for and not one.spent}
+
+    def forget(self, runs: Collection[str]) -> None:
+        """Kill the processes that are kept for these runs."""
+        for process in self._processes():
+            if process.kept_for in runs:
+                process.spent = True
+                process.kill()
+
+    def _processes(self) -> list[TaskProcess]:
+        return [one for one in (self.process, *self._parked) if one is not None]
+
+    def ready_process(self, run: str = "") -> TaskProcess:
+        """A live process that may load the code of `run`; a new one if needed. Raises OSError if
+        none can be started."""
+        for process in self._processes():
+            if process.spent or not process.alive:
+                self._end(process)
+        if run:
+            self._switch_to(run)
+        elif self.process is None and self._parked:
+            self.process = self._parked.pop(0)
+        if self.process is None:
+            config = msgspec.structs.replace(self._config, allowance=self._limits())
+            self.process = TaskProcess(config, self._open_gate, self._variables())
+            if self._monitor is not None:
+                self._monitor.add(self.process)
+        return self.process
+
+    def _switch_to(self, run: str) -> None:
+        """Choose the best process for `run`, if there is one, and park the others."""
+        processes = self._processes()
+        usable = (one for one in processes if one.may_run(run))
+        self.process = max(usable, key=lambda one: one.kept_for == run, default=None)
+        self._parked = [one for one in processes if one is not self.process]
+        # A parked process would take memory or GPUs that the scheduler has given to this task.
+        is_counted = self._monitor is not None or self.claim.memory_bytes or self.claim.gpus
+        for process in self._parked[PARKED if self.kept_for and not is_counted else 0 :]:
+            self._end(process)
+
+    def _limits(self) -> WorkerLimits:
+        limits = self._config.allowance
+        binds = limits.binds
+        if self.libraries is not None:
+            binds += (BindMount(str(self.libraries.folder), sandbox.REQUIREMENTS),)
+        root = self._scratch_root or limits.scratch_root
+        return msgspec.structs.replace(
+            limits, task_slots=self.claim.slots, binds=binds, scratch_root=root
+        )
+
+    def _variables(self) -> dict[str, str]:
+        limits, env = self._config.allowance, self.setup.env
+        threads = self.setup.request.cpus or max(1, limits.cpus // limits.slots)
+        counts = thread_counts(threads, {**os.environ, **env})
+        # Jobs that were written before requests existed use GPUs without asking for them.
+        devices = {VISIBLE_DEVICES: ",".join(self.devices)} if self.devices else {}
+        return {**env, **counts, **devices}
+
+    def kill(self) -> None:
+        if self.process is not None:
+            self.process.kill()
+
+    def end(self) -> None:
+        for process in self._processes():
+            self._end(process)
+        self._release_libraries()
+
+    def _end(self, process: TaskProcess) -> None:
+        if self._monitor is not None:
+            self._monitor.remove(process)
+        process.end()
+        if process is self.process:
+            self.process = None
+        else:
+            self._parked.remove(process)
+
+
+class Slots:
+    """Gives out the slots of a worker, within its capacity. The caller holds a lock."""
+
+    def __init__(self, limits: WorkerLimits) -> None:
+        self._limits = limits
+        self._capacity = limits.capacity
+        self._free = self._capacity.whole(limits.slots)
+        """What the busy slots leave."""
+        self._idle: list[Slot] = []
+        """The one that has waited longest comes first."""
+        self._busy: set[Slot] = set()
+
+    @property
+    def taken(self) -> int:
+        """How many slots the running tasks take."""
+        return self._limits.slots - self._free.slots
+
+    def has_room(self, setup: Setup) -> bool:
+        """True if the tasks that run leave enough for one more. A task that is larger than the
+        worker runs alone: it was assigned before the worker started again with less."""
+        return not self._busy or self._claim(setup).fits(self._free)
+
+    def take(self, setup: Setup) -> Slot | None:
+        """A slot that is set up for a task; None if the task has to wait."""
+        if not self._idle or not self.has_room(setup):
+            return None
+        slot = _last(self._idle, setup) or _last(self._idle, PLAIN) or self._idle[0]
+        self._idle.remove(slot)
+        if slot.setup != setup:
+            claim = self._claim(setup)
+            self._evict_for(claim)
+            slot.change(setup, claim, self._unused_devices()[: claim.gpus])
+        self._busy.add(slot)
+        self._free = self._free.minus(slot.claim)
+        return slot
+
+    def release(self, slot: Slot) -> None:
+        """The slot waits for a task."""
+        if slot in self._busy:
+            self._busy.remove(slot)
+            self._free = self._free.plus(slot.claim)
+        self._idle.append(slot)
+
+    def forget(self, runs: Collection[str]) -> list[Slot]:
+        """Kill the processes that are kept for these runs. Returns the idle slots that had one:
+        they get no task until they have a new process and are released."""
+        idle = [slot for slot in self._idle if not slot.kept_for.isdisjoint(runs)]
+        for slot in (*self._idle, *self._busy):
+            slot.forget(runs)
+        self._idle = [slot for slot in self._idle if slot not in idle]
+        return idle
+
+    def withdraw(self, slot: Slot) -> None:
+        """An idle slot gives up what it has for a job, and gets no task until it is released."""
+        self._idle.remove(slot)
+        if slot.setup != PLAIN:
+            slot.change(PLAIN)
+
+    def _claim(self, setup: Setup) -> Claim:
+        return self._capacity.claim(setup.request, self._limits.slots)
+
+    def _evict_for(self, claim: Claim) -> None:
+        """Kill idle processes until their memory and GPUs leave room for `claim`."""
+        for slot in self._idle:
+            lack = claim.lacks(_without(self._free, (idle.claim for idle in self._idle)))
+            if (lack.gpus and slot.claim.gpus) or (lack.memory_bytes and slot.claim.memory_bytes):
+                slot.change(PLAIN)
+
+    def _unused_devices(self) -> tuple[str, ...]:
+        used = {device for slot in (*self._idle, *self._busy) for device in slot.devices}
+        return tuple(device for device in self._limits.gpu_devices if device not in used)
+
+
+def _last(slots: Sequence[Slot], setup: Setup) -> Slot | None:
+    return next((slot for slot in reversed(slots) if slot.setup == setup), None)
+
+
+def _without(free: Claim, claims: Iterable[Claim]) -> Claim:
+    for claim in claims:
+        free = free.minus(claim)
+    return free

@@ -1,0 +1,96 @@
+"""The requests of a run (`mapreduce.runs.requests`) that all drivers carry out in the same way.
+Everything here blocks on files or on the store."""
+
+from collections.abc import Iterable, Sequence
+
+from dynamo.store import Store
+from mapreduce.data import inputs, outputs, sampling
+from mapreduce.jobs import auto_reducers, provenance, store_keys
+from mapreduce.jobs.specs import TaskResult
+from mapreduce.runs.requests import Publish
+from mapreduce.runs.run import Run
+from mapreduce.runs.subjob import Layout, Subjob
+from mapreduce.scheduling.events import AttemptId
+
+
+def plan_first(store: Store, run: Run) -> None:
+    """Plan the subjobs that need no other. Raises `InputMissing`, also for a later step."""
+    for subjob in run.ready():
+        subjob.layout = plan_splits(store, run, subjob)
+    for step in filter(run.plan.needs, range(len(run.spec.steps))):
+        read = zip(run.inputs(step), run.plan.input_steps(step))
+        if own := [one for one, writer in read if writer is None]:
+            inputs.check(run.files, own, store)
+
+
+def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
+    """The tasks of a subjob. Raises `InputMissing` and `OutputChanged`."""
+    spec, step, writers = run.spec, run.spec.steps[subjob.step], run.plan.input_steps(subjob.step)
+    reads_files = None in writers
+    of_steps = {index for index, writer in enumerate(writers) if writer is not None}
+    splits = inputs.plan(
+        run.files,
+        run.inputs(subjob.step),
+        store,
+        split_bytes=spec.split_bytes,
+        least_split_bytes=spec.least_split_bytes,
+        task_per_file=spec.task_per_file and reads_files,
+        combine_files=spec.combine_files or not reads_files,
+        # An async mapper can't run more calls at a time than its task has records.
+        least_numbers=step.concurrency if spec.combine_files else 0,
+        stable_inputs=of_steps if step.stable_splits else (),
+    )
+    run.check_sizes(subjob.step, splits)
+    splits = splits[: step.max_splits or None]
+    partitions = _partitions(run, subjob, splits)
+    if subjob.sampling:  # one partition has no split points, so nothing is read for them
+        splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)
+    return layout_of(store, run, subjob, splits, partitions)
+
+
+def _partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split]) -> int:
+    wanted = run.spec.steps[subjob.step].reducers
+    if wanted != "auto":
+        return wanted
+    samples = (need.result for need in subjob.needs if need.sampling and need.result)
+    return next((one.partitions for one in samples), 0) or auto_reducers.for_splits(splits)
+
+
+def layout_of(
+    store: Store, run: Run, subjob: Subjob, splits: Sequence[inputs.Split], partitions: int
+) -> Layout:
+    """The layout with the nodes that will store the pieces of each reduce task."""
+    reducers = 1 if subjob.sampling else partitions
+    if run.files == "local":
+        return Layout(splits, ((),) * reducers, partitions)
+    keys = (store_keys.reducer_key(subjob.name, index) for index in range(reducers))
+    return Layout(splits, tuple(map(store.locate, keys)), partitions)
+
+
+def publish(store: Store, run: Run, request: Publish) -> None:
+    subjob, is_last = request.subjob, request.subjob is run.last
+    if run.files == "store":
+        between = store_keys.step_digests(run.id, subjob.step)
+        prefix = store_keys.output_digests(run.id) if is_last else between
+        provenance.save_digests(store, prefix, subjob.digests)
+    folder = outputs.open_output(run.files, run.folder(subjob.step), store, run.id, run.spec.owner)
+    folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
+    folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
+    if is_last and run.replaces_output:
+        parts, summary, merged = request.parts, request.summary, request.merged
+        folder.replace(run.unique_id, parts, summary, merged, of_any_job=run.spec.overwrite)
+    else:
+        folder.commit(request.parts, request.summary, request.merged)
+
+
+def delete(store: Store, run: Run, results: Iterable[tuple[AttemptId, TaskResult]]) -> None:
+    """Delete what unused attempts have written."""
+    keys: list[str] = []
+    for attempt, result in results:
+        subjob = run.subjobs[attempt.task.job]
+        own = (piece for piece in result.pieces if not piece.origin)
+        keys += (key for one in own for key in store_keys.block_keys(subjob.name, one))
+        for part in () if run.keep_parts else result.parts:
+            folder = run.folder(subjob.step) if outputs.is_main(part.name) else run.spec.output
+            outputs.open_output(run.files, folder, store).discard(part)
+    store.multi_delete(keys, durable=False)

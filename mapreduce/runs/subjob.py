@@ -1,0 +1,291 @@
+"""A subjob: the part of a run that the scheduler sees as one job, and the specs of its tasks.
+
+A subjob is a step, or the sampling before a step with a total order: a small MapReduce whose one
+reducer stores the split points of the partitions.
+"""
+
+import hashlib
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from mapreduce.data.inputs import Split
+from mapreduce.data.outputs import Part, is_main
+from mapreduce.data.pieces import Piece
+from mapreduce.diagnostics import isolation_cost, profiles, stragglers
+from mapreduce.environments import library_versions
+from mapreduce.jobs import notes, store_keys
+from mapreduce.jobs.notes import Note
+from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, MapTask, ReduceTask, TaskResult, TaskSpec
+from mapreduce.outcomes import HotLine
+from mapreduce.report import summary
+from mapreduce.runs.map_updates import MapOutputUpdates
+from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.status import JobStatus, TaskStatus
+
+Result = TypeVar("Result", bound=TaskResult)
+
+
+class TaskTables(Protocol):
+    """What a run reads of its scheduler (`mapreduce.scheduling.status.StatusViews`)."""
+
+    def status(self, job: str) -> JobStatus: ...
+
+    def tasks(self, job: str) -> list[TaskStatus]: ...
+
+    def map_results(self, job: str) -> list[Any]: ...
+
+    def results(self, job: str) -> list[Any]: ...
+
+
+class Layout(msgspec.Struct, frozen=True):
+    """The tasks of a subjob: a split for each map, and for each reduce the nodes of its pieces."""
+
+    splits: Sequence[Split] = ()
+    reduce_nodes: tuple[tuple[str, ...], ...] = ()
+    partitions: int = 0
+    """The number of reducers of the step, as decided when it, or its sampling, was planned."""
+
+
+class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
+    """What the rest of a run needs to know of a subjob whose output is published."""
+
+    summary: dict[str, Any] = {}
+    """Its share of the step's summary."""
+    counters: dict[str, int] = {}
+    skipped: tuple[dict[str, Any], ...] = ()
+    notes: tuple[Note, ...] = ()
+    profile: tuple[HotLine, ...] = ()
+    named_parts: tuple[Part, ...] = ()
+    """The parts of named outputs, which are published with the job's output."""
+    sizes: dict[str, int] = {}
+    """The files that it has written for later steps: name -> size in bytes."""
+    partitions: int = 0
+    """That of its layout."""
+    versions: dict[str, str] = {}
+    """Of the same files, a digest of the content."""
+
+
+class WholeSubjob(NamedTuple, Generic[Result]):
+    """The supplied results of all tasks of a subjob. They have no pieces, and parts of the main
+    output only if something will read them."""
+
+    maps: tuple[Result, ...]
+    reduces: tuple[Result, ...]
+    partitions: int = 0
+    """That of its layout."""
+
+    @property
+    def layout(self) -> Layout:
+        """One with the right numbers of tasks, which have nothing to read."""
+        return Layout([Split(())] * len(self.maps), ((),) * len(self.reduces), self.partitions)
+
+    def by_task(self, subjob: str) -> dict[TaskId, Result]:
+        return {TaskId(subjob, "map", index): one for index, one in enumerate(self.maps)} | {
+            TaskId(subjob, "reduce", index): one for index, one in enumerate(self.reduces)
+        }
+
+
+class Report(Protocol):
+    """What a hook (`mapreduce.runs.hooks`) adds to the summary of a subjob."""
+
+    def stage(self, results: Sequence[Any]) -> dict[str, Any]: ...
+
+    def notes(self, subjob: "Subjob") -> Iterable[Note]: ...
+
+
+class Subjob:
+    """One subjob of a run. `step` counts from 0. `needs` are the subjobs that must finish first."""
+
+    def __init__(
+        self,
+        run: str,
+        spec: JobSpec,
+        tables: TaskTables,
+        step: int,
+        needs: Sequence["Subjob"],
+        *,
+        sampling: bool = False,
+    ) -> None:
+        self.name = store_keys.subjob(run, step, sampling)
+        self.step = step
+        self.sampling = sampling
+        self.needs = needs
+        self.layout = Layout()
+        self.is_begun = False
+        """True from the moment at which it is planned or loaded."""
+        self.is_scheduled = False
+        """True once this leader's scheduler has been told to run it."""
+        self.has_ended = False
+        """True once the scheduler has ended it, in any state."""
+        self.result: SubjobResult | None = None
+        """Set when later subjobs may read its output. The last subjob never has one."""
+        self.digests: dict[str, bytes] = {}
+        """Those of the pickled files that this leader has published, by name."""
+        self.report: Report | None = None
+        self.updates = MapOutputUpdates()
+        self._spec = spec
+        self._tables = tables
+        self._final_status: JobStatus | None = None
+        self._pieces: list[list[Piece]] | None = None
+        self._counters = summary.TotalCounters()
+
+    def __repr__(self) -> str:
+        return self.name
+
+    @property
+    def reducers(self) -> int:
+        """The number of its reduce tasks, once it is planned."""
+        return len(self.layout.reduce_nodes)
+
+    @property
+    def is_running(self) -> bool:
+        return self.is_scheduled and not self.has_ended
+
+    # Tasks ---------------------------------------------------------------------------------------
+
+    def task_spec(self, attempt: AttemptId, failures: int = 0) -> TaskSpec:
+        """The spec of an attempt. `failures` is the number of earlier failures of its task."""
+        index = attempt.task.index
+        if attempt.task.kind == "map":
+            return MapTask(attempt=attempt, failures=failures, split=self.layout.splits[index])
+        return ReduceTask(
+            attempt=attempt,
+            failures=failures,
+            pieces=self._pieces_for(index),
+            maps_left=len(self.layout.splits) - len(self.map_results()),
+            known_maps=self.updates.won,
+        )
+
+    def _pieces_for(self, partition: int) -> tuple[Piece, ...]:
+        if self._pieces is None:
+            self._pieces = [[] for _ in range(self.reducers)]
+            for piece in (piece for result in self.map_results() for piece in result.pieces):
+                self._pieces[piece.partition].append(piece)
+        return tuple(self._pieces[partition])
+
+    def map_won(self, result: TaskResult) -> None:
+        """A map has finished. Running reduces get its pieces with the next updates."""
+        self._pieces = None
+        self.updates.map_finished(result)
+
+    def due_updates(self) -> list[tuple[str, MapOutputUpdate]]:
+        """The updates to send to early reduces now, each with its worker."""
+        if not self.updates:
+            return []
+        results = self.map_results()
+        return self.updates.due(results, len(self.layout.splits) - len(results))
+
+    # Results -------------------------------------------------------------------------------------
+
+    def status(self) -> JobStatus:
+        return self._final_status or self._tables.status(self.name)
+
+    def tasks(self) -> list[TaskStatus]:
+        return self._tables.tasks(self.name)
+
+    def map_results(self) -> list[TaskResult]:
+        return self._tables.map_results(self.name)
+
+    def results(self) -> list[Any]:
+        """Those of the winning attempts: the maps, then the reduces."""
+        return self._tables.results(self.name)
+
+    def parts(self) -> list[Part]:
+        """What the winning attempts have written, named outputs included."""
+        return [part for result in self.results() for part in result.parts]
+
+    def summary(self) -> dict[str, Any]:
+        """Its share of the step's summary so far."""
+        if self.result:
+            return self.result.summary
+        if not self.is_scheduled:
+            return {}
+        status, results = self.status(), self.results()
+        if self.sampling:
+            stages = {"sample": summary.sample(status, results)}
+        else:
+            stages = summary.step(status, results)
+        if self.report:
+            maps = len(self.map_results())
+            for stage, own in zip(stages.values(), (results[:maps], results[maps:])):
+                stage |= self.report.stage(own)
+        return stages
+
+    def counters(self) -> Counter[str]:
+        """The sums over the winning attempts so far. A sampling counts nothing."""
+        if self.result:
+            return Counter(self.result.counters)
+        if self.sampling or not self.is_scheduled:
+            return Counter()
+        counters = self._counters.of(self.results())
+        counters.update(summary.locality_counters(self.status()))
+        return counters
+
+    def skipped(self) -> Sequence[dict[str, Any]]:
+        """The first records that the winning attempts have skipped."""
+        if self.result:
+            return self.result.skipped
+        if self.sampling or not self.is_scheduled:
+            return ()
+        return summary.skipped_records(self.results(), self.step)
+
+    def notes(self) -> tuple[Note, ...]:
+        """What the winning attempts have to say so far, and what follows from their results."""
+        if self.result:
+            return self.result.notes
+        if not self.is_scheduled:
+            return ()
+        results = self.results()
+        said = [note for result in results for note in result.notes]
+        said += isolation_cost.notes(results)
+        ran = [result for result in results if not result.reused_as]
+        said += library_versions.notes(ran)
+        if not self.sampling and len(results) == len(self.layout.splits) + self.reducers:
+            said += stragglers.notes(self.layout.splits, results, _seconds(self.status()))
+        if self.report:
+            said += self.report.notes(self)
+        return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))
+
+    def profile(self) -> tuple[HotLine, ...]:
+        """The hottest lines of the winning attempts so far, if the job is profiled."""
+        if self.result:
+            return self.result.profile
+        if not (self._spec.profile and self.is_scheduled):
+            return ()
+        return profiles.merged(line for result in self.results() for line in result.profile)
+
+    def as_result(self) -> SubjobResult:
+        """The result of the subjob, which has succeeded."""
+        parts = [] if self.sampling else self.parts()
+        return SubjobResult(
+            summary=self.summary(),
+            counters=dict(self.counters()),
+            skipped=tuple(self.skipped()),
+            notes=self.notes(),
+            profile=self.profile(),
+            named_parts=tuple(part for part in parts if not is_main(part.name)),
+            sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
+            partitions=self.layout.partitions,
+            versions={
+                part.name: hashlib.sha256(part.digests).hexdigest()[:32]
+                for part in parts
+                if is_main(part.name) and part.digests is not None
+            },
+        )
+
+    def finish(self, result: SubjobResult) -> None:
+        """Keep only `result` and the status: the scheduler may now forget the tasks."""
+        self._final_status = self.status()
+        self.result, self.layout, self._pieces = result, Layout(), None
+        self.updates, self._counters = MapOutputUpdates(), summary.TotalCounters()
+
+
+def _seconds(status: JobStatus) -> float:
+    """From the start of a subjob to the end of its last task."""
+    assert status.started_at is not None
+    ends = (stage.ended_at or status.started_at for stage in (status.map, status.reduce))
+    return max(ends) - status.started_at

@@ -1,0 +1,500 @@
+"""A run goes on under another master: without a network, over a store in memory."""
+
+import functools
+import json
+from collections.abc import Iterator
+
+import gevent
+import msgspec
+import pytest
+from mapreduce.processes.executor import Outcome
+
+from dynamo import files
+from mapreduce.cluster import records
+from mapreduce.cluster.consensus.election import Election
+from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.cluster.master.leadership import Term
+from mapreduce.cluster.master.stored import journal
+from mapreduce.cluster.messages import ReportReply
+from mapreduce.data.pieces import Piece
+from mapreduce.errors import NotLeader, TermOver
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import StepSpec
+from mapreduce.outcomes import FullResult, Skipped
+from mapreduce.runs import journal_entries
+from mapreduce.scheduling.events import AttemptId, JobState
+from tests.mapreduce.cluster.master.succession import (
+    POLICY,
+    SOURCE,
+    Gated,
+    Succession,
+    TaskServer,
+    ended,
+    output,
+    part,
+    parts,
+    succession,
+    with_texts,
+)
+from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S, stall, yield_until
+
+
+@pytest.fixture
+def store() -> Iterator[Gated]:
+    store = with_texts(Gated())
+    yield store
+    store.open()
+
+
+@pytest.fixture(autouse=True)
+def short_holds(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Reports without orders are answered sooner than they would be."""
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
+
+
+@pytest.fixture(autouse=True)
+def parts_with_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Parts have chunks, though they are small: what is left of an attempt can be seen."""
+    monkeypatch.setattr("dynamo.files.SMALL_BYTES", -1)
+
+
+@pytest.fixture
+def masters(store, tmp_path) -> Iterator[Succession]:
+    with succession(store, tmp_path) as masters:
+        yield masters
+
+
+def begin(masters: Succession, worker: TaskServer, **fields: object) -> tuple[Term, ReportReply]:
+    """A first master runs the job over two inputs, and the worker gets orders."""
+    term = masters.lead()
+    fields = {"reducers": 0, "split_bytes": 6, **fields}
+    term.requests.new_job(job_spec(**fields), SOURCE)
+    worker.report(term)
+    term.requests.run_job("wc")
+    return term, worker.report(term)
+
+
+def kept(term: Term, worker: TaskServer) -> None:
+    """Wait until all that the worker has told is in the journal."""
+    yield_until(lambda: worker.report(term).journaled == worker.number, "the journal")
+
+
+def state(term: Term) -> JobState:
+    return term.requests.record("wc").state
+
+
+def test_what_was_finished_is_not_done_again_and_the_rest_is(masters, store):
+    worker = TaskServer(slots=1)
+    first, orders = begin(masters, worker)
+    [done] = orders.run
+    [waiting] = worker.report(first, ended(store, done.attempt, b"first\n")).run
+    kept(first, worker)
+    second = masters.lead()
+    restarted = TaskServer(slots=1)  # nothing of what it ran is left
+    [again] = restarted.report(second).run
+    assert again.attempt.task == waiting.attempt.task
+    assert again.attempt.number > waiting.attempt.number
+    restarted.report(second, ended(store, again.attempt, b"second\n"))
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    assert parts(store) == [b"first\n", b"second\n"]
+    record = second.requests.record("wc")
+    assert (record.takeovers, record.term) == (1, second.dispatcher.term)
+    assert record.counters["lines"] == 2
+
+
+def test_what_runs_goes_on_under_the_new_master(masters, store):
+    worker = TaskServer()
+    _, orders = begin(masters, worker)
+    second = masters.lead()
+    assert worker.report(second) == ReportReply(
+        term=second.dispatcher.term, journaled=worker.number
+    )
+    worker.report(second, *(ended(store, order.attempt) for order in orders.run))
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    assert parts(store) == [b"be\t1\n"] * 2
+
+
+def test_what_is_not_in_the_journal_is_not_called_kept(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker)
+    store.closed_for = store_keys.journal(orders.run[0].attempt.task.job)
+    before = worker.number
+    told = [ended(store, order.attempt) for order in orders.run]
+    assert worker.report(first, told[0]).journaled == before
+    yield_until(lambda: store.waiting, "the journal's first key")
+    second = masters.lead()
+    worker.report(second, *told)  # as it was not kept
+    store.open()
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    assert parts(store) == [b"be\t1\n"] * 2
+
+
+def test_two_masters_in_the_middle_of_one_commit_write_the_same(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker)
+    inputs = set(store.list("file:"))
+    store.closed_for = "/out/wc/"
+    worker.report(first, *(ended(store, order.attempt) for order in orders.run))
+    yield_until(lambda: store.waiting == 1, "the first master's commit")
+    second = masters.lead()
+    yield_until(lambda: store.waiting == 2, "the second master's commit")
+    store.open()
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: not first.dispatcher.threads._calls, "the end of what the first one did")
+    assert state(first) is JobState.RUNNING
+    after = output(store)
+    assert list(after.values())[1:] == [b"be\t1\n"] * 2
+    summary = json.loads(after["/out/wc/_SUCCESS"])
+    assert summary["counters"]["lines"] == 2
+    yield_until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the record")
+    assert records.load(store)["wc"].term == second.dispatcher.term
+    assert len(set(store.list("file:")) - inputs) == 2  # those of the winners' parts
+
+
+def test_a_master_that_was_followed_neither_commits_nor_ends_anything(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker)
+    second = masters.lead()
+    winners = [ended(store, order.attempt, b"second\n") for order in orders.run]
+    worker.report(second, winners[0])
+    late = TaskServer()
+    late.report(first, *(ended(store, order.attempt, b"first\n") for order in orders.run))
+    first_flushed = gevent.spawn(first.dispatcher.journal.flush)
+    first_flushed.get(timeout=DEADLINE_S)
+    with pytest.raises(TermOver):
+        first.requests.kill_job("wc")
+    with pytest.raises(TermOver):
+        first.requests.new_job(job_spec("other"), SOURCE)
+    worker.report(second, winners[1])
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    assert parts(store) == [b"second\n"] * 2
+    assert first.requests.record("wc").state is not JobState.SUCCEEDED
+    assert list(records.load(store)) == ["wc"]
+
+
+def test_a_loser_is_deleted_only_when_the_journal_names_the_winner(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker)
+    attempt = orders.run[0].attempt
+    chunks = set(store.list("file:"))
+    store.closed_for = store_keys.journal(attempt.task.job)
+    worker.report(first, ended(store, attempt, b"winner\n"))
+    loser = ended(store, AttemptId(attempt.task, 77), b"loser\n")
+    both = set(store.list("file:")) - chunks
+    worker.report(first, loser)
+    yield_until(lambda: store.waiting, "the journal")
+    stall(0.05, gevent.sleep)  # the store
+    assert set(store.list("file:")) - chunks == both
+    store.open()
+    yield_until(lambda: len(set(store.list("file:")) - chunks) == 1, "the loser's chunk to go")
+
+
+def test_a_master_that_was_followed_deletes_nothing(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker)
+    chunks = set(store.list("file:"))
+    attempt = orders.run[0].attempt
+    second = masters.lead()
+    worker.report(first, ended(store, attempt, b"first\n"))
+    chosen = ended(store, AttemptId(attempt.task, attempt.number + 1), b"second\n")
+    worker.report(first, chosen)  # to the first master it has lost
+    yield_until(lambda: first.dispatcher.journal.kept == 1, "the first one's journal")
+    assert len(set(store.list("file:")) - chunks) == 2
+    worker.report(second, chosen)
+    worker.report(second, ended(store, orders.run[1].attempt, b"other\n"))
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    assert b"".join(files.read(store, f"/out/wc/part-{attempt.task.index:05d}")) == b"second\n"
+
+
+def test_a_kill_is_remembered(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker)
+    worker.report(first, ended(store, orders.run[0].attempt))
+    kept(first, worker)
+    inputs = set(store.list("file:"))
+    assert first.requests.kill_job("wc").state is JobState.KILLED
+    first.dispatcher.stop()  # before it could note more than its decision
+    second = masters.lead()
+    yield_until(lambda: state(second) is JobState.KILLED, "the end")
+    assert set(worker.report(second).kill) == {orders.run[1].attempt}
+    yield_until(lambda: len(set(store.list("file:"))) < len(inputs), "the winner's chunk to go")
+    assert output(store) == {}
+
+
+def test_a_paused_job_stays_paused(masters, store):
+    first, _ = begin(masters, TaskServer(slots=1))
+    first.requests.pause_job("wc")
+    second = masters.lead()
+    restarted = TaskServer()
+    assert restarted.report(second).run == ()
+    second.requests.resume_job("wc")
+    assert len(restarted.report(second).run) == 2
+
+
+def test_a_failure_that_was_decided_stays_one(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker, max_attempts=1)
+    store.closed_for = store_keys.status("wc")  # the first master does not come to note it
+    worker.report(first, Outcome(attempt=orders.run[0].attempt, error="Traceback: my own mistake"))
+    yield_until(lambda: store.waiting, "the record")
+    first.dispatcher.stop()
+    store.closed_for = ""
+    second = masters.lead()
+    yield_until(lambda: records.load(store)["wc"].state is JobState.FAILED, "the record")
+    assert "my own mistake" in second.requests.record("wc").error
+    store.open()
+    assert set(worker.report(second).kill) == {orders.run[1].attempt}
+
+
+def test_lost_output_is_not_taken_for_done(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker, reducers=1, slow_start=1.0)
+    maps = [order.attempt for order in orders.run]
+    [reduce] = worker.report(
+        first, *(Outcome(attempt=attempt, result=FullResult()) for attempt in maps)
+    ).run
+    kept(first, worker)
+    [again] = worker.report(
+        first, Outcome(attempt=reduce.attempt, error="gone", lost=(maps[0].task,))
+    ).run
+    assert again.attempt.task == maps[0].task
+    first.dispatcher.journal.flush()
+    state = journal_entries.replay(journal.read(store, reduce.attempt.task.job))
+    assert [done.attempt for done in state.done] == [maps[1]]
+    second = masters.lead()
+    [once_more] = TaskServer().report(second).run
+    assert once_more.attempt.task == maps[0].task
+
+
+def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
+    masters, store, monkeypatch
+):
+    monkeypatch.setattr("mapreduce.runs.lifecycle.LATE_CLEANUP_S", 0.05)
+    worker = TaskServer()
+    term, orders = begin(masters, worker)
+    chunks = set(store.list("file:"))
+    unheard, other = (order.attempt for order in orders.run)
+    part(store, unheard.task, b"unheard\n")
+    term.requests.kill_task("wc", str(unheard.task))
+    [again] = worker.report(term).run
+    worker.running.remove(unheard)
+    heard = [ended(store, attempt) for attempt in (again.attempt, other)]
+    assert len(set(store.list("file:")) - chunks) == 3
+    worker.report(term, *heard)
+    yield_until(lambda: state(term) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: len(set(store.list("file:")) - chunks) == len(orders.run), "it to go")
+    assert parts(store) == [b"be\t1\n"] * 2
+
+    # Another worker was paused, and has continued an attempt after the end of the run.
+    yield_until(lambda: term.dispatcher.tracker.runs()[0].is_closed, "the final record")
+    late = AttemptId(unheard.task, 3)
+    part(store, late.task, b"late\n")
+    worker.running = [late]
+    assert worker.report(term).kill == (late,)
+    yield_until(lambda: len(set(store.list("file:")) - chunks) == len(orders.run), "it to go too")
+    assert parts(store) == [b"be\t1\n"] * 2
+
+
+def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store, monkeypatch):
+    monkeypatch.setattr("mapreduce.runs.lifecycle.LATE_CLEANUP_S", 0.1)
+    monkeypatch.setattr(store, "locate", lambda key, **_: ("memory", "down"))
+    worker = TaskServer()
+    term, orders = begin(masters, worker, reducers=1, slow_start=1.0)
+    done, key = mapped(orders)
+    put = functools.partial(store.put, key, b"x", ephemeral=True, ttl_s=600)
+    put()
+    [reduce] = worker.report(term, *done).run
+    worker.report(term, ended(store, reduce.attempt))
+    yield_until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the final record")
+    assert list(store.list("piece:")) == []
+    put()  # as the replica is up again, and still has it
+    yield_until(lambda: not any(store.list("piece:")), "it to go too")
+
+
+def test_what_all_replicas_have_deleted_is_not_looked_for(masters, store, monkeypatch):
+    worker = TaskServer()
+    term, orders = begin(masters, worker, reducers=1, slow_start=1.0)
+    done, key = mapped(orders)
+    store.put(key, b"x", ephemeral=True, ttl_s=600)
+    [reduce] = worker.report(term, *done).run
+    listed = []
+    monkeypatch.setattr(store, "_list", lambda prefix, *_: listed.append(prefix) or iter(()))
+    worker.report(term, ended(store, reduce.attempt))
+    yield_until(lambda: not store.get(key).values, "the piece to go")
+    state_key = store_keys.subjob_state(reduce.attempt.task.job, term.dispatcher.term)
+    yield_until(lambda: not store.get(state_key).values, "the run's state to go")
+    assert listed == []
+
+
+def mapped(orders: ReportReply) -> tuple[list[Outcome], str]:
+    """The outcomes of all maps, and the key of a block that the first one has stored."""
+    attempt = orders.run[0].attempt
+    piece = Piece(
+        map_index=attempt.task.index, attempt=attempt.number, partition=0, run=0, blocks=1,
+        records=1, size_bytes=1,
+    )  # fmt: skip
+    pieces = [(piece,)] + [()] * (len(orders.run) - 1)
+    outcomes = [
+        Outcome(attempt=order.attempt, result=FullResult(pieces=stored))
+        for order, stored in zip(orders.run, pieces)
+    ]
+    return outcomes, store_keys.block_key(attempt.task.job, piece, 0)
+
+
+def test_failures_count_on_and_each_once(masters, store):
+    worker = TaskServer()
+    first, orders = begin(masters, worker, max_attempts=2)
+    failed = Outcome(attempt=orders.run[0].attempt, error="boom")
+    [again] = worker.report(first, failed).run
+    kept(first, worker)
+    second = masters.lead()
+    worker.report(second, failed)  # it has not heard that this is kept
+    assert second.requests.record("wc").map.failed_attempts == 1
+    assert state(second) is JobState.RUNNING
+    worker.report(second, Outcome(attempt=again.attempt, error="boom"))
+    yield_until(lambda: state(second) is JobState.FAILED, "the end")
+    assert "failed in all 2 attempts" in second.requests.record("wc").error
+
+
+def test_a_run_of_several_steps_goes_on_in_the_step_it_was_in(masters, store):
+    worker = TaskServer()
+    steps = StepSpec(reducers=0), StepSpec(reducers=0)
+    first, orders = begin(masters, worker, steps=steps)
+    between = orders.phases[0].output
+    for order in orders.run:
+        result = part(store, order.attempt.task, b"", between)
+        bad = Skipped(number=order.attempt.task.index, input="/books/a", error="bad")
+        result = msgspec.structs.replace(result, skipped=(bad,))
+        worker.report(first, Outcome(attempt=order.attempt, result=result))
+    yield_until(lambda: first.requests.record("wc").step == 2, "the second step")
+    second = masters.lead()
+    record = second.requests.record("wc")
+    assert (record.step, record.state) == (2, JobState.RUNNING)
+    assert record.counters["lines"] == 2
+    restarted = TaskServer()
+    rest = restarted.report(second)
+    assert {phase.step for phase in rest.phases} == {1}
+    restarted.report(second, *(ended(store, order.attempt) for order in rest.run))
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    record = second.requests.record("wc")
+    assert len(record.told) == 2
+    assert [skipped["step"] for skipped in record.skipped] == [1, 1]
+
+
+def test_nothing_is_left_of_a_run_that_was_taken_over(masters, store, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.SECOND_LOAD_S", 0.1)
+    worker = TaskServer()
+    _, orders = begin(masters, worker)
+    second = masters.lead()
+    worker.report(second)
+    worker.report(second, *(ended(store, order.attempt) for order in orders.run))
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    run = second.requests.record("wc").run
+
+    def left() -> list[str]:
+        kept = (":plan:", ".servers:")
+        return [k for k in store.list(f"job:{run}") if not any(kind in k for kind in kept)]
+
+    yield_until(lambda: not left(), "the journal to go")
+    yield_until(lambda: second.dispatcher.election.decided == {}, "the decisions to be forgotten")
+
+
+def test_each_master_tells_of_a_run_what_it_did(masters, store):
+    worker = TaskServer()
+    _, orders = begin(masters, worker)
+    assigned = f"assigned {orders.run[0].attempt}"
+    yield_until(lambda: assigned in said(store, masters.terms[0]), "the log of the first")
+    second = masters.lead()
+    worker.report(second)
+    worker.report(second, *(ended(store, order.attempt) for order in orders.run))
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    yield_until(lambda: "run succeeded" in said(store, second), "the log of the second")
+    assert "started step 1: 2 map and 0 reduce tasks" in said(store, masters.terms[0])
+    assert "took over step 1: 0 of 2 map and 0 reduce tasks done" in said(store, second)
+    assert "run succeeded" not in said(store, masters.terms[0])
+
+
+def said(store: Gated, term: Term) -> str:
+    """What the master of a term has said of the run of wc."""
+    run = term.requests.record("wc").run
+    keys = store.list(store_keys.server_log(run))
+    own = [key for key in keys if f":{term.dispatcher.term:010d}:" in key]
+    return "".join((store.get(key).value or b"").decode() for key in own)
+
+
+def test_a_run_of_which_too_little_is_known_has_failed(masters, store):
+    worker = TaskServer()
+    _, orders = begin(masters, worker)
+    phase = orders.run[0].attempt.task.job
+    store.multi_delete(store.list(store_keys.subjob_state(phase)))
+    second = masters.lead()
+    record = second.requests.record("wc")
+    assert record.state is JobState.FAILED
+    assert "`mapreduce run_job wc` starts it again" in record.error
+    restarted = TaskServer()
+    restarted.report(second)
+    second.requests.run_job("wc")
+    assert len(restarted.report(second).run) == 2
+
+
+def test_terms_in_the_store_are_not_undercut_by_masters_that_have_forgotten(store, tmp_path):
+    records.create(store, job_spec(), b"", term=41)
+    election = Election("m1", {"m1": ""}, tmp_path / "new")
+    yield_until(lambda: election.leader_info.term, "a first term")
+    dispatcher = Dispatcher(store, election, election.leader_info.term, POLICY)
+    with pytest.raises(TermOver):
+        dispatcher.start()
+    dispatcher.stop()
+    yield_until(lambda: election.leader_info.term == 42, "a term above")
+    election.close()
+
+
+def test_large_plans_and_journals_go_over_several_keys(masters, store, monkeypatch):
+    monkeypatch.setattr(journal, "KEY_BYTES", 100)
+    worker = TaskServer()
+    first, orders = begin(masters, worker)
+    phase = orders.run[0].attempt.task.job
+    worker.report(first, ended(store, orders.run[0].attempt, b"first\n"))
+    kept(first, worker)
+    assert len(list(store.list(store_keys.plan(phase)))) == 2
+    second = masters.lead()
+    yield_until(lambda: second.requests.record("wc").map.done == 1, "what was done")
+
+
+def test_standing_by_names_the_leader():
+    error = NotLeader("m2", "m1", "127.0.0.1:7400")
+    assert str(error) == "master m2 is not the leader; master m1 is: ask it at 127.0.0.1:7400"
+    assert str(NotLeader("m2")) == "master m2 is not the leader; no master is yet"
+
+
+def stored_late(masters: Succession, store: Gated, worker: TaskServer) -> Term:
+    """A master acknowledges a job that it stores after the next one has read them all; the next."""
+    first = masters.lead()
+    worker.report(first)
+    store.closed_for = store_keys.status("wc")
+    spec = job_spec(reducers=0, split_bytes=6)
+    submitted = gevent.spawn(first.requests.submit_job, spec, SOURCE)
+    yield_until(lambda: store.waiting, "the job's record")
+    second = masters.lead()
+    assert second.requests.jobs() == []
+    store.open()
+    assert submitted.get().state is JobState.RUNNING
+    return second
+
+
+def test_a_job_that_was_stored_late_is_found_by_who_asks_for_it(masters, store):
+    worker = TaskServer()
+    second = stored_late(masters, store, worker)
+    assert state(second) is JobState.RUNNING
+    orders = worker.report(second)
+    worker.report(second, *(ended(store, order.attempt) for order in orders.run))
+    yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
+    assert parts(store) == [b"be\t1\n"] * 2
+
+
+def test_a_job_that_was_stored_late_runs_though_nobody_asks(masters, store, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.SECOND_LOAD_S", 0.2)
+    second = stored_late(masters, store, TaskServer())
+    yield_until(second.requests.jobs, "the job")
+    assert state(second) is JobState.RUNNING

@@ -1,0 +1,310 @@
+"""What columns of other programs' files become, and that it is written as it was. All of this holds
+whether pandas is installed or not."""
+
+import io
+from datetime import UTC, date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pyarrow
+import pyarrow.parquet
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from mapreduce.data.formats.parquet import reading, times, writing
+from mapreduce.errors import BadRecord
+from tests.mapreduce.data.formats.reads import decoded, encoded, read
+
+BERLIN = ZoneInfo("Europe/Berlin")
+
+
+def file_of(*columns: Any, **options: Any) -> bytes:
+    sink = io.BytesIO()
+    names = [f"c{number}" for number in range(len(columns))]
+    pyarrow.parquet.write_table(pyarrow.table(list(columns), names), sink, **options)
+    return sink.getvalue()
+
+
+def values(content: bytes, options: str = "") -> list[Any]:
+    return [row["c0"] for _, row in read("parquet" + options, content)]
+
+
+def counts(kind: str, *numbers: int | None) -> Any:
+    """Times by what Arrow counts."""
+    made = pyarrow.type_for_alias(kind)
+    return pyarrow.array(numbers, f"int{made.bit_width}").view(made)
+
+
+@pytest.mark.parametrize(
+    ("column", "wanted"),
+    [
+        (counts("timestamp[ns]", 1_000, None), [datetime(1970, 1, 1, 0, 0, 0, 1), None]),
+        (
+            counts("timestamp[ns]", 1_000, None, -1),
+            ["1970-01-01T00:00:00.000001000", None, "1969-12-31T23:59:59.999999999"],
+        ),
+        (counts("time64[ns]", 3_600 * 10**9), [time(1)]),
+        (counts("time64[ns]", 3_600 * 10**9 + 1), ["01:00:00.000000001"]),
+        (counts("duration[ns]", 5_000), [timedelta(microseconds=5)]),
+        (counts("duration[ns]", 5, -1), ["PT0.000000005S", "-PT0.000000001S"]),
+        (counts("duration[s]", 2**62), [f"PT{2**62}S"]),
+        (counts("date32", 0, 2_932_896), [date(1970, 1, 1), date.max]),
+        (counts("date32", 0, 2_932_897), ["1970-01-01", "+10000-01-01"]),
+        (counts("date32", -719_163), ["0000-12-31"]),
+        (counts("timestamp[ms]", 253_402_300_800_000), ["+10000-01-01T00:00:00.000"]),
+        (counts("timestamp[us]", None), [None]),
+    ],
+)
+def test_times_are_texts_where_python_has_no_type_for_all_of_a_column(
+    column: Any, wanted: list[Any]
+) -> None:
+    found = values(file_of(column))
+    assert found == wanted
+    assert list(map(type, found)) == list(map(type, wanted))  # no Timestamp of pandas
+
+
+def test_all_times_are_texts_if_the_job_says_so() -> None:
+    content = file_of(counts("timestamp[us]", 0, None))
+    assert values(content, ":times=text") == ["1970-01-01T00:00:00.000000", None]
+    assert read("parquet:times=text:pairs=yes", file_of(counts("date32", 0), [1])) == [
+        ("1970-01-01", 1)
+    ]
+
+
+def test_times_with_a_zone_tell_the_local_time() -> None:
+    moment = datetime(2024, 7, 1, 12, tzinfo=BERLIN)
+    [found] = values(file_of(pyarrow.array([moment])))
+    assert (found, found.utcoffset()) == (moment, timedelta(hours=2))
+    exact = pyarrow.array([1_719_828_000_000_000_001]).view(pyarrow.timestamp("ns", str(BERLIN)))
+    assert values(file_of(exact)) == ["2024-07-01T12:00:00.000000001+02:00"]
+
+
+@pytest.mark.parametrize("unit", ["us", "ns"])
+def test_an_unknown_zone_is_an_error_unless_the_job_wants_texts(unit: str) -> None:
+    kind = pyarrow.timestamp(unit, "Mars/Olympus")
+    flat = file_of(pyarrow.array([0], kind))
+    nested = file_of([7], pyarrow.array([[0]], pyarrow.list_(kind)))
+    for content in flat, nested:
+        with pytest.raises(BadRecord, match=r"'Mars/Olympus', which .*tzdata"):
+            values(content)
+    assert values(nested, ":columns=c0") == [7]
+    [text] = values(flat, ":times=text")
+    assert text.startswith("1970-01-01T00:00:00.0")
+    assert text.endswith("+00:00")
+
+
+def test_one_type_holds_for_the_column_wherever_the_odd_value_is(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(reading, "BATCH_ROWS", 10)
+    monkeypatch.setattr(times, "SCAN_ROWS", 25)
+    found = values(file_of(counts("timestamp[ns]", *[0] * 99, 1)))
+    assert set(map(type, found)) == {str}
+
+
+@pytest.mark.parametrize("has_statistics", [True, False])
+@pytest.mark.parametrize("odd", [-719_163, 2_932_897])
+def test_so_it_does_if_that_is_in_a_later_row_group(odd: int, has_statistics: bool) -> None:
+    content = file_of(
+        counts("date32", 0, 0, 0, odd), row_group_size=2, write_statistics=has_statistics
+    )
+    assert set(map(type, values(content))) == {str}
+
+
+@pytest.mark.parametrize("nanosecond", [0, 1])
+def test_so_it_is_in_lists_dicts_and_maps(nanosecond: int) -> None:
+    kind = pyarrow.timestamp("ns")
+    text = f"1970-01-01T00:00:00.00000000{nanosecond}"
+    wanted = text if nanosecond else datetime(1970, 1, 1)
+    in_map = pyarrow.map_(pyarrow.string(), kind)
+    in_struct = pyarrow.struct([("a", pyarrow.list_(kind)), ("b", pyarrow.int64())])
+    maps = pyarrow.array([[("x", nanosecond)], None], in_map)
+    structs = pyarrow.array([{"a": [nanosecond, None], "b": 1}, None], in_struct)
+    assert values(file_of(maps)) == [[("x", wanted)], None]
+    assert values(file_of(structs)) == [{"a": [wanted, None], "b": 1}, None]
+
+
+def test_so_it_is_beside_an_extension_type() -> None:
+    class Span(pyarrow.ExtensionType):
+        def __arrow_ext_serialize__(self) -> bytes:
+            return b""
+
+        @classmethod
+        def __arrow_ext_deserialize__(cls, storage_type: Any, serialized: bytes) -> "Span":
+            return cls(storage_type, "span")
+
+    ends = pyarrow.array([{"left": 1, "right": 2}])
+    spans = pyarrow.ExtensionArray.from_storage(Span(ends.type, "span"), ends)
+    column = pyarrow.StructArray.from_arrays([spans, counts("timestamp[ns]", 1)], ["span", "at"])
+    pyarrow.register_extension_type(spans.type)
+    try:
+        [found] = values(file_of(column))
+    finally:
+        pyarrow.unregister_extension_type("span")
+    assert found == {"span": {"left": 1, "right": 2}, "at": "1970-01-01T00:00:00.000000001"}
+
+
+def test_times_in_int96_that_nanoseconds_dont_reach_are_no_others() -> None:
+    far = [datetime(9999, 12, 31), datetime(1, 1, 1), datetime(2024, 1, 1, 0, 0, 0, 1)]
+    content = file_of(pyarrow.array(far), use_deprecated_int96_timestamps=True)
+    assert values(content) == far
+    near = counts("timestamp[ns]", 1)
+    content = file_of(near, use_deprecated_int96_timestamps=True)
+    assert values(content) == ["1970-01-01T00:00:00.000000001"]
+
+
+@pytest.mark.parametrize("year", [1, 2024, 9999])
+def test_nested_times_in_int96_are_no_others_either(year: int) -> None:
+    odd, usual, kind = datetime(year, 1, 1), datetime(2000, 1, 1), pyarrow.timestamp("us")
+    for value, its_type in [
+        ([usual, None, odd], pyarrow.list_(kind)),
+        ({"a": "text", "b": odd}, pyarrow.struct([("a", pyarrow.string()), ("b", kind)])),
+        ([("key", odd)], pyarrow.map_(pyarrow.string(), kind)),
+        ([(usual, odd)], pyarrow.map_(kind, kind)),
+        ([(odd, usual)], pyarrow.map_(kind, kind)),
+    ]:
+        column = pyarrow.array([None, value], its_type)
+        assert values(file_of(column, use_deprecated_int96_timestamps=True)) == [None, value]
+
+
+def test_two_columns_of_one_name_may_have_times_in_int96() -> None:
+    sink, times = io.BytesIO(), [datetime(2024, 1, 1), datetime(2025, 1, 1)]
+    table = pyarrow.table([pyarrow.array([one]) for one in times], ["a", "a"])
+    pyarrow.parquet.write_table(table, sink, use_deprecated_int96_timestamps=True)
+    assert read("parquet:pairs=yes", sink.getvalue()) == [tuple(times)]
+
+
+def test_two_columns_of_one_name_are_refused_where_one_would_be_lost() -> None:
+    sink = io.BytesIO()
+    table = pyarrow.table([pyarrow.array([1]), pyarrow.array([2])], ["a", "a"])
+    pyarrow.parquet.write_table(table, sink)
+    with pytest.raises(BadRecord, match=r"two columns called 'a'.*pairs=yes"):
+        read("parquet", sink.getvalue())
+    assert read("parquet:pairs=yes", sink.getvalue()) == [(1, 2)]
+
+
+some = settings(max_examples=25)
+TIMES = [f"timestamp[{unit}]" for unit in ("ms", "us", "ns")]
+COUNTS = st.one_of(st.none(), st.integers(-(2**63) + 1, 2**63 - 1))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [*TIMES, "timestamp[us,tz=Europe/Berlin]", "duration[ns]"])
+@some
+@given(st.lists(COUNTS, min_size=1, max_size=5))
+def test_any_time_that_was_read_is_written_as_it_was(kind: str, numbers: list[int | None]) -> None:
+    made = (
+        pyarrow.timestamp("us", "Europe/Berlin") if "tz" in kind else pyarrow.type_for_alias(kind)
+    )
+    column = pyarrow.array(numbers, "int64").view(made)
+    pairs = read("parquet:pairs=yes", file_of(pyarrow.array(range(len(numbers))), column))
+    content = encoded(f"parquet:types=int64,{kind}", pairs)
+    assert pyarrow.parquet.read_table(io.BytesIO(content))["value"].combine_chunks() == column
+    assert str(decoded("parquet", content)) == str(pairs)
+
+
+@pytest.mark.parametrize(
+    ("kind", "numbers"),
+    [
+        ("date32", [2**31 - 1, -(2**31), 0]),
+        ("time64[ns]", [86_400 * 10**9 - 1]),
+        ("time32[ms]", [1]),
+    ],
+)
+def test_so_are_dates_and_times_of_day(kind: str, numbers: list[int]) -> None:
+    column = counts(kind, *numbers)
+    pairs = [(1, value) for value in values(file_of(column))]
+    content = encoded(f"parquet:types=int64,{kind}", pairs)
+    assert pyarrow.parquet.read_table(io.BytesIO(content))["value"].combine_chunks() == column
+
+
+holds = st.one_of(
+    st.lists(st.integers(0, 2**64 - 1)),
+    st.lists(st.integers(-(2**63), 2**63 - 1)),
+    st.lists(st.text()),
+    st.lists(st.binary()),
+    st.lists(st.booleans()),
+    st.lists(st.floats(allow_nan=False)),
+    st.lists(st.decimals(-(10**9), 10**9, places=3)),
+    st.lists(st.datetimes()),
+    st.lists(st.dates()),
+    st.lists(st.times()),
+    st.lists(st.timedeltas(timedelta(days=-(10**6)), timedelta(days=10**6))),
+    st.lists(st.lists(st.integers(0, 9))),
+    st.lists(st.fixed_dictionaries({"a": st.text(), "b": st.none() | st.dates()})),
+    st.lists(st.none()),
+)
+
+
+@given(holds)
+def test_values_come_back_without_naming_their_types(column: list[Any]) -> None:
+    pairs = list(enumerate(column))
+    assert decoded("parquet", encoded("parquet", pairs)) == pairs
+
+
+def test_times_and_their_texts_may_be_in_one_column() -> None:
+    pairs = [(1, time(1)), (2, "01:00:00.000000001"), (3, None)]
+    content = encoded("parquet:types=int64,time64[ns]", pairs)
+    assert [value for _, value in decoded("parquet", content)] == [
+        "01:00:00.000000000",
+        "01:00:00.000000001",
+        None,
+    ]
+
+
+def test_midnight_fits_a_column_of_dates() -> None:
+    midnight = [(1, datetime(2024, 5, 1))]
+    found = decoded("parquet", encoded("parquet:types=int64,date32", midnight))
+    assert found == [(1, date(2024, 5, 1))]
+
+
+def test_decimals_may_grow_behind_the_first_pairs() -> None:
+    pairs = [(1, Decimal("1.10"))] * 4096 + [(2, Decimal("12345678.90"))]
+    assert decoded("parquet", encoded("parquet", pairs)) == pairs
+    name = "parquet:types=int64,decimal(30,4)"
+    assert decoded(name, encoded(name, [(1, Decimal("1.1234")), (2, 2**64)])) == [
+        (1, Decimal("1.1234")),
+        (2, Decimal(2**64)),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("values", "says"),
+    [
+        ([date(2024, 1, 1), datetime(2024, 1, 1, 5)], "dates with and without a time"),
+        ([datetime(2024, 1, 1), datetime(2024, 1, 1, tzinfo=UTC)], "with and without a time zone"),
+        ([time(1, tzinfo=timezone(timedelta(hours=1)))], "can't have a time zone"),
+        (["a", b"b"], "texts and bytes are in one column"),
+        ([{"a": 1}] * 4096 + [{"a": 1, "b": 2}], "a field 'b' besides a"),
+        ([[{"a": 1}]] * 4096 + [[{"a": 1, "b": 2}]], "a field 'b' besides a"),
+        ([2**64], "too large|too big"),
+        ([-1, 2**63], "several types"),
+        ([Decimal("1.1")] * 4096 + [Decimal("1.11")], "data loss"),
+    ],
+)
+def test_what_would_come_back_changed_is_refused(values, says, monkeypatch) -> None:
+    monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 1)  # the first block fixes the types
+    with pytest.raises(BadRecord, match=says):
+        encoded("parquet", list(enumerate(values)))
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "says"),
+    [
+        ("timestamp[us]", "2024-01-01T00:00:00.000000001", "is more precise than timestamp"),
+        ("timestamp[us]", "2024-01-01T00:00:00Z", "has an offset from UTC"),
+        ("timestamp[us,tz=UTC]", "2024-01-01T00:00:00", "has no offset from UTC"),
+        ("date32", "2024-01-01T05:00:00", "is not a date such as"),
+        ("date32", "tomorrow", "is not a time such as"),
+        ("duration[s]", "5", "is not a duration such as"),
+        ("date32", "2024-02-30", "day"),
+        ("date32", datetime(2024, 5, 1, 5), "is more precise than date32"),
+        ("timestamp[us]", datetime(2024, 5, 1, 5, tzinfo=BERLIN), "has a zone"),
+        ("time64[us]", time(1, tzinfo=UTC), "can't have a time zone"),
+    ],
+)
+def test_what_a_column_of_times_can_not_hold_is_refused(kind: str, text: Any, says: str) -> None:
+    with pytest.raises(BadRecord, match=says):
+        encoded(f"parquet:types=int64,{kind}", [(1, text)])

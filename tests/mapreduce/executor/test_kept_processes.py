@@ -1,0 +1,42 @@
+"""A process with results of `per_process` is kept for its run, and ended with it."""
+
+from mapreduce.executor.slots import PARKED
+from tests.mapreduce.bench import Bench, alive
+from tests.waiting import wait_until
+
+PLAIN = "print(os.getpid(), '')"
+WITH_MODEL = (
+    "import mapreduce\nprint(os.getpid(), mapreduce.per_process(lambda: os.urandom(8).hex())())"
+)
+
+
+def used(bench: Bench, job: str, setup: str = WITH_MODEL) -> tuple[int, str]:
+    """The process of a task, and its model."""
+    outcome = bench.run(setup, job=job)
+    assert outcome.result, outcome.error
+    process, _, model = outcome.output.partition(" ")
+    return int(process), model
+
+
+def test_runs_that_take_turns_in_a_slot_keep_their_processes_until_they_end(bench: Bench) -> None:
+    def round_of_tasks() -> list[tuple[int, str]]:
+        return [used(bench, "one"), used(bench, "two"), used(bench, "plain", PLAIN)]
+
+    first = one, two, plain = round_of_tasks()
+    assert round_of_tasks() == first
+    assert len({process for process, _ in first}) == 3
+    first_run, second_run = sorted(bench.executor.kept_for)
+
+    bench.executor.forget([first_run])
+    wait_until(lambda: not alive(one[0]), "the end of the first run's process")
+    assert bench.executor.kept_for == (second_run,)
+    assert used(bench, "two") == two
+
+    bench.executor.forget([second_run])
+    wait_until(lambda: not alive(two[0]), "the end of the second run's process")
+    assert used(bench, "plain", PLAIN) == plain
+
+
+def test_a_slot_keeps_only_the_latest_processes(bench: Bench) -> None:
+    processes = [used(bench, f"job{number}")[0] for number in range(PARKED + 2)]
+    assert [alive(process) for process in processes] == [False] + [True] * (PARKED + 1)

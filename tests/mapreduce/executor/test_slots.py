@@ -1,0 +1,152 @@
+"""What the process of a task gets of its worker: devices, threads and variables."""
+
+import contextlib
+import json
+import os
+from collections.abc import Iterator
+
+import msgspec
+import pytest
+
+from mapreduce.environments import installations
+from mapreduce.executor import executor
+from mapreduce.executor.process import TaskProcess
+from mapreduce.executor.slots import THREAD_COUNTS
+from mapreduce.processes.worker_limits import WorkerLimits
+from tests.mapreduce.bench import Bench, alive
+from tests.waiting import DEADLINE_S, wait_until
+
+GIB = 1 << 30
+LARGE = WorkerLimits(cpus=12, memory_bytes=8 * GIB, gpu_devices=("4", "7"))
+SHOW = "import json\nprint(json.dumps({'pid': os.getpid(), **os.environ}))"
+SECRET = "s3cr3t/value"
+
+
+@pytest.fixture
+def large(tmp_path, monkeypatch) -> Iterator[Bench]:
+    for name in THREAD_COUNTS:
+        monkeypatch.delenv(name, raising=False)
+    made = Bench(tmp_path, slots=3, allowance=LARGE)
+    with made.executor:
+        yield made
+
+
+def start(bench: Bench, setup: str, job: str, index: int = 0, env=None, **request) -> None:
+    subjob, task = bench.order(setup, job=job, index=index, env=env or {})
+    steps = (msgspec.structs.replace(subjob.step_spec, **request),)
+    spec = msgspec.structs.replace(subjob.spec, steps=steps)
+    bench.executor.start(msgspec.structs.replace(subjob, spec=spec), task)
+
+
+def ended(bench: Bench) -> dict:
+    outcome = bench.done.get(timeout=DEADLINE_S)
+    assert outcome.error == ""
+    return json.loads(outcome.output)
+
+
+def seen(bench: Bench, job: str, **options) -> dict:
+    """The process and the environment of a task."""
+    start(bench, SHOW, job, **options)
+    return ended(bench)
+
+
+def test_threads_fit_the_share_unless_the_user_has_set_them(large, monkeypatch):
+    def threads(job, **options):
+        environment = seen(large, job, **options)
+        return environment["OMP_NUM_THREADS"], environment["OPENBLAS_NUM_THREADS"]
+
+    assert threads("plain") == ("4", "4")
+    assert threads("asks", cpus=6) == ("6", "6")
+    assert threads("sets", cpus=6, env={"OMP_NUM_THREADS": "2"}) == ("***", "***")  # both 2
+    monkeypatch.setenv("OPENBLAS_NUM_THREADS", "3")
+    assert threads("owner", cpus=5) == ("5", "3")
+
+
+def test_tasks_have_their_gpus_for_themselves_and_the_third_waits(large):
+    gate = large.folder / "gate"
+    hold = (
+        f"open({str(large.folder)!r} + f'/held-{{os.getpid()}}', 'w')\n"
+        f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)\n{SHOW}"
+    )
+    for index in range(3):
+        start(large, hold, "three", index, gpus=1)
+    wait_until(lambda: len(list(large.folder.glob("held-*"))) == 2, "two tasks")
+    [returned] = wait_until(large.executor.return_prefetched, "the third to be returned")
+    assert returned.task.index == 2
+    gate.touch()
+    assert {ended(large)["CUDA_VISIBLE_DEVICES"] for _ in range(2)} == {"4", "7"}
+
+
+def test_a_warm_process_keeps_its_device_until_another_task_needs_it(large):
+    first = seen(large, "one", gpus=1, memory=5 * GIB)
+    assert seen(large, "one", index=1, gpus=1, memory=5 * GIB) == first
+    assert seen(large, "plain").get("CUDA_VISIBLE_DEVICES") == os.getenv("CUDA_VISIBLE_DEVICES")
+    both = seen(large, "both", gpus=2)
+    assert (first["CUDA_VISIBLE_DEVICES"], both["CUDA_VISIBLE_DEVICES"]) == ("4", "4,7")
+    assert both["pid"] != first["pid"]
+    wait_until(lambda: not alive(first["pid"]), "the end of the process that had the GPU")
+
+
+def test_an_idle_process_does_not_keep_memory_that_a_task_has_reserved(large):
+    first = seen(large, "one", memory=5 * GIB)
+    seen(large, "other", memory=6 * GIB)
+    wait_until(lambda: not alive(first["pid"]), "the end of the process that had the memory")
+
+
+def test_an_idle_process_with_a_gpu_ends_after_a_while(tmp_path, monkeypatch):
+    monkeypatch.setattr(executor, "IDLE_S", 0.05)
+    bench = Bench(tmp_path, allowance=LARGE)
+    with bench.executor:
+        pid = seen(bench, "one", gpus=1)["pid"]
+        wait_until(lambda: not alive(pid), "its end")
+        assert seen(bench, "two", gpus=2)["CUDA_VISIBLE_DEVICES"] == "4,7"
+
+
+def test_a_process_that_had_a_job_s_variables_serves_no_other_job(bench):
+    hers = seen(bench, "hers", env={"TOKEN": SECRET})
+    other = seen(bench, "other")
+    assert hers["TOKEN"] == "***"
+    assert "TOKEN" not in other
+    assert other["pid"] != hers["pid"]
+
+
+def test_values_are_masked_in_all_that_a_task_says(bench):
+    gate = bench.folder / "gate"
+    code = (
+        "token = os.environ['TOKEN']\nprint(token)\nself.context.status = token\n"
+        f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)\n"
+        "import urllib.parse\nraise ValueError(urllib.parse.urlencode({'key': token}))"
+    )
+    start(bench, code, "leaks", env={"TOKEN": SECRET})
+    assert wait_until(lambda: "".join(bench.executor.printed().values()).strip(), "it") == "***"
+    assert wait_until(lambda: "".join(p.status for p in bench.executor.progress), "it") == "***"
+    gate.touch()
+    outcome = bench.done.get(timeout=DEADLINE_S)
+    assert "ValueError: key=***" in outcome.error
+    assert "s3cr3t" not in repr(outcome)
+
+
+def test_the_time_limit_does_not_cover_the_wait_for_requirements(bench, tmp_path, monkeypatch):
+    limits = []
+    monkeypatch.setattr(TaskProcess, "limit_time", lambda _, limit_s: limits.append(limit_s))
+    needs = {"requirements": "greet", "env": {"XDG_CACHE_HOME": str(tmp_path)}}
+    subjob, task = bench.order("pass", time_limit_s=7.0, **needs)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    other = installations.Installation(installations.key_of(subjob.spec))
+    with contextlib.closing(other), other.turn_to_build(print):  # as another process would
+        bench.executor.start(subjob, task)
+        status = wait_until(lambda: "".join(p.status for p in bench.executor.progress), "it")
+        assert status.startswith("requirements: waiting for another process")
+        (other.folder / "site-packages").mkdir(parents=True)
+    assert bench.done.get(timeout=DEADLINE_S).error == ""
+    assert limits == [7.0, 0.0, 7.0]
+
+
+@pytest.mark.slow
+def test_a_task_that_takes_several_slots_may_use_their_memory(tmp_path):
+    bench = Bench(tmp_path, slots=2, allowance=WorkerLimits(sandbox="limits", memory_mb=400))
+    with bench.executor:
+        start(bench, "bytearray(260 << 20)", "small")
+        assert "allows a task 200 MiB" in bench.done.get(timeout=DEADLINE_S).error
+        start(bench, "bytearray(260 << 20)", "large", memory=300 << 20)
+        assert bench.done.get(timeout=DEADLINE_S).error == ""
