@@ -108,7 +108,7 @@ for command in (
     (
         "json",
         "jobs.json_commands:json_group",
-        "A master and workers that exchange JSON over TCP and UDP: docs/json-protocol.md.",
+        "A master and workers that exchange JSON over TCP and UDP: docs/origins/json-protocol.md.",
     ),
     ("ui", "ui.command:ui", "Show the cluster and its jobs in a browser."),
 ):

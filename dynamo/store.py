@@ -122,7 +122,7 @@ class Store:
 
         `if_absent=True` puts only if the key has no value, `if_context` only if the key has not
         been written since the get that returned this context. Otherwise the put raises `Conflict`.
-        Conditions are best effort: see docs/consistency.md.
+        Conditions are best effort: see docs/reference/consistency.md.
         """
         check_key(key)
         check_value(value)

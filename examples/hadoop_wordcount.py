@@ -4,7 +4,7 @@
 
 Or run it as a program: `python examples/hadoop_wordcount.py book.txt out`, with a cluster.ini as
 third argument to use that cluster. Input: lines of text. Output: `word TAB count`. See
-docs/hadoop.md.
+docs/guides/hadoop.md.
 """
 
 import sys

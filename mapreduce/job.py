@@ -56,13 +56,13 @@ class Job:
     inputs that it names. The last step writes the output. Further:
 
     `inputs`            what it reads, if `run` is not told: paths, `Items`, results or `Input`s
-    `input_format`      how inputs are read: see docs/formats.md
+    `input_format`      how inputs are read: see docs/reference/formats.md
     `files`, `modules`  local files for `context.file(name)`, and Python modules to import
     `env`               environment variables of its tasks: a dict, or names of variables here
     `requirements`      libraries that workers install: a requirements file, or a list of its lines
 
-    The other parameters are explained in `mapreduce.jobs.options.JobOptions`, in docs/jobs.md and
-    by `mapreduce run --help`.
+    The other parameters are explained in `mapreduce.jobs.options.JobOptions`, in
+    docs/guides/jobs.md and by `mapreduce run --help`.
 
     >>> import tempfile, pathlib, operator
     >>> from mapreduce import Job, Mapper, Reducer

@@ -1,5 +1,5 @@
 """The commands `mapreduce json`: a master and workers that exchange JSON messages, as specified in
-docs/json-protocol.md.
+docs/origins/json-protocol.md.
 
 They need neither a store nor a cluster.ini, and don't import their modules.
 """
@@ -42,7 +42,7 @@ heartbeat_option = click.option(
 
 @click.group("json", cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
 def json_group() -> None:
-    """A master and workers that exchange JSON over TCP and UDP: docs/json-protocol.md.
+    """A master and workers that exchange JSON over TCP and UDP: docs/origins/json-protocol.md.
 
     Mappers and reducers are executables in any language that read stdin and write stdout. Start all
     processes in the same folder: paths are relative to it. No cluster is needed.

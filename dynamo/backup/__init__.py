@@ -1,4 +1,4 @@
-"""Backups of a running cluster, in a folder of any file system; see docs/backups.md.
+"""Backups of a running cluster, in a folder of any file system; see docs/operating/backups.md.
 
 format       what the files of a backup contain
 folder       reads and writes them

@@ -1,4 +1,4 @@
-"""The files of a backup, in version 1 of the format; docs/backup-format.md describes it.
+"""The files of a backup, in version 1 of the format; docs/reference/backup-format.md describes it.
 
     backups/NUMBER.json     a `Backup`; it is written last
     segments/NAME           the `SavedKey` of each key in a range, with the contents of small files

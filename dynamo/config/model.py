@@ -59,7 +59,7 @@ class MasterConfig:
 
 @dataclass(frozen=True)
 class LimitsConfig:
-    """Resource limits for all tasks of a worker together; 0 for no limit (docs/sandbox.md)."""
+    """Limits for all tasks of a worker together; 0 for none (docs/operating/sandbox.md)."""
 
     sandbox: str = "none"
     cpu_share: float = 0.0

@@ -1,4 +1,4 @@
-"""The S3 gateway (docs/s3.md): a client of the store that serves its files over HTTP.
+"""The S3 gateway (docs/guides/s3.md): a client of the store that serves its files over HTTP.
 
 It keeps no state. A request passes these modules:
 

@@ -70,7 +70,7 @@ class S3Error(Exception):
 
 
 def not_implemented(what: str) -> S3Error:
-    return S3Error("NotImplemented", f"this gateway does not support {what}; see docs/s3.md")
+    return S3Error("NotImplemented", f"this gateway does not support {what}; see docs/guides/s3.md")
 
 
 def translated(error: errors.DynamoError) -> S3Error:

@@ -11,7 +11,7 @@ The mapper finds the faces in a photo with the cascade of Haar features in OpenC
 "Rapid Object Detection using a Boosted Cascade of Simple Features", 2001). The reducer, a
 `PartitionReducer`, compares the faces of one map task after the other with the portrait. Its
 `output` is the list of photos. (Zhang & Mao, "An Implementation of MapReduce based on Dynamo",
-section 3; docs/mapreduce-on-dynamo.md.)
+section 3; docs/origins/mapreduce-on-dynamo.md.)
 
 Tasks need OpenCV: pip install 'opencv-python-headless<5'.
 """

@@ -68,7 +68,7 @@ class Step:
     `stable_splits`, no split depends on what earlier steps have written after its beginning.
 
     Each of its tasks gets `cpus`, `memory` (bytes, or a text such as "4GiB") and `gpus` reserved on
-    its worker: see docs/resources.md.
+    its worker: see docs/guides/resources.md.
 
     >>> from mapreduce import Mapper, Reducer
     >>> Step(mapper=Mapper, reducer=Reducer, reducers=4, descending=True).reducers

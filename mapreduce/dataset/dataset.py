@@ -1,4 +1,4 @@
-"""`Dataset`: what users call. docs/datasets.md teaches it."""
+"""`Dataset`: what users call. docs/guides/datasets.md teaches it."""
 
 from __future__ import annotations
 

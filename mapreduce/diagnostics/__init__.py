@@ -1,4 +1,4 @@
-"""Measures attempts, and tells users why a job is slow (docs/why-is-it-slow.md).
+"""Measures attempts, and tells users why a job is slow (docs/guides/why-is-it-slow.md).
 
 metering, usage_watch      what an attempt uses, from inside its process and from outside
 profiling, async_stacks    samples of a task's code; `profiles` adds them up

@@ -1,4 +1,4 @@
-"""What a job asks of the place where its tasks run: variables and libraries (docs/resources.md).
+"""What a job's tasks need where they run: variables and libraries (docs/guides/resources.md).
 
 variables                  the environment variables that a job declares
 masking, masked_output     hide their values in all that tasks say

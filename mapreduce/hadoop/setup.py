@@ -42,7 +42,7 @@ FORMATS = {
     "TextOutputFormat": "text",
     "SequenceFileOutputFormat": "pickle",
 }
-"""Hadoop's name of a format -> the name here (docs/formats.md)."""
+"""Hadoop's name of a format -> the name here (docs/reference/formats.md)."""
 DEFAULT_NAME = "job"
 
 
@@ -110,7 +110,7 @@ class JobSetup:
         self._num_reduce_tasks = number
 
     def set_input_format_class(self, name: str) -> None:
-        """Set a format of docs/formats.md, or Hadoop's name for one (`FORMATS`)."""
+        """Set a format of docs/reference/formats.md, or Hadoop's name for one (`FORMATS`)."""
         self._input_format = name
 
     def set_output_format_class(self, name: str) -> None:

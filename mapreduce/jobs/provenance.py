@@ -2,7 +2,7 @@
 
 A pickle can run any code in its reader, and every user can change every file. So the master stores
 the digests (`mapreduce.data.digests`) of the pickled files of a run, at keys that only servers can
-write. docs/security.md has the rules for readers.
+write. docs/operating/security.md has the rules for readers.
 """
 
 import re

@@ -1,1 +1,1 @@
-"""A master and workers that exchange JSON messages over sockets: docs/json-protocol.md."""
+"""A master and workers that exchange JSON messages over sockets: docs/origins/json-protocol.md."""

@@ -10,7 +10,7 @@
 Messages have exactly the keys of the specification, in its order. A received message may have other
 keys, which are ignored, but must have all of these with the right types: a port is a number, not a
 string. The specification is the course project "Make MapReduce Great Again" (see
-docs/json-protocol.md).
+docs/origins/json-protocol.md).
 """
 
 import posixpath

@@ -1,4 +1,4 @@
-"""Reuse: a run takes finished tasks from a cache instead of running them again (docs/reuse.md).
+"""Reuse: a run takes finished tasks from a cache instead of running them (docs/guides/reuse.md).
 
 reuser        the hooks that a run's lifecycle calls: they take tasks, and save them
 lookup        which subjobs and tasks the cache has

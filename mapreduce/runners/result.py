@@ -34,8 +34,8 @@ class RunResult:
 
     Within a partition, pairs are in the order in which the reducer yielded them, which is key
     order. With the output format "pickle" they are the original objects. Other formats may return
-    other types, mostly texts (docs/formats.md). The format "raw" can't be read back. The job of a
-    `Dataset` has its items in place of pairs.
+    other types, mostly texts (docs/reference/formats.md). The format "raw" can't be read back. The
+    job of a `Dataset` has its items in place of pairs.
 
     Iterate over it, or use it like a list: `len(result)`, `result[0]`, `result[:10]`. Each use
     reads the output from its beginning, so make a list to use many pairs in any order.

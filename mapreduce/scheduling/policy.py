@@ -1,4 +1,4 @@
-"""The scheduler's time limits and bounds, with their defaults. docs/scheduling.md explains them."""
+"""The scheduler's time limits and bounds, with their defaults (docs/reference/scheduling.md)."""
 
 import msgspec
 

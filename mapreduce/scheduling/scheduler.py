@@ -4,7 +4,7 @@ A state machine: `Scheduler.handle(event, now) -> list[Action]` (`mapreduce.sche
 reads no clock and no socket. A driver passes events in and carries out the returned actions in
 order. Events are idempotent, so they may arrive late and more than once.
 
-Rules (defaults are in `policy`, sources in docs/scheduling.md):
+Rules (defaults are in `policy`, sources in docs/reference/scheduling.md):
 - A free slot goes to the person with the fewest slots, and there to the job with the fewest for its
   priority: `fairness`. A job keeps its place between its stages: `places`. A task that has waited
   long may take a slot from a person who has more: `preemption`.

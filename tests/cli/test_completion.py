@@ -1,4 +1,4 @@
-"""The completion of commands in bash, as docs/store.md sets it up."""
+"""The completion of commands in bash, as docs/guides/store.md sets it up."""
 
 import pytest
 from click.testing import CliRunner

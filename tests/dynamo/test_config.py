@@ -335,7 +335,7 @@ def test_a_name_that_is_not_in_the_file(tmp_path: Path, kind: str) -> None:
 
 
 def test_the_reference_page_lists_all_keys_of_each_section() -> None:
-    page = (ROOT / "docs" / "cluster-ini.md").read_text("utf-8")
+    page = (ROOT / "docs/reference/cluster-ini.md").read_text("utf-8")
     listed = {
         section.partition("]")[0].split()[0]: re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE)
         for section in page.split("\n## [")[1:]

@@ -17,7 +17,7 @@ pytest.importorskip("cv2", reason="needs OpenCV: pip install 'opencv-python-head
 from examples.faces import experiment, photos, recognize
 
 ROOT = EXAMPLES.parent
-PAGE = (ROOT / "docs" / "mapreduce-on-dynamo.md").read_text("utf-8")
+PAGE = (ROOT / "docs/origins/mapreduce-on-dynamo.md").read_text("utf-8")
 COMMANDS = commands_of(PAGE)
 COUNT = 6
 """One photo of each kind."""

@@ -29,7 +29,7 @@ def steps(page: str) -> Iterator[str]:
 
 
 @pytest.mark.parametrize(
-    "page", ["README.md", pytest.param("docs/getting-started.md", marks=pytest.mark.slow)]
+    "page", ["README.md", pytest.param("docs/guides/getting-started.md", marks=pytest.mark.slow)]
 )
 def test_the_commands_of_a_page_run_one_after_the_other(page: str, tmp_path: Path) -> None:
     (tmp_path / "README.md").symlink_to(ROOT / "README.md")

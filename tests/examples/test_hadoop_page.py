@@ -1,4 +1,4 @@
-"""The commands of docs/hadoop.md do what it says; its Python runs with all other examples."""
+"""The commands of docs/guides/hadoop.md do what it says; its Python runs with the doctests."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.examples.running import EXAMPLES, commands_of, on_a_cluster
 
-PAGE = (EXAMPLES.parent / "docs" / "hadoop.md").read_text("utf-8")
+PAGE = (EXAMPLES.parent / "docs/guides/hadoop.md").read_text("utf-8")
 
 
 @pytest.mark.systems

@@ -1,4 +1,4 @@
-"""The runs that docs/streaming.md shows give what it shows."""
+"""The runs that docs/guides/streaming.md shows give what it shows."""
 
 import re
 import shlex
@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from dynamo.cli.mapreduce import main
 from tests.examples.running import EXAMPLES
 
-PAGE = (EXAMPLES.parent / "docs" / "streaming.md").read_text()
+PAGE = (EXAMPLES.parent / "docs/guides/streaming.md").read_text()
 BLOCKS = re.findall(r"```console\n(.*?)```", PAGE, re.DOTALL)
 BOOK = "to be or not to be\nthat is the question\n"
 

@@ -1,5 +1,5 @@
 """The laboratory suite of MIT's course 6.824 (6.5840): what a coordinator and workers that ask it
-for work have to hold, on a cluster of real processes. See docs/coordinator.md.
+for work have to hold, on a cluster of real processes. See docs/origins/coordinator.md.
 
 Its programs are in tests/integration/laboratory/. All of their jobs run at once here, and wait for
 one another's marks and slots.
@@ -191,7 +191,7 @@ def test_a_map_runs_once_if_nothing_fails_though_it_takes_up_to_five_seconds(
 def test_the_page_s_run_by_hand_counts_eight(
     jobs: dict[str, HeldJob], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    page = (ROOT / "docs" / "coordinator.md").read_text("utf-8")
+    page = (ROOT / "docs/origins/coordinator.md").read_text("utf-8")
     [run] = [text for language, text in blocks(page) if language == "console"]
     (make, _), *others = commands(run.replace("/tmp/marks", str(tmp_path / "marks")))
     subprocess.run(make, check=True)

@@ -98,7 +98,7 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
     manual = {
         "README.md",
         "cluster.ini",
-        "docs/jobs.md",
+        "docs/guides/jobs.md",
         "pictures/dashboard.png",
         "examples/wordcount.py",
     }

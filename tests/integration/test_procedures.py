@@ -1,4 +1,4 @@
-"""docs/procedures.md is true: each test causes a fault and runs the commands of its section."""
+"""docs/operating/procedures.md is true: a test causes a fault and runs its section's commands."""
 
 import doctest
 import os
@@ -27,7 +27,7 @@ from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[2] / "docs" / "procedures.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/operating/procedures.md").read_text()
 SECTIONS = dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE))
 REPEATED = ("dynamo status", "mapreduce status", "dynamo transfers", "dynamo put")
 """An operator repeats these until they show what the page does."""

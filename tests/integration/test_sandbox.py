@@ -211,7 +211,7 @@ def test_programs_work_inside(config: ClusterConfig, call: Callable[..., Result]
 
 
 def test_the_page_is_true(config: ClusterConfig, call: Callable[..., Result]) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "sandbox.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/operating/sandbox.md").read_text()
     source, shown = re.findall(r"```(?:python|console)\n(.*?)```", page, re.DOTALL)[:2]
     Path("curious.py").write_text(source)
     Path("line.txt").write_text("a line\n")

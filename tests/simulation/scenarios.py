@@ -1,4 +1,4 @@
-"""Scenarios of the Dynamo paper, run in the simulation. docs/scenarios/*.md shows their ladders.
+"""Scenarios of the Dynamo paper, run in the simulation. docs/internals/scenarios/ has ladders.
 
 A scenario is a script of a few operations and faults. Nothing in it is random (`Plan.steady`), so
 the ladder diagram in the file is exactly what the nodes do. `test_scenarios.py` checks that. After
@@ -31,7 +31,7 @@ from dynamo.values.rebalance import rebalance
 from dynamo.values.versions import NOTHING_SEEN, Context
 
 OPERATOR = "operator"
-FOLDER = Path(__file__).parents[2] / "docs" / "scenarios"
+FOLDER = Path(__file__).parents[2] / "docs/internals/scenarios"
 BEGIN, END = "```text\n", "```\n"
 """The lines around the ladder in a file."""
 
@@ -266,7 +266,7 @@ def divergence() -> Stage:
 
 @dataclass(frozen=True)
 class Scenario:
-    """A scenario, and its file in docs/scenarios/."""
+    """A scenario, and its file in docs/internals/scenarios/."""
 
     play: Callable[[], Stage]
     contexts: bool = False
@@ -295,7 +295,7 @@ SCENARIOS = (
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description="Run the scenarios of docs/scenarios/.")
+    parser = argparse.ArgumentParser(description="Run the scenarios of docs/internals/scenarios/.")
     parser.add_argument("--write", action="store_true", help="write the ladders into the files")
     write = parser.parse_args().write
     for scenario in SCENARIOS:

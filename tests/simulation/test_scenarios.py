@@ -1,4 +1,4 @@
-"""The ladders in docs/scenarios/ show what the nodes do."""
+"""The ladders in docs/internals/scenarios/ show what the nodes do."""
 
 import re
 

@@ -255,7 +255,7 @@ class Election:
 
 _ONE_OF_SEVERAL = (
     "It does not vote until it has caught up with a leader. If most masters have lost their logs, "
-    "none can be elected: see docs/masters.md"
+    "none can be elected: see docs/operating/masters.md"
 )
 _SINGLE = (
     "Decisions about runs that were ending are lost, so running jobs may repeat work. All jobs, "

@@ -1,7 +1,7 @@
 """Byte formats: how records are read from files and pairs are written to them.
 
 Each format has a module with its grammar. This package finds formats by name. A name may include
-options, as in "csv:header=yes"; docs/formats.md lists them.
+options, as in "csv:header=yes"; docs/reference/formats.md lists them.
 
 >>> pairs = [("be", 2), ("or", 1)]
 >>> content = b"".join(block for block, _ in encode("text", pairs))

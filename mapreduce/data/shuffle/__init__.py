@@ -2,8 +2,8 @@
 
 `contract` says what the shuffle promises; the folders `pairs`, `lines` and `tables` implement it.
 The map side and the reduce side exchange pieces: a `Piece` is one run of one map attempt for one
-partition. Both sides have a memory limit. `blocks` describes the stored format; docs/shuffle.md
-explains the whole path of a pair.
+partition. Both sides have a memory limit. `blocks` describes the stored format;
+docs/internals/shuffle.md explains the whole path of a pair.
 """
 
 from mapreduce.data.pieces import Fetch, Group, LineForm, Piece

@@ -1,4 +1,4 @@
-"""The cluster's cache of finished work (docs/reuse.md). Only masters write it.
+"""The cluster's cache of finished work (docs/guides/reuse.md). Only masters write it.
 
 entries       its keys and values in the store
 store_cache   what one run finds, restores and saves

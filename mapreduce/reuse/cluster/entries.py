@@ -7,7 +7,7 @@
 
 Nothing is copied. Pieces stay at the keys of the run that wrote them, and parts keep their chunks;
 entries and uses only name them. What nothing names is deleted: pieces by `eviction`, chunks by the
-store's collector (docs/collector.md).
+store's collector (docs/internals/collector.md).
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""docs/hosts.md is true: its files are written and its commands run as they stand, in a shell."""
+"""docs/operating/hosts.md is true: its files are written and its commands run in a shell."""
 
 import doctest
 import os
@@ -15,7 +15,7 @@ import pytest
 from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.cluster.sshd import ROOT, SSHD, with_its_folder
 
-PAGE = (ROOT / "docs" / "hosts.md").read_text("utf-8")
+PAGE = (ROOT / "docs/operating/hosts.md").read_text("utf-8")
 PORTS = ("7400", "7401", "7402", "7410", "7411", "2222")
 END = "end of command"
 

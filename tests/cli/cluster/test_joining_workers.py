@@ -22,7 +22,7 @@ from tests.cli.conftest import done, failed
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
-PAGE = (Path(__file__).parents[3] / "docs" / "joining-workers.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/operating/joining-workers.md").read_text()
 JOB = """
 import os, pathlib, time
 import fsspec

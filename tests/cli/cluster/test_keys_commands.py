@@ -153,7 +153,7 @@ def test_a_person_with_a_key_uses_the_cluster_from_anywhere(elsewhere: ClusterCo
 def test_a_plain_zerorpc_client_needs_three_options(elsewhere: ClusterConfig) -> None:
     add(elsewhere, "zoe", "-o", "ann.key")
     done(dynamo("put", "colour", "green", key="ann.key"))
-    page = (ROOT / "docs" / "security.md").read_text("utf-8")
+    page = (ROOT / "docs/operating/security.md").read_text("utf-8")
     (program,) = (text for language, text in blocks(page) if language == "python")
     program = f"node_address = {elsewhere.nodes[0].address!r}\n{program}"
     command = [sys.executable, "-c", program]

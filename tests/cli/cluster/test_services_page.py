@@ -1,4 +1,4 @@
-"""docs/services.md is true: its units are valid, and its command lines run a cluster."""
+"""docs/operating/services.md is true: its units are valid, and its command lines run a cluster."""
 
 import json
 import os
@@ -19,7 +19,7 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.waiting import DEADLINE_S, wait_until
 
-PAGE = (Path(__file__).parents[3] / "docs" / "services.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[3] / "docs/operating/services.md").read_text("utf-8")
 BIN = Path(sys.executable).parent
 DOCKER_STOPS_S = 10
 

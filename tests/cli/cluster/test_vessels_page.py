@@ -1,4 +1,4 @@
-"""docs/vessels.md is true, on a real cluster."""
+"""docs/origins/vessels.md is true, on a real cluster."""
 
 import re
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.cli.conftest import Call, done
 from tests.cli.pages import blocks, commands, prints
 
 ROOT = Path(__file__).parents[3]
-PAGE = (ROOT / "docs" / "vessels.md").read_text("utf-8")
+PAGE = (ROOT / "docs/origins/vessels.md").read_text("utf-8")
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
 
 

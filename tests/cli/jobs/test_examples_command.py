@@ -56,7 +56,7 @@ def test_links_in_the_manual_lead_to_files_of_the_package() -> None:
     assert call("--docs").stdout == f"{MANUAL}\n"
     # Those of the benchmarks also have links to their source, which only a checkout has.
     pages = [path for path in _pages(MANUAL) if path.parent.name != "benchmarks"]
-    assert MANUAL / "docs" / "jobs.md" in pages
+    assert MANUAL / "docs/guides/jobs.md" in pages
     links = {
         # Without normpath, .. would lead from the linked folder into the checkout.
         (page, os.path.normpath(page.parent / target))

@@ -61,7 +61,7 @@ def test_the_page_is_true(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mapre
     monkeypatch.chdir(tmp_path)
     Path("examples").symlink_to(ROOT / "examples")
     Path("docs").mkdir()
-    page = Path(shutil.copy(ROOT / "docs" / "reuse.md", "docs")).read_text("utf-8")
+    page = Path(shutil.copy(ROOT / "docs/guides/reuse.md", "docs")).read_text("utf-8")
     for _, text in blocks(page.partition("## On a cluster")[2]):
         for (_, *arguments), expected in commands(text):
             prints(done(mapreduce(*arguments)), expected)

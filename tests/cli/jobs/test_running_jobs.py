@@ -1,5 +1,5 @@
-"""docs/running-jobs.md and docs/python-api.md are true, on a real cluster; and what commands say of
-mistakes and of Ctrl-C."""
+"""docs/guides/running-jobs.md and docs/reference/python-api.md are true, on a real cluster; and
+what commands say of mistakes and of Ctrl-C."""
 
 import contextlib
 import io
@@ -24,7 +24,7 @@ from tests.cli.pages import blocks, commands, prints
 from tests.waiting import DEADLINE_S, wait_until
 
 ROOT = Path(__file__).parents[3]
-PAGES = ("running-jobs.md", "python-api.md")
+PAGES = ("guides/running-jobs.md", "reference/python-api.md")
 PAGE = "\n".join((ROOT / "docs" / name).read_text("utf-8") for name in PAGES)
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
 
@@ -75,7 +75,7 @@ def listed(mapreduce: Call, *arguments: str) -> list[dict]:
 def patient(folder: Path, mapreduce: Call) -> Iterator[str]:
     """A job that runs until it is killed."""
     (folder / "patient.py").write_text(PATIENT)
-    done(CliRunner().invoke(dynamo_main, ["put", "docs/jobs.md", "/patient/"]))
+    done(CliRunner().invoke(dynamo_main, ["put", "docs/guides/jobs.md", "/patient/"]))
     done(mapreduce("new_job", "hangs", "patient.py", "--input", "/patient", "--output", "/out/h"))
     yield "hangs"
     if listed(mapreduce, "--name", "hangs", "--state", "running"):

@@ -28,7 +28,7 @@ from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[3] / "docs" / "backups.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/operating/backups.md").read_text()
 JOB = """
 import os, time
 from mapreduce import Mapper, Reducer

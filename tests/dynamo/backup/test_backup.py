@@ -24,7 +24,7 @@ from dynamo.store import MemoryStore
 from dynamo.values import versions
 from tests.dynamo.backup.stores import MIB, back_up, check, contents, fill, local, restore, write
 
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = Path(__file__).parents[3] / "docs/reference"
 
 
 class Watched(MemoryStore):

@@ -36,7 +36,7 @@ def gateway(request):
 
 @pytest.fixture
 def run(cluster, gateway):
-    """Runs a program with the settings of docs/s3.md."""
+    """Runs a program with the settings of docs/guides/s3.md."""
     lines = cluster.command("keys", "s3", "ann").splitlines()
     settings = dict(line.removeprefix("export ").split("=") for line in lines)
     settings |= {

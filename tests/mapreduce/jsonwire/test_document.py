@@ -1,4 +1,4 @@
-"""The run in docs/json-protocol.md does what it says, with other ports."""
+"""The run in docs/origins/json-protocol.md does what it says, with other ports."""
 
 import os
 import re
@@ -12,7 +12,7 @@ from tests.mapreduce.jsonwire.site import end, free_master_port
 from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
-DOCUMENT = ROOT / "docs" / "json-protocol.md"
+DOCUMENT = ROOT / "docs/origins/json-protocol.md"
 
 
 def blocks() -> list[str]:

@@ -1,4 +1,4 @@
-"""What runs again after each kind of change: the table of docs/reuse.md, as tests for any runner.
+"""What runs again after each change: the table of docs/guides/reuse.md, as tests for any runner.
 
 A module subclasses `Rows` and has a fixture `place`. The job has two steps, and is written with
 classes and as a pipeline. After each run with reuse, output and counters are compared with those

@@ -1,4 +1,4 @@
-"""The commands of docs/reuse.md print what the page says."""
+"""The commands of docs/guides/reuse.md print what the page says."""
 
 import doctest
 import shutil
@@ -20,7 +20,7 @@ def test_the_commands_of_the_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     Path("books").mkdir()
     for name in ("books/alice.txt", "books/hamlet.txt", "books/ulysses.txt", "emma.txt"):
         Path(name).write_text("to be or not to be\n" * 6000)
-    page = (ROOT / "docs" / "reuse.md").read_text("utf-8")
+    page = (ROOT / "docs/guides/reuse.md").read_text("utf-8")
     [(_, block)] = blocks(page.partition("## On a cluster")[0])
     for (command, *arguments), expected in commands(block):
         if command == "cp":

@@ -538,7 +538,9 @@ class ClientService:
             self._check_workers()
             checks.check_python(spec, {worker.python for worker in self.workers()})
             capacities = {worker.name: worker.capacity for worker in self.workers()}
-            checks.check_requests(spec, capacities, "start a larger worker (docs/resources.md)")
+            checks.check_requests(
+                spec, capacities, "start a larger worker (docs/guides/resources.md)"
+            )
 
 
 def _run_id(job: str) -> str:

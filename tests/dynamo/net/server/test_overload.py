@@ -20,7 +20,7 @@ MIB = 1 << 20
 CALLERS = 2000
 CLIENTS = 8
 NODE_LIMIT_BYTES = 1024 * MIB
-"""What docs/inside-the-store.md states. All values of the test together are twice as large."""
+"""What docs/internals/inside-the-store.md states. The test's values together are twice as large."""
 
 
 def can_put(client: Client) -> bool:

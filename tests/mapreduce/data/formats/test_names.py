@@ -126,8 +126,8 @@ def test_large_pairs_are_encoded_few_at_a_time(name: str) -> None:
 
 
 def table(title: str) -> Mapping[str, set[str]]:
-    """The formats of a table in docs/formats.md, and the options in its last column."""
-    text = Path(__file__).parents[4].joinpath("docs/formats.md").read_text("utf-8")
+    """The formats of a table in docs/reference/formats.md, and the options in its last column."""
+    text = Path(__file__).parents[4].joinpath("docs/reference/formats.md").read_text("utf-8")
     section = text.partition(f"## {title}\n")[2].partition("| option |")[0]
     rows = re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", section, re.MULTILINE)
     return {name: set(re.findall(r"`(\w+)`", options)) for name, options in rows}
