@@ -12,6 +12,7 @@ from mapreduce.errors import JobError
 from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.runs import schemas
 from mapreduce.scheduling.events import JobState
+from tests.mapreduce.cluster.master.stored.test_takeover import begin, state
 from tests.mapreduce.cluster.master.succession import (
     Gated,
     TaskServer,
@@ -20,7 +21,6 @@ from tests.mapreduce.cluster.master.succession import (
     succession,
     with_texts,
 )
-from tests.mapreduce.cluster.master.test_takeover import begin, state
 from tests.mapreduce.specs import job_spec
 from tests.waiting import yield_until
 

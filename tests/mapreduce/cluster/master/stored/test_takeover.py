@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import gevent
 import msgspec
 import pytest
-from mapreduce.processes.executor import Outcome
 
 from dynamo import files
 from mapreduce.cluster import records
@@ -20,7 +19,7 @@ from mapreduce.data.pieces import Piece
 from mapreduce.errors import NotLeader, TermOver
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import StepSpec
-from mapreduce.outcomes import FullResult, Skipped
+from mapreduce.outcomes import FullResult, Outcome, Skipped
 from mapreduce.runs import journal_entries
 from mapreduce.scheduling.events import AttemptId, JobState
 from tests.mapreduce.cluster.master.succession import (
