@@ -40,8 +40,6 @@ LAYERS = (*STORE, "dynamo", *ENGINE, *FEATURES, *DRIVERS, *INTERFACES, "mapreduc
 COMMANDS = ("dynamo.cli", "mapreduce.__main__")
 """They are above everything and may import it all."""
 
-NOT_YET = {"mapreduce.runs.run", "mapreduce.runs.subjob"}
-
 BELOW_THE_STORE = named("dynamo", "disk protocol")
 """Who uses the interface `Store` knows nothing of these; only `DRIVE_THE_NODE` do."""
 DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
@@ -173,7 +171,7 @@ def broken_layers(module: str, target: str) -> Iterator[str]:
     mine, theirs = layer_of(module), layer_of(target)
     if mine is None or theirs is None:
         yield "it is in no layer; add it to LAYERS"
-    elif LAYERS.index(mine) < LAYERS.index(theirs) and module not in NOT_YET:
+    elif LAYERS.index(mine) < LAYERS.index(theirs):
         yield f"{mine} lies below {theirs}"
     elif inside(module, ["mapreduce"]) and inside(target, ["dynamo"]):
         seen = STORE_INTERFACE + (CONNECTION if inside(module, CONNECTS) else ())

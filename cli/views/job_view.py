@@ -337,15 +337,15 @@ RUN_CELLS: show.Cells = {
     "state": lambda run: run.state.value,
     "started": lambda run: show.moment(run.started_at or 0.0),
     "time": lambda run: show.duration((run.ended_at or 0.0) - (run.started_at or 0.0)),
-    "maps": lambda run: sum(step["map"]["tasks"] for step in run.told),
-    "reduces": lambda run: sum(step["reduce"]["tasks"] for step in run.told),
+    "maps": lambda run: sum(step.map.tasks for step in run.told),
+    "reduces": lambda run: sum(step.reduce.tasks for step in run.told),
     "failed": lambda run: _in_all_stages(run, "failed_attempts"),
     "lost": lambda run: _in_all_stages(run, "lost_attempts"),
 }
 
 
 def _in_all_stages(run: "JobRecord", count: str) -> int:
-    return sum(stage[count] for step in run.told for stage in step.values())
+    return sum(getattr(stage, count) for step in run.told for stage in step.stages.values())
 
 
 def history(

@@ -11,8 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from dynamo.store import Store
-from mapreduce.cluster.records import JobRecord, TaskRecord, since_1970
+from mapreduce.cluster.records import since_1970
 from mapreduce.jobs import store_keys
+from mapreduce.report.record import JobRecord, TaskRecord
 from mapreduce.scheduling.status import AttemptStatus, TaskStatus
 
 PART_BYTES = 1 << 20

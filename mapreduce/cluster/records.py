@@ -1,4 +1,4 @@
-"""Job records: what the store keeps of each job, and what `job_status` returns.
+"""Makes, stores and deletes the records of jobs (`mapreduce.report.record`).
 
 The record is JSON at `store_keys.status(name)`, next to the job's specification and code.
 Everything here blocks on the store, so the master calls it in threads.
@@ -9,7 +9,7 @@ import logging
 import re
 import time
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import msgspec
 
@@ -25,129 +25,19 @@ from mapreduce.data.locations import KEYS, PUBLISHING, RUNS
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.outcomes import HotLine
+from mapreduce.report.record import JobRecord as JobRecord  # the manual names it here
 from mapreduce.reuse.cluster import eviction
 from mapreduce.reuse.cluster.entries import has_cached
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
-from mapreduce.scheduling.usage import Usage
 from mapreduce.usercode.shipping import sidefiles, source_check
 
 log = logging.getLogger("mapreduce.master")
 
 Status = TypeVar("Status", JobStatus, StageStatus, AttemptStatus)
 
-TASKS_LIMIT = 100
-PARTS_LIMIT = 100
 REUSE_OPTIONS = ("reuse", "reuse_despite_changes", "reuse_check")
-
-
-StageRecord = StageStatus
-"""The map or reduce tasks of a job. Times are seconds since 1970."""
-
-
-class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """A running attempt: `seconds` since its start, `status` as set by user code, `progress` from 0
-    to 1, or None if not known."""
-
-    attempt: str
-    worker: str
-    seconds: float
-    status: str = ""
-    progress: float | None = None
-    step: str = ""
-    """As in `PastTask`, if it runs in one of the job's `parallel` steps."""
-    usage: Usage | None = None
-    """While it runs, what it has used so far."""
-
-
-class StepRecord(msgspec.Struct, frozen=True):
-    """The progress of a step, as in `JobRecord`."""
-
-    step: int
-    sampling: bool
-    map: StageRecord
-    reduce: StageRecord
-
-
-class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """A job as its users see it. Times are seconds since 1970. Counters are those of winning
-    attempts. `run` is the name of the latest run in keys: its logs begin with
-    `store_keys.run_keys(run)`. `map` and `reduce` belong to the current or last step."""
-
-    name: str
-    state: JobState
-    error: str = ""
-    run: str = ""
-    inputs: tuple[str, ...]
-    output: str
-    output_format: str
-    created_at: float
-    step: int = 1
-    """The current one of the job's `steps`, counted from 1."""
-    steps: int = 1
-    sampling: bool = False
-    """True while the input is sampled for the step's total order."""
-    started_at: float | None = None
-    ended_at: float | None = None
-    committing: bool = False
-    commit_waits_for: str = ""
-    """What keeps the commit from continuing, and the remedy."""
-    written_keys: tuple[int, int] = (0, 0)
-    """See `JobStatus.written_keys`."""
-    verified_bytes: tuple[int, int] = (0, 0)
-    """See `JobStatus.verified_bytes`."""
-    paused: bool = False
-    """True if no further task starts until the job is resumed."""
-    map: StageRecord = StageRecord()
-    reduce: StageRecord = StageRecord()
-    parallel: tuple[StepRecord, ...] = ()
-    """The later steps that have started while the current one runs."""
-    tasks: tuple[TaskRecord, ...] = ()
-    """The running attempts, at most `TASKS_LIMIT`, the oldest first."""
-    slowest: tuple[TaskRecord, ...] = ()
-    """The winning attempts that took longest in the steps that have ended, the slowest first."""
-    first_error: str = ""
-    """The error of the first failed attempt, and where it ran. The job may have continued."""
-    set_aside: tuple[str, ...] = ()
-    """Excluded workers: they get no further tasks of the job, as too many have failed there."""
-    backups: int = 0
-    """How many backups of slow tasks were started."""
-    told: tuple[dict[str, Any], ...] = ()
-    """Summaries of all steps so far, by `mapreduce.report.summary.step`."""
-    counters: dict[str, int] = {}
-    skipped: tuple[dict[str, Any], ...] = ()
-    """Skipped records (`skip_bad_records`): step, input, position and error."""
-    notes: tuple[Note, ...] = ()
-    """Advice and warnings of the latest run."""
-    profile: tuple[HotLine, ...] = ()
-    """With the option `profile`: the hottest lines of the finished tasks."""
-    output_bytes: int = 0
-    output_records: int = 0
-    output_parts: tuple[str, ...] = ()
-    """The names of the files of the main output, in order of partition. Empty if there are more
-    than `PARTS_LIMIT`: then they have to be listed."""
-    term: int = 0
-    """The term of the master that wrote the record. Of two siblings, the newer term's is valid."""
-    takeovers: int = 0
-    """How many times a new leader has taken over the run."""
-    kill_wanted: bool = False
-    """True from the user's kill until the run has ended."""
-    owner: str = ""
-    """The only one, beside administrators, who may change the job; "": everyone may."""
-    login: str = ""
-    """The name of its creator's account, as the client has told it: see `person`."""
-    revision: str = ""
-    """In the keys of the specification and code of a job that has replaced another one. So the put
-    of its record replaces all of the old job at once."""
-    replaces_output: bool = False
-    """True if the folder may have an earlier output, which stays until this job succeeds."""
-    reuse_options: tuple[str, ...] = ()
-    """The options of reuse that were added to the job's own for the latest run."""
-    has_kept_work: bool = False
-    """True if the latest run has not succeeded, and a run with reuse can continue it."""
 
 
 # Making records ----------------------------------------------------------------------------------

@@ -4,7 +4,7 @@ They are in the summary of a job, and so in the terminal, in `RunResult.notes` a
 A note has one of three origins:
 
 - An attempt: `TaskResult.notes`.
-- The results of all tasks of a step together: `Subjob.notes`.
+- The results of all tasks of a step together: `mapreduce.report.reporter`.
 - The driver of a run: `Run.driver_notes`. These are not stored, so a new leader adds them again.
 """
 

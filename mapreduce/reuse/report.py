@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import NamedTuple
 
 from mapreduce.durations import duration
 from mapreduce.jobs.notes import Note
@@ -11,6 +11,20 @@ from mapreduce.runs.subjob import Subjob
 from mapreduce.scheduling.events import TaskId
 
 CONTINUE = "to continue, run the job again with --reuse (in Python: reuse=True)"
+
+
+class Savings(NamedTuple):
+    """See these fields of `mapreduce.report.summary.StageSummary`."""
+
+    reused: int
+    saved_seconds: float
+    reused_despite_changes: int
+
+
+def savings(results: Sequence[FullResult]) -> Savings:
+    reused = [result for result in results if result.reused_as]
+    saved_s = round(sum((result.busy_seconds for result in reused), 0.0), 3)
+    return Savings(len(reused), saved_s, sum(result.despite_changes for result in reused))
 
 
 @dataclass
@@ -22,20 +36,12 @@ class Report:
     checked: int = 0
     """How many of its tasks run only to be compared with the cache."""
 
-    def stage(self, results: Sequence[FullResult]) -> dict[str, Any]:
-        """The saved time is that of the tasks, added up."""
-        reused = [result for result in results if result.reused_as]
-        despite = sum(result.despite_changes for result in reused)
-        saved_s = round(sum(result.busy_seconds for result in reused), 3)
-        counts = {"reused": len(reused), "saved_seconds": saved_s}
-        return counts | ({"reused_despite_changes": despite} if despite else {})
-
     def notes(self, subjob: Subjob) -> Iterator[Note]:
         total, what = len(subjob.layout.splits) + subjob.reducers, "sampling" * subjob.sampling
-        counts = self.stage(subjob.results())
-        reused, clauses = counts["reused"], []
+        reused, saved_s, despite = savings(subjob.results())
+        clauses = []
         if reused:
-            saved = duration(counts["saved_seconds"])
+            saved = duration(saved_s)
             clauses.append(
                 f"{reused:,} of {tasks(total, what)} reused, which saved {saved} of work"
             )
@@ -45,7 +51,7 @@ class Report:
             clauses.append(f"{tasks(total - reused - self.checked, what)} had to run: {self.why}")
         if clauses:
             yield Note(topic="reuse", text="; ".join(clauses))
-        if despite := counts.get("reused_despite_changes"):
+        if despite:
             older = tasks(despite, what)
             text = f"the results of {older} are from older code, kept despite changes"
             yield Note(topic="warning", text=text)

@@ -55,7 +55,7 @@ class Reuser(Hooks):
         self.supplies = run.spec.reuses
         self._reports = {subjob: report.Report() for subjob in run.subjobs.values()}
         for subjob in self._reports if self.supplies else ():
-            subjob.report = self._reports[subjob]
+            subjob.hook_notes = self._reports[subjob].notes
         self._lookup: Lookup | None = None
         self._work: dict[Subjob, _Work] = {}
         self._exact: set[Subjob] = set()

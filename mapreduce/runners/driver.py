@@ -23,6 +23,7 @@ from mapreduce.jobs import store_keys
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
 from mapreduce.outcomes import FullResult
+from mapreduce.report.reporter import FullReporter
 from mapreduce.reuse.effects import fingerprinting
 from mapreduce.reuse.local.cache import LocalCache
 from mapreduce.reuse.local.cache_folder import CacheFolder
@@ -84,7 +85,7 @@ class Driver:
         self._has_begun = False
         self._has_published = False
         self._reuser = Reuser(self.run)
-        self._tracker = Tracker(scheduler, hooks=lambda run: self._reuser)
+        self._tracker = Tracker(scheduler, hooks=lambda run: self._reuser, reporter=FullReporter())
         self._progress = progress
         self._summary: dict[str, Any] = {}
         effects.plan_first(store, self.run)

@@ -54,7 +54,7 @@ class RunResult:
         self.output = output
         """The output folder."""
         self.summary = summary
-        """See `mapreduce.report.summary.summarise`."""
+        """A `mapreduce.report.summary.Summary` as plain data."""
         self.parts = tuple(parts)
         """The names of the output's parts, in order of partition."""
         self.output_format = output_format

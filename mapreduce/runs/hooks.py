@@ -1,7 +1,8 @@
-"""Where a run lets a feature supply finished tasks, and keep those that it finishes itself.
+"""Where a run calls the layers above the engine. These base classes do without them.
 
-`mapreduce.reuse` is that feature. The hooks of this base class do nothing. Those that return steps
-are procedures (`mapreduce.runs.procedures`), so they may ask the run's driver for I/O.
+Through `Hooks`, `mapreduce.reuse` supplies finished tasks, and keeps those that the run finishes
+itself. Hooks that return steps are procedures (`mapreduce.runs.procedures`), so they may ask the
+run's driver for I/O. Through `Reporter`, `mapreduce.report` adds what users are told.
 """
 
 from collections.abc import Mapping, Sequence
@@ -9,7 +10,7 @@ from typing import Any
 
 from mapreduce.runs.procedures import Procedure, Steps
 from mapreduce.runs.run import End, Run
-from mapreduce.runs.subjob import Subjob, WholeSubjob
+from mapreduce.runs.subjob import Subjob, SubjobResult, WholeSubjob
 from mapreduce.scheduling.events import AttemptId, AttemptWon, Locality, OutputLost, TaskId
 
 NO_WORKER = "cache"
@@ -54,6 +55,18 @@ class Hooks:
     def background(self) -> Procedure | None:
         """Asked after each event: a procedure to start beside the run."""
         return None
+
+
+class Reporter:
+    """Makes what is stored about a run's work."""
+
+    def subjob_result(self, run: Run, subjob: Subjob) -> SubjobResult:
+        """What stays of a subjob that has succeeded, when its tasks are forgotten."""
+        return subjob.as_result()
+
+    def summary(self, run: Run, seconds: float) -> Mapping[str, Any]:
+        """The content of `_SUCCESS`, for a run whose tasks are done after `seconds`."""
+        return {"job": run.spec.name, "counters": run.counters()}
 
 
 def as_won(results: Mapping[TaskId, object], number: int) -> tuple[AttemptWon, ...]:

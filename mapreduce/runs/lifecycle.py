@@ -25,7 +25,7 @@ from mapreduce.data.outputs import is_main
 from mapreduce.errors import JobFailed, OutputExists
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.runs import journal_entries, requests, schemas
-from mapreduce.runs.hooks import Hooks, as_won
+from mapreduce.runs.hooks import Hooks, Reporter, as_won
 from mapreduce.runs.journal_entries import Entry, JournalState
 from mapreduce.runs.procedures import Procedure, Procedures, Request, Steps
 from mapreduce.runs.requests import Commit, StoredRun
@@ -92,11 +92,12 @@ Action = Request[Any] | Entry | events.Event | Ended
 class Lifecycle:
     """Takes one run from its start, or from a takeover, to its final record."""
 
-    def __init__(self, run: Run, hooks: Hooks) -> None:
+    def __init__(self, run: Run, hooks: Hooks, reporter: Reporter) -> None:
         self.run = run
         self.is_loading = False
         """True during a takeover, until the scheduler has the run's subjobs."""
         self.hooks = hooks
+        self._reporter = reporter
         self._whole: Mapping[str, WholeSubjob[Any]] | None = None if hooks.supplies else {}
         """The subjobs that the hooks supply as a whole. Until they are known, none begins."""
         self._actions: list[Action] = []
@@ -310,7 +311,8 @@ class Lifecycle:
                 parts, rewritten = self.run.output_parts(), b""
                 if schemas.differing(parts):
                     rewritten = yield from requests.UnifySchemas(parts)
-                proposal = Commit(self.run.summary(self._now - self._began_at), entries, rewritten)
+                summary = self._reporter.summary(self.run, self._now - self._began_at)
+                proposal = Commit(summary, entries, rewritten)
             decision = yield from requests.Decide(subjob, proposal)
         if not isinstance(decision, Commit):
             raise DynamoError("an earlier master has ended the job")
@@ -350,7 +352,7 @@ class Lifecycle:
             self._procedures.start(self._finish(subjob))
 
     def _finish(self, subjob: Subjob) -> Procedure:
-        result = subjob.as_result()
+        result = self._reporter.subjob_result(self.run, subjob)
         try:
             yield from requests.SaveResult(subjob, result)
         except Exception as error:

@@ -6,22 +6,18 @@ files for later steps, which is deleted with the run.
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from mapreduce.data import formats, outputs
 from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
-from mapreduce.diagnostics import profiles
 from mapreduce.errors import OutputChanged
-from mapreduce.jobs import notes
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec, MapTask, SubjobSpec, TaskSpec
-from mapreduce.outcomes import HotLine
-from mapreduce.report import summary
 from mapreduce.runs.subjob import Subjob, TaskTables
 from mapreduce.scheduling.events import AttemptId, JobStarted, JobState
 from mapreduce.scheduling.status import JobStatus
@@ -117,9 +113,9 @@ class Run:
     def _add_step(self, step: int, tables: TaskTables) -> None:
         needs = [self._steps[need] for need in self.plan.needs(step)]
         if self.spec.steps[step].total_order and self.spec.steps[step].reducers not in (0, 1):
-            sampling = Subjob(self.id, self.spec, tables, step, needs, sampling=True)
+            sampling = Subjob(self.id, tables, step, needs, sampling=True)
             self.subjobs[sampling.name], needs = sampling, [sampling]
-        subjob = Subjob(self.id, self.spec, tables, step, needs)
+        subjob = Subjob(self.id, tables, step, needs)
         self.subjobs[subjob.name] = subjob
         self._steps.append(subjob)
 
@@ -244,7 +240,7 @@ class Run:
         """True for a split of the user's files, False for one of what a step has written."""
         return all(self.plan.input_steps(step)[part.input] is None for part in split.slices[:1])
 
-    # What users see ------------------------------------------------------------------------------
+    # Progress ------------------------------------------------------------------------------------
 
     def status(self) -> JobStatus | None:
         """That of the first subjob that has not finished, with the later ones that have started
@@ -281,44 +277,6 @@ class Run:
         for subjob in self.subjobs.values():
             counters.update(subjob.counters())
         return dict(sorted(counters.items()))
-
-    def skipped(self) -> list[dict[str, Any]]:
-        """The first records that were skipped, in the order of the steps."""
-        skipped = [record for step in self._steps for record in step.skipped()]
-        return skipped[: summary.SKIPPED_LISTED]
-
-    def notes(self) -> tuple[Note, ...]:
-        """All notes so far: those about the whole job, then in the order of the steps."""
-        of_steps = (note for subjob in self.subjobs.values() for note in subjob.notes())
-        return notes.distinct(sorted((*self.driver_notes, *of_steps), key=lambda note: note.step))
-
-    def profile(self) -> tuple[HotLine, ...]:
-        """The hottest lines of all steps so far."""
-        return profiles.merged(line for one in self.subjobs.values() for line in one.profile())
-
-    def step_summaries(self) -> list[dict[str, Any]]:
-        """Summaries (`mapreduce.report.summary.step`) of all steps up to the last that has started.
-        One of them that has not started has no tasks."""
-        count = max(
-            (one.step + 1 for one in self._steps if one.is_scheduled or one.result), default=0
-        )
-        steps = [summary.step(None) for _ in range(count)]
-        for subjob in self.subjobs.values():
-            if subjob.step < count:
-                steps[subjob.step] |= subjob.summary()
-        return steps
-
-    def summary(self, seconds: float) -> dict[str, Any]:
-        """The summary of the job, `seconds` after its start."""
-        return summary.summarise(
-            self.spec.name,
-            seconds,
-            self.step_summaries(),
-            self.counters(),
-            skipped=self.skipped(),
-            notes=list(map(asdict, self.notes())),
-            profile=list(map(asdict, self.profile())),
-        )
 
     # The output ----------------------------------------------------------------------------------
 

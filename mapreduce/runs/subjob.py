@@ -6,22 +6,18 @@ reducer stores the split points of the partitions.
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
-from msgspec.structs import replace
 
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.data.pieces import Piece
-from mapreduce.diagnostics import isolation_cost, profiles, stragglers
-from mapreduce.environments import library_versions
-from mapreduce.jobs import notes, store_keys
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.notes import Note
-from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, MapTask, ReduceTask, TaskResult, TaskSpec
-from mapreduce.outcomes import HotLine
-from mapreduce.report import summary
+from mapreduce.jobs.specs import MapOutputUpdate, MapTask, ReduceTask, TaskResult, TaskSpec
+from mapreduce.runs.counters import TotalCounters, locality_counters
 from mapreduce.runs.map_updates import MapOutputUpdates
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.scheduling.status import JobStatus, TaskStatus
@@ -51,14 +47,10 @@ class Layout(msgspec.Struct, frozen=True):
 
 
 class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
-    """What the rest of a run needs to know of a subjob whose output is published."""
+    """What the rest of a run needs to know of a subjob whose output is published. The run's
+    `Reporter` adds fields in a subclass, which the engine carries unread."""
 
-    summary: dict[str, Any] = {}
-    """Its share of the step's summary."""
     counters: dict[str, int] = {}
-    skipped: tuple[dict[str, Any], ...] = ()
-    notes: tuple[Note, ...] = ()
-    profile: tuple[HotLine, ...] = ()
     named_parts: tuple[Part, ...] = ()
     """The parts of named outputs, which are published with the job's output."""
     sizes: dict[str, int] = {}
@@ -89,21 +81,12 @@ class WholeSubjob(NamedTuple, Generic[Result]):
         }
 
 
-class Report(Protocol):
-    """What a hook (`mapreduce.runs.hooks`) adds to the summary of a subjob."""
-
-    def stage(self, results: Sequence[Any]) -> dict[str, Any]: ...
-
-    def notes(self, subjob: "Subjob") -> Iterable[Note]: ...
-
-
 class Subjob:
     """One subjob of a run. `step` counts from 0. `needs` are the subjobs that must finish first."""
 
     def __init__(
         self,
         run: str,
-        spec: JobSpec,
         tables: TaskTables,
         step: int,
         needs: Sequence["Subjob"],
@@ -125,13 +108,13 @@ class Subjob:
         """Set when later subjobs may read its output. The last subjob never has one."""
         self.digests: dict[str, bytes] = {}
         """Those of the pickled files that this leader has published, by name."""
-        self.report: Report | None = None
+        self.hook_notes: Callable[[Subjob], Iterable[Note]] = lambda subjob: ()
+        """What the run's hooks have to tell the user about it."""
         self.updates = MapOutputUpdates()
-        self._spec = spec
         self._tables = tables
         self._final_status: JobStatus | None = None
         self._pieces: list[list[Piece]] | None = None
-        self._counters = summary.TotalCounters()
+        self._counters = TotalCounters()
 
     def __repr__(self) -> str:
         return self.name
@@ -198,23 +181,6 @@ class Subjob:
         """What the winning attempts have written, named outputs included."""
         return [part for result in self.results() for part in result.parts]
 
-    def summary(self) -> dict[str, Any]:
-        """Its share of the step's summary so far."""
-        if self.result:
-            return self.result.summary
-        if not self.is_scheduled:
-            return {}
-        status, results = self.status(), self.results()
-        if self.sampling:
-            stages = {"sample": summary.sample(status, results)}
-        else:
-            stages = summary.step(status, results)
-        if self.report:
-            maps = len(self.map_results())
-            for stage, own in zip(stages.values(), (results[:maps], results[maps:])):
-                stage |= self.report.stage(own)
-        return stages
-
     def counters(self) -> Counter[str]:
         """The sums over the winning attempts so far. A sampling counts nothing."""
         if self.result:
@@ -222,51 +188,14 @@ class Subjob:
         if self.sampling or not self.is_scheduled:
             return Counter()
         counters = self._counters.of(self.results())
-        counters.update(summary.locality_counters(self.status()))
+        counters.update(locality_counters(self.status()))
         return counters
-
-    def skipped(self) -> Sequence[dict[str, Any]]:
-        """The first records that the winning attempts have skipped."""
-        if self.result:
-            return self.result.skipped
-        if self.sampling or not self.is_scheduled:
-            return ()
-        return summary.skipped_records(self.results(), self.step)
-
-    def notes(self) -> tuple[Note, ...]:
-        """What the winning attempts have to say so far, and what follows from their results."""
-        if self.result:
-            return self.result.notes
-        if not self.is_scheduled:
-            return ()
-        results = self.results()
-        said = [note for result in results for note in result.notes]
-        said += isolation_cost.notes(results)
-        ran = [result for result in results if not result.reused_as]
-        said += library_versions.notes(ran)
-        if not self.sampling and len(results) == len(self.layout.splits) + self.reducers:
-            said += stragglers.notes(self.layout.splits, results, _seconds(self.status()))
-        if self.report:
-            said += self.report.notes(self)
-        return tuple(replace(note, step=self.step + 1) for note in notes.distinct(said))
-
-    def profile(self) -> tuple[HotLine, ...]:
-        """The hottest lines of the winning attempts so far, if the job is profiled."""
-        if self.result:
-            return self.result.profile
-        if not (self._spec.profile and self.is_scheduled):
-            return ()
-        return profiles.merged(line for result in self.results() for line in result.profile)
 
     def as_result(self) -> SubjobResult:
         """The result of the subjob, which has succeeded."""
         parts = [] if self.sampling else self.parts()
         return SubjobResult(
-            summary=self.summary(),
             counters=dict(self.counters()),
-            skipped=tuple(self.skipped()),
-            notes=self.notes(),
-            profile=self.profile(),
             named_parts=tuple(part for part in parts if not is_main(part.name)),
             sizes={part.name: part.size_bytes for part in parts if is_main(part.name)},
             partitions=self.layout.partitions,
@@ -281,11 +210,4 @@ class Subjob:
         """Keep only `result` and the status: the scheduler may now forget the tasks."""
         self._final_status = self.status()
         self.result, self.layout, self._pieces = result, Layout(), None
-        self.updates, self._counters = MapOutputUpdates(), summary.TotalCounters()
-
-
-def _seconds(status: JobStatus) -> float:
-    """From the start of a subjob to the end of its last task."""
-    assert status.started_at is not None
-    ends = (stage.ended_at or status.started_at for stage in (status.map, status.reduce))
-    return max(ends) - status.started_at
+        self.updates, self._counters = MapOutputUpdates(), TotalCounters()

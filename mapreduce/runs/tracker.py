@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Protocol
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task, is_early
 from mapreduce.runs import lifecycle
-from mapreduce.runs.hooks import Hooks
+from mapreduce.runs.hooks import Hooks, Reporter
 from mapreduce.runs.journal_entries import Entry
 from mapreduce.runs.lifecycle import Lifecycle
 from mapreduce.runs.procedures import Request
@@ -81,8 +81,10 @@ class Tracker:
         scheduler: TaskScheduler,
         observe: Observer | None = None,
         hooks: Callable[[Run], Hooks] = Hooks,
+        reporter: Reporter | None = None,
     ) -> None:
         self._hooks = hooks
+        self._reporter = reporter or Reporter()
         self._scheduler = scheduler
         self._observe = observe
         self._lives: dict[str, Lifecycle] = {}
@@ -120,7 +122,8 @@ class Tracker:
         actions: list[Action] = []
         if isinstance(event, RunEvent):
             if isinstance(event.event, lifecycle.Begin | lifecycle.TakeOver):
-                self._lives[event.run.id] = Lifecycle(event.run, self._hooks(event.run))
+                run = event.run
+                self._lives[run.id] = Lifecycle(run, self._hooks(run), self._reporter)
             actions += self._tell(self._lives[event.run.id], event.event)
         else:
             self._events.append(event)

@@ -37,6 +37,7 @@ from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.master.vault import Vault
 from mapreduce.cluster.records import JobRecord
 from mapreduce.errors import JobError, TermOver
+from mapreduce.report.reporter import FullReporter
 from mapreduce.reuse.cluster.entries import Limits
 from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
 from mapreduce.reuse.cluster.keeper import CacheKeeper
@@ -87,7 +88,7 @@ class Dispatcher:
         self.decisions = Decisions(election, term, self.threads)
         self.vault = Vault(self.decisions)
         self.master_log = MasterLog(name, term, self.scheduler, store, self.threads)
-        self.tracker = Tracker(self.scheduler, self._observe, Reuser)
+        self.tracker = Tracker(self.scheduler, self._observe, Reuser, FullReporter())
         self.cache_keeper = CacheKeeper(self.store, self.threads, cache_limits or Limits())
         self.fingerprinter = Fingerprinter(self)
         self.records: dict[str, JobRecord] = {}

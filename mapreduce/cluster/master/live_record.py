@@ -6,14 +6,9 @@ from typing import Any
 import msgspec
 from msgspec.structs import astuple
 
-from mapreduce.cluster.records import (
-    PARTS_LIMIT,
-    TASKS_LIMIT,
-    JobRecord,
-    StepRecord,
-    TaskRecord,
-    since_1970,
-)
+from mapreduce.cluster.records import since_1970
+from mapreduce.report.record import PARTS_LIMIT, TASKS_LIMIT, JobRecord, StepRecord, TaskRecord
+from mapreduce.report.reporter import summarise
 from mapreduce.runs.run import End, Run
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.scheduler import Scheduler
@@ -26,12 +21,13 @@ def summed(run: Run) -> dict[str, Any]:
     written = run.last.parts() if run.last.is_scheduled else []
     parts = [run.rewritten.get(part.name, part) for part in written]
     names = run.output_names() if run.end == End(JobState.SUCCEEDED) else []
+    summary = summarise(run)
     return {
-        "told": tuple(run.step_summaries()),
-        "counters": run.counters(),
-        "skipped": tuple(run.skipped()),
-        "notes": run.notes(),
-        "profile": run.profile(),
+        "told": tuple(summary.steps),
+        "counters": summary.counters,
+        "skipped": tuple(summary.skipped),
+        "notes": tuple(summary.notes),
+        "profile": tuple(summary.profile),
         "output_bytes": sum(part.size_bytes for part in parts),
         "output_records": sum(part.records for part in parts),
         "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),

@@ -6,7 +6,6 @@ import math
 import posixpath
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
 
 import msgspec
 
@@ -19,7 +18,7 @@ from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.errors import JobFailed
-from mapreduce.report.summary import summarise
+from mapreduce.report.record import as_summary, of_reply
 from mapreduce.runners import bars, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
@@ -161,7 +160,7 @@ class JobHandle:
         return RunResult(
             record["output"],
             record["output_format"],
-            _summary(record),
+            msgspec.to_builtins(as_summary(of_reply(record))),
             parts,
             functools.partial(_read, self._to, record["output"]),
             # The record counts the pairs of named outputs too.
@@ -209,9 +208,3 @@ def _as_status(record: Record) -> JobStatus:
     # The record of a parallel step has only what differs from the job's.
     parallel = [job | step for step in record.get("parallel", ())]
     return msgspec.convert(job | {"parallel": parallel}, JobStatus)
-
-
-def _summary(record: Record) -> dict[str, Any]:
-    seconds = (record["ended_at"] or time.time()) - record["started_at"]
-    lists = {key: record[key] for key in ("skipped", "notes", "profile")}
-    return summarise(record["name"], seconds, record["told"], record["counters"], **lists)

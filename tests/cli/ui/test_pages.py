@@ -21,10 +21,10 @@ from dynamo.keyfiles import KeyFile, Role
 from dynamo.protocol.messages import GetRingReply
 from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.cluster.records import JobRecord, StageRecord, TaskRecord
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, StepSpec
 from mapreduce.outcomes import HotLine
+from mapreduce.report.record import JobRecord, StageRecord, TaskRecord
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.asking import Reply, ask

@@ -7,9 +7,9 @@ import re
 import pytest
 
 from dynamo.cli.ui import graph_layout, step_graph
-from mapreduce.cluster.records import StageRecord, StepRecord
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import Read, StepSpec
+from mapreduce.report.record import StageRecord, StepRecord
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.test_pages import record
 from tests.mapreduce.specs import job_spec

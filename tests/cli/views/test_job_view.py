@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 
 from dynamo.cli.views import job_view, show
-from mapreduce.cluster.records import JobRecord, StageRecord, TaskRecord
+from mapreduce.report.record import JobRecord, StageRecord, TaskRecord
 from mapreduce.scheduling.events import JobState
 
 RUNNING = JobRecord(

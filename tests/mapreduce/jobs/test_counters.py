@@ -3,7 +3,7 @@
 import random
 
 from mapreduce.outcomes import FullResult
-from mapreduce.report.summary import TotalCounters
+from mapreduce.runs.counters import TotalCounters
 
 TASKS = 200
 

@@ -3,6 +3,7 @@
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import StepSpec
 from mapreduce.outcomes import FullResult
+from mapreduce.report.reporter import FullReporter, summarise
 from mapreduce.runs import lifecycle, tracker
 from mapreduce.runs.run import Run
 from mapreduce.runs.tracker import RunEvent, Tracker
@@ -15,7 +16,8 @@ from tests.mapreduce.specs import job_spec
 def test_the_notes_of_attempts_and_of_the_driver_are_in_the_summary_in_the_order_of_steps():
     scheduler = Scheduler()
     spec = job_spec(steps=(StepSpec(reducers=0),) * 2)
-    run, machine = Run("wc-1", spec, scheduler, "store", "/work"), Tracker(scheduler)
+    run = Run("wc-1", spec, scheduler, "store", "/work")
+    machine = Tracker(scheduler, reporter=FullReporter())
     run.ready()[0].layout = ONE_TASK
     run.driver_notes += [Note(topic="reuse", text="b", step=2), Note(topic="warning", text="a")]
     result = FullResult(notes=(Note(topic="slow", text="c"),) * 2)
@@ -27,5 +29,5 @@ def test_the_notes_of_attempts_and_of_the_driver_are_in_the_summary_in_the_order
             elif isinstance(action, tracker.Ask):
                 answer = getattr(action.request, "proposal", ONE_TASK)
                 waiting.append(RunEvent(run, lifecycle.Answer(action.request, answer)))
-    notes = [(note["step"], note["text"]) for note in run.summary(1.0)["notes"]]
+    notes = [(note.step, note.text) for note in summarise(run).notes]
     assert notes == [(0, "a"), (1, "c"), (2, "b"), (2, "c")]

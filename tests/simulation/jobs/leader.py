@@ -18,6 +18,7 @@ from dynamo.errors import DynamoError
 from mapreduce.errors import TermOver
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import ReduceTask
+from mapreduce.report.reporter import FullReporter
 from mapreduce.reuse.reuser import Reuser
 from mapreduce.runs import lifecycle, requests, tracker
 from mapreduce.runs.journal_entries import Entry
@@ -55,7 +56,7 @@ class Leader:
         self.term = term
         self.scheduler = scheduler
         self.watch = Watch(world, scheduler, str(self))
-        self.tracker = Tracker(scheduler, self._observe, Reuser)
+        self.tracker = Tracker(scheduler, self._observe, Reuser, FullReporter())
         self.alive = True
         self.write_s = 0.1
         """Maximum duration of a call to the store or to the other masters."""

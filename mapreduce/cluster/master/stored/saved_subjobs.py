@@ -13,6 +13,7 @@ from mapreduce.cluster.master.stored import journal
 from mapreduce.data.inputs import Split
 from mapreduce.jobs import store_keys
 from mapreduce.outcomes import FullResult
+from mapreduce.report.reporter import FullSubjobResult
 from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Subjob, SubjobResult, WholeSubjob
 
@@ -104,7 +105,7 @@ def read_results(store: Store, run: Run) -> dict[str, SubjobResult]:
     differ only in their times."""
     names = {store_keys.subjob_result(name): name for name in run.subjobs}
     return {
-        names[key]: msgspec.msgpack.decode(reading.values[0], type=SubjobResult)
+        names[key]: msgspec.msgpack.decode(reading.values[0], type=FullSubjobResult)
         for key, reading in store.multi_get(names).items()
         if reading.values
     }

@@ -6,7 +6,7 @@ from html.parser import HTMLParser
 
 import msgspec
 
-from mapreduce.cluster.records import JobRecord, StageRecord
+from mapreduce.report.record import JobRecord, StageRecord
 from mapreduce.runners.cluster import notebook
 from mapreduce.scheduling.events import JobState
 
