@@ -165,7 +165,10 @@ REDUCE_METHODS = ("reduce_all", "reduce")
 def method_of(user: Any, methods: Sequence[str]) -> str:
     """The first of `methods` that a class or object defines, else the default one."""
     default = "map" if methods is MAP_METHODS else "reduce"
-    return next((name for name in methods if _defines(user, name)), default)
+    for name in methods:
+        if _defines(user, name):
+            return name
+    return default
 
 
 def _defines(user: Any, name: str) -> bool:

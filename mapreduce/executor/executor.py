@@ -153,6 +153,12 @@ class Executor:
         with self._lock:
             return self._window.size(max(0, len(self._threads) - self._stuck()))
 
+    @property
+    def waiting_s(self) -> float:
+        """About how long the prefetched attempts will keep the slots busy."""
+        with self._lock:
+            return self._window.work_s(len(self._waiting), len(self._threads))
+
     def _stuck(self) -> int:
         """How many slots run a long task."""
         now = time.monotonic()

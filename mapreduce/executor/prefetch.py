@@ -26,6 +26,8 @@ class PrefetchWindow:
     ...     window.add(0.002)
     >>> window.size(slots=2)
     100
+    >>> window.work_s(tasks=100, slots=2)
+    0.1
     >>> window.add(1.0)
     >>> window.size(slots=2)
     0
@@ -43,3 +45,7 @@ class PrefetchWindow:
         if self._seconds is None:
             return 0
         return slots * min(PREFETCH_LIMIT, int(PREFETCH_S / max(self._seconds, 1e-6)))
+
+    def work_s(self, tasks: int, slots: int) -> float:
+        """About how long so many tasks keep the slots busy; rather more than less."""
+        return (self._seconds or 0.0) * tasks / slots

@@ -195,10 +195,10 @@ class Tracker:
 
 def _subjob_of(action: events.Action) -> str:
     match action:
+        case events.Action(attempt=AttemptId(task=task)):  # type: ignore[misc]
+            return task.job
         case events.CommitJob(job=job) | events.JobEnded(job=job):
             return job
         case events.OutputLost(task=task):
-            return task.job
-        case events.Action(attempt=AttemptId(task=task)):  # type: ignore[misc]  # all others have one
             return task.job
     raise TypeError(action)

@@ -153,9 +153,9 @@ def _output(
         if not is_kept:
             unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
             files, paths = "local", (stack.enter_context(unused),) * 2
-        folder, named = (
-            outputs.open_output(files, path, environment.store, subjob.run) for path in paths
-        )
+        folder = named = outputs.open_output(files, paths[0], environment.store, subjob.run)
+        if subjob.spec.outputs and paths[1] != paths[0]:
+            named = outputs.open_output(files, paths[1], environment.store, subjob.run)
         yield stack.enter_context(
             AttemptOutput(subjob, task_spec.attempt, folder, named, environment.scratch)
         )

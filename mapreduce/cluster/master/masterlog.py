@@ -79,7 +79,14 @@ class MasterLog:
 
 def _line(message: events.Event | events.Action, term: int) -> tuple[str, str] | None:
     """The subjob that a message is about, and the text of its line; None if it is not logged."""
-    match message:
+    match message:  # those that every task has come first
+        case events.AttemptSucceeded():
+            return None
+        case events.RunAttempt(attempt=attempt, worker=worker, locality=locality, backup=backup):
+            how = f"({locality.value}){', as a backup' if backup else ''}"
+            return attempt.task.job, f"assigned {name(attempt)} to {worker} {how}"
+        case events.AttemptWon(attempt=attempt, worker=worker):
+            return attempt.task.job, f"{name(attempt)} done on {worker}"
         case events.JobStarted(job=job):
             return job, f"{_start(message)}, in term {term}"
         case events.JobKilled(job=job, by_user=True):
@@ -99,11 +106,6 @@ def _line(message: events.Event | events.Action, term: int) -> tuple[str, str] |
             return attempt.task.job, f"{worker} returned {name(attempt)}"
         case events.CommitFailed(job=job, error=error):
             return job, f"commit failed: {in_one_line(error)}"
-        case events.RunAttempt(attempt=attempt, worker=worker, locality=locality, backup=backup):
-            how = f"({locality.value}){', as a backup' if backup else ''}"
-            return attempt.task.job, f"assigned {name(attempt)} to {worker} {how}"
-        case events.AttemptWon(attempt=attempt, worker=worker):
-            return attempt.task.job, f"{name(attempt)} done on {worker}"
         case events.KillAttempt(attempt=attempt, worker=worker, preempted_for=str(person)):
             text = f"preempting {name(attempt)} on {worker} for {person or 'a user without a name'}"
             return attempt.task.job, text

@@ -2,7 +2,8 @@
 
 One greenlet decides when to report. One report is always in flight: the master holds it until it
 has assignments. When attempts end, the worker sends a second report immediately, with all results
-since the last one. It keeps results until a master has accepted them.
+since the last one; while prefetched attempts keep the slots busy, it first gathers results for a
+moment. It keeps results until a master has accepted them.
 """
 
 import contextlib
@@ -51,6 +52,10 @@ SILENT_TIMEOUT_S = 0.8
 RETRY_S = 0.3
 POLL_S = 0.25
 """How often it checks whether prefetched tasks would wait too long for a slot."""
+GATHER_S = 0.02
+"""The longest time for which results are gathered. A report costs more than an empty task."""
+GATHERED_SHARE = 0.25
+"""Of the prefetched work; the rest has to last until the reply brings more."""
 GOODBYE_TIMEOUT_S = 1.0
 SIGTERM_WAIT_S = 1.0
 """Slurm and systemd send SIGTERM to the worker and its tasks, in any order. A task that ended by it
@@ -157,6 +162,8 @@ class TaskServer:
         """They stay in all later reports: a master may get the reports themselves much later."""
         self._in_flight = 0
         """How many reports have no reply yet."""
+        self._is_gathering = False
+        """While True, attempts that end need not wake the hub: `_collect` follows anyway."""
         self._stopping = False
         self._draining = False
         self._has_joined = False
@@ -208,6 +215,7 @@ class TaskServer:
                         self._in_flight += 1
                         gevent.spawn(self._report)
                     self._changed.wait(POLL_S)
+                    self._gather()
                     self._stop_if_idle(idle_exit_s or math.inf)
             self._say_goodbye()
             self._logs.stop()
@@ -220,6 +228,12 @@ class TaskServer:
                 if client is not None:
                     client.close()
 
+    def _gather(self) -> None:
+        if seconds := min(GATHER_S, GATHERED_SHARE * self._executor.waiting_s):
+            self._is_gathering = True
+            gevent.sleep(seconds)
+            self._is_gathering = False
+
     def _stop_if_idle(self, limit_s: float) -> None:
         if self._active:
             self._busy_at = time.monotonic()
@@ -230,7 +244,8 @@ class TaskServer:
     def _on_done(self, outcome: Outcome) -> None:
         """Called in a thread of the executor."""
         self._done.put(outcome)
-        self._wake.send()
+        if not self._is_gathering:
+            self._wake.send()
 
     def _collect(self) -> None:
         """Collect the attempts that have ended or were returned; store the logs of those that have

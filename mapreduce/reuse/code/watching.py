@@ -49,13 +49,16 @@ class Watch:
         self._is_map = task_spec.attempt.task.kind == "map"
         self._folder = current_folder()
         self._scratch = str(scratch)
-        slices = slices_of(task_spec)
-        paths = *(part.path for part in slices), *(one.path for one in subjob.spec.files)
-        self._known = {os.path.normpath(Path(self._folder, path)) for path in paths}
-        """The task's own input and the side files."""
+        self._task_spec = task_spec
         self._shared, self._noticed = shared.files, shared.context
         self._read: dict[str, str] = {}
         self._written: dict[str, None] = {}
+
+    @functools.cached_property
+    def _known(self) -> set[str]:
+        """The task's own input and the side files."""
+        known = *slices_of(self._task_spec), *self._spec.files
+        return {os.path.normpath(Path(self._folder, one.path)) for one in known}
 
     def reads(self, context: Context) -> Reads:
         """All so far, without temporary files: those that were there, and are gone."""
