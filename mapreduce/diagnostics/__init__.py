@@ -1,7 +1,7 @@
 """Measures attempts, and tells users why a job is slow (docs/guides/why-is-it-slow.md).
 
 metering, usage_watch      what an attempt uses, from inside its process and from outside
-profiling, async_stacks    samples of a task's code; `profiles` adds them up
+profiling, profiles        samples of a task's code, and their sums
 stragglers                 the key, file or reducer that has held a step up
 isolation_cost             the globals that make each task slow
 """

@@ -12,9 +12,12 @@ lines: see `_AsyncLines`.
 
 import contextlib
 import functools
+import gc
+import inspect
 import linecache
 import os
 import signal
+import sys
 import threading
 import time
 from collections import defaultdict
@@ -26,10 +29,11 @@ from msgspec.structs import replace
 from pyinstrument.frame_info import ATTRIBUTE_MARKER_LINE_NUMBER, parse_frame_info
 from pyinstrument.stack_sampler import StackSampler
 
-from mapreduce.diagnostics import async_stacks, profiles
+from mapreduce.diagnostics import profiles
 from mapreduce.outcomes import HotLine
 from mapreduce.terminal import safe_name
 from mapreduce.usercode import awaiting
+from mapreduce.usercode.awaiting import LoopThread
 from mapreduce.usercode.shipping.ownership import is_own_file
 
 PERIOD_S = 0.0049
@@ -47,6 +51,8 @@ _OUTSIDE = HotLine()
 _AWAITED = HotLine(function="awaited")
 """Stands for the lines of async functions, until the time is divided among them."""
 _LONGEST_QUEUE_S = 0.1
+Stack = list[FrameType]
+"""The innermost frame is first."""
 
 
 class Profiler:
@@ -112,9 +118,9 @@ class _AsyncLines:
         before_s = time.perf_counter()
         while not done.wait(WAITS_PERIOD_S):
             now_s = time.perf_counter()
-            for thread in async_stacks.loop_threads():
-                running = self._lines([async_stacks.running(thread)])
-                lines = running or self._lines(async_stacks.waiting(thread)) or [_OUTSIDE]
+            for thread in _loop_threads():
+                running = self._lines([_running(thread)])
+                lines = running or self._lines(_waiting(thread)) or [_OUTSIDE]
                 for line in lines:
                     self._shares[line] += (now_s - before_s) / len(lines)
             before_s = now_s
@@ -124,7 +130,7 @@ class _AsyncLines:
         total = sum(shares.values())
         return {line: seconds * share / total for line, share in shares.items()}
 
-    def _lines(self, stacks: Sequence[async_stacks.Stack]) -> list[HotLine]:
+    def _lines(self, stacks: Sequence[Stack]) -> list[HotLine]:
         """The innermost line of each stack that has one."""
         found = (next(filter(None, map(self._line_of, stack)), None) for stack in stacks)
         return list(filter(None, found))
@@ -199,3 +205,39 @@ def _blocked_s(thread_id: int) -> float:
     with contextlib.suppress(OSError):
         queued_ns = int(Path(f"/proc/self/task/{thread_id}/schedstat").read_text().split()[1])
     return time.perf_counter() - time.process_time() - queued_ns / 1e9
+
+
+# Where async calls are at the moment, as seen from another thread --------------------------------
+
+
+def _loop_threads() -> list[LoopThread]:
+    return [thread for thread in threading.enumerate() if isinstance(thread, LoopThread)]
+
+
+def _running(thread: LoopThread) -> Stack:
+    """What the thread executes."""
+    stack, frame = [], sys._current_frames().get(thread.ident or 0)
+    while frame is not None:
+        stack.append(frame)
+        frame = frame.f_back
+    return stack
+
+
+def _waiting(thread: LoopThread) -> list[Stack]:
+    """What each of the loop's asyncio tasks awaits."""
+    import asyncio
+
+    return [list(_frames(task.get_coro()))[::-1] for task in asyncio.all_tasks(thread.loop)]
+
+
+def _frames(awaited: object) -> Iterator[FrameType]:
+    """The frames of a coroutine and of those that it awaits, from the outside in."""
+    while awaited is not None:
+        if inspect.iscoroutine(awaited):
+            frame, awaited = awaited.cr_frame, awaited.cr_await
+        elif inspect.isasyncgen(awaited):
+            frame, awaited = awaited.ag_frame, awaited.ag_await
+        else:  # what `async for` awaits has no attribute for its generator
+            frame, awaited = None, next(filter(inspect.isasyncgen, gc.get_referents(awaited)), None)
+        if frame is not None:
+            yield frame

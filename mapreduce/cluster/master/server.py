@@ -30,10 +30,9 @@ from dynamo.store import Store
 from mapreduce.cluster import messages
 from mapreduce.cluster.description import Description
 from mapreduce.cluster.master import metrics as master_metrics
-from mapreduce.cluster.master.calls import call_forwarder, plain_spec
+from mapreduce.cluster.master.calls import forwarding, plain_spec
 from mapreduce.cluster.master.calls.client_service import ClientService, login
 from mapreduce.cluster.master.calls.departures import Departures
-from mapreduce.cluster.master.calls.report_forwarder import ReportForwarder
 from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.errors import NotLeader
@@ -98,7 +97,7 @@ class MasterService:
         self._name = name
         self._description = description
         self._leadership = leadership
-        self._forwarder = ReportForwarder()
+        self._forwarder = forwarding.ReportForwarder()
         for role, names in CALLS_OF_USERS.items():
             for method in names.split():
                 setattr(self, method, self._of_term(_call(role)(getattr(ClientService, method))))
@@ -133,13 +132,13 @@ class MasterService:
     @_call(Role.READER)
     def forward(self, method: str, args: list[Any], timeout_s: float) -> dict[str, Any]:
         """For clients that can't reach the leading master: a standby makes their call there. See
-        `call_forwarder.forward` for the result."""
+        `forwarding.forward` for the result."""
         try:
             _ = self._leadership.term
         except NotLeader as error:
             if not error.address:
                 raise
-            return call_forwarder.forward(error.address, caller.get(), method, args, timeout_s)
+            return forwarding.forward(error.address, caller.get(), method, args, timeout_s)
         return {"result": self._forwarded(method)(*args)}
 
     @_call(Role.SERVER)

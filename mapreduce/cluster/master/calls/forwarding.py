@@ -1,17 +1,42 @@
-"""A standby forwards the reports of workers that can't reach the leading master.
+"""A standby forwards the calls of clients and workers that can't reach the leading master.
 
-A network need not be transitive: a worker may reach a standby but not the leader, while the standby
+A network need not be transitive: a caller may reach a standby but not the leader, while the standby
 reaches both. Reports are opaque here; the leader handles them like direct ones.
 """
+
+from typing import Any
 
 import zerorpc
 
 from dynamo.errors import DynamoError, Unreachable
-from dynamo.net.transport.connection import Connection, ConnectionLost
+from dynamo.net.transport.access import Caller
+from dynamo.net.transport.connection import Connection, ConnectionLost, on_connection
 from dynamo.net.transport.sockets import shared
 
 TIMEOUT_S = 1.2
 """Longer than the leader holds a report (0.5 s), and shorter than the worker waits (1.5 s)."""
+LONGEST_S = 300.0
+"""Longer than any call of a client may take."""
+
+
+def forward(
+    leader: str, who: Caller, method: str, args: list[Any], timeout_s: float
+) -> dict[str, Any]:
+    """Call the master at `leader` in the name of `who`. The dict has its "result", or the name and
+    text of its "error", or says that the call is "unanswered", because of a "timeout" or the "end"
+    of the connection."""
+
+    def call(connection: Connection) -> Any:
+        return connection("call_for", who.name, str(who.role), method, args)
+
+    try:
+        return {"result": on_connection(leader, min(LONGEST_S, timeout_s), shared(), call)}
+    except zerorpc.RemoteError as error:
+        return {"error": [error.name, error.msg]}
+    except zerorpc.TimeoutExpired:
+        return {"unanswered": "timeout"}
+    except Unreachable:
+        return {"unanswered": "end"}
 
 
 class ReportForwarder:
