@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
     from mapreduce.cluster.connection import Connection
+    from mapreduce.runners.cluster.connections import Connections
 
 # Python looks for garbage while it loads libraries and when it exits. Most commands take less time.
 gc.set_threshold(100_000, 20, 20)
@@ -131,6 +132,19 @@ def open_master(config: ClusterConfig) -> "Connection":
     from mapreduce.cluster.connection import Connection  # slow to import
 
     return Connection(config.master_addresses.values(), cluster=config.required_name)
+
+
+def open_cluster(config: ClusterConfig, *, may_be_down: bool = False) -> "Connections":
+    """The masters and the store, as a `Cluster` has them, until the command ends. Raises
+    `Unreachable` if no node listens."""
+    from mapreduce.runners.cluster.connections import Connections  # slow to import
+
+    cluster = Connections(config)
+    if context := click.get_current_context(silent=True):
+        context.call_on_close(cluster.close)
+    if not may_be_down:
+        check_listening(config)
+    return cluster
 
 
 def check_listening(config: ClusterConfig) -> None:

@@ -37,7 +37,7 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from mapreduce.runners.cluster import transfers
+from mapreduce.runners.cluster import polling, transfers
 
 WORDCOUNT = EXAMPLES / "wordcount.py"
 FILES = 600
@@ -130,13 +130,13 @@ def library_uploads() -> list[transfers.Upload]:
 
 def run_job(config: ClusterConfig, during: Callable[[], None] = lambda: None) -> job_view.Record:
     """Create and start the job, and wait for its end. Calls `during` while it is running."""
-    master = options.open_master(config)
-    # Small splits: many tasks from little data.
-    job_creation.create(config, master, JOB, WORDCOUNT, (INPUT,), OUTPUT, reducers=4, split_mib=1)
+    to = options.open_cluster(config)
+    sizes = {"reducers": 4, "split_mib": 1}  # many tasks from little data
+    job_creation.described(to, JOB, WORDCOUNT, (INPUT,), OUTPUT, sizes).create()
     with waiting.ctrl_c() as pressed:
-        master.run_job(JOB)
+        to.master.run_job(JOB)
         during()
-        record = waiting.wait_for_end(config, master, JOB, detached=pressed)
+        record = polling.wait(to, JOB, progress=True, printed=True, detached=lambda: pressed() > 0)
     if pressed():
         raise KeyboardInterrupt
     return record

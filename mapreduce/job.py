@@ -33,7 +33,7 @@ from mapreduce.errors import InputMissing, JobError
 from mapreduce.jobs import graph, options
 from mapreduce.jobs.options import JobOptions
 from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
-from mapreduce.runners import bars
+from mapreduce.runners import choice
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.usercode import async_mappers, calling, functions, method_checks
 from mapreduce.usercode.executables import streaming
@@ -192,13 +192,8 @@ class Job:
                 *inputs, output=there, as_objects=output is None, same_machine=runner != "spark"
             )
             streaming.check_installed(self.steps, spec.files)
-            from mapreduce.runners.local import pipes
-
-            with (
-                pipes.copied(spec, progress=progress is True) as spec,
-                bars.progress_callback(progress) as tell,
-            ):
-                result = _run_here(spec, code, self._program(inputs), runner, processes, tell)
+            program = self._program(inputs)
+            result = choice.run(runner, spec, code, progress, processes=processes, program=program)
         except BaseException as error:
             if isinstance(error, InputMissing) and any(error.path in one for one in lists):
                 error.add_note("texts in a list are paths; to map the texts, write Items([...])")
@@ -391,24 +386,3 @@ def _check_classes(steps: Sequence[Step], inputs: Sequence[Input], skip_bad_reco
     for step in steps:
         if is_partition_reducer(step.reducer):
             check_partition_reducer(step, skip_bad_records)
-
-
-def _run_here(
-    spec: JobSpec,
-    code: bytes,
-    program: loading.Program,
-    runner: Runner,
-    processes: int | None,
-    progress: Progress,
-) -> RunResult:
-    if runner == "inline":
-        from mapreduce.runners.local import inline
-
-        return inline.run(spec, code, program=program, progress=progress)
-    if runner == "spark":
-        from mapreduce.runners.spark import runner as spark
-
-        return spark.run(spec, code, progress=progress)
-    from mapreduce.runners.local import runner as local
-
-    return local.run(spec, code, processes=processes, progress=progress)

@@ -11,8 +11,7 @@ from typing import Any
 
 import click
 
-from dynamo.cli.jobs.waiting import wait_and_tell, what_killing_did
-from dynamo.cli.options import config_option, json_option, open_master, open_store
+from dynamo.cli.options import config_option, json_option, open_cluster, open_master, open_store
 from dynamo.cli.views import job_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
@@ -45,11 +44,12 @@ def status(name: str | None, wait: bool, as_json: bool, config: ClusterConfig) -
     if name is None:
         servers_view.print_servers(config, as_json)
         return
-    master = open_master(config)
     if wait:
-        wait_and_tell(config, master, name)
+        from dynamo.cli.jobs.waiting import wait_and_tell  # slow to import
+
+        wait_and_tell(open_cluster(config, may_be_down=True), name)
         return
-    record = master.job_status(name)
+    record = open_master(config).job_status(name)
     show.answer(as_json, record, job_view.summary(record))
 
 
@@ -214,6 +214,8 @@ def kill_job(name: str, task: str | None, config: ClusterConfig) -> None:
       mapreduce kill_job wc
       mapreduce kill_job wc map-00003
     """
+    from dynamo.cli.jobs.waiting import what_killing_did  # slow to import
+
     master = open_master(config)
     if task is None:
         click.echo(what_killing_did(master.kill_job(name)))

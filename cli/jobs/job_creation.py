@@ -7,7 +7,7 @@ So `run_job` can report files that have changed, and can create the job again fr
 import contextlib
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import click
 import msgspec
@@ -15,34 +15,21 @@ import msgspec
 from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.jobs.waiting import Start, wait_and_tell
-from dynamo.cli.options import open_store
 from dynamo.cli.views import show
-from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
-from dynamo.store import Store
 from mapreduce.cluster import records
-from mapreduce.cluster.connection import Connection
-from mapreduce.cluster.master.calls import replacement
 from mapreduce.data.locations import is_uploaded
 from mapreduce.environments import variables
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.runners.cluster import input_copies, outages, submission, transfers
+from mapreduce.runners.cluster import input_copies, outages, transfers
+from mapreduce.runners.cluster.connections import Connections
+from mapreduce.runners.cluster.submission import Submission
 from mapreduce.terminal import safe_name
-from mapreduce.usercode.shipping import sidefiles
-
-
-class NewJob(NamedTuple):
-    """A job that is not on the master yet. Its side files and modules are local."""
-
-    spec: JobSpec
-    code: bytes
-    local: input_copies.Inputs
-    """The copies of local inputs that `spec` names. `upload` stores them."""
 
 
 class Arguments(msgspec.Struct, frozen=True):
-    """The arguments of `create`."""
+    """The arguments of `described`."""
 
     folder: str
     """The current folder of the command. Local paths in the arguments are relative to it."""
@@ -56,41 +43,24 @@ class Arguments(msgspec.Struct, frozen=True):
     """The variables that were given with a value. They are not in `options`, which all can read."""
 
 
-def create(
-    config: ClusterConfig,
-    master: Connection,
-    name: str,
-    source: Path | None,
-    inputs: tuple[str, ...],
-    output: str,
-    *,
-    replace: bool = False,
-    **options: Any,
-) -> None:
-    """Create a job on the master; `options` are those of `job_options.JobCommand`. With
-    `replace` it may replace a job of the same name that is not running."""
-    job = described(config, name, source, inputs, output, options)
-    upload(config, master, job, replace)
-    send(config, master, job, replace=replace)
-
-
 def described(
-    config: ClusterConfig,
+    to: Connections,
     name: str,
     source: Path | None,
     inputs: tuple[str, ...],
     output: str,
     options: dict[str, Any],
     local: Collection[str] = (),
-) -> NewJob:
-    """Describe a job. The arguments are those of `create`. The inputs of the command that are
-    `local` will be uploaded, and so will the relative paths that a job file names itself."""
+    replace: bool = False,
+) -> Submission:
+    """Describe a job; `options` are those of `job_options.JobCommand`. The inputs of the command
+    that are `local` will be uploaded, and so will the relative paths that a job file names."""
     own_inputs = options.get("own_inputs", ())
     given = {*inputs, *(path for _, path in own_inputs)}
-    with open_store(config, may_be_down=True) as store:
-        named, code = describe(name, source, inputs, output, store, local, **options)
-        of_file = (one.path for one in named.inputs if one.path not in given)
-        spec, found = input_copies.of_job(store, named, {*local, *filter(is_uploaded, of_file)})
+    named, code = describe(name, source, inputs, output, to.store, local, **options)
+    of_file = (one.path for one in named.inputs if one.path not in given)
+    job = Submission(to, named, code, {*local, *filter(is_uploaded, of_file)}, replace=replace)
+    spec = job.spec
     # The job keeps these copies when it is created again.
     copies = {old.path: new.path for old, new in zip(named.inputs, spec.inputs, strict=True)}
     inputs = tuple(copies.get(path, path) for path in inputs)
@@ -107,8 +77,8 @@ def described(
         digests={str(path): transfers.digest(path) for path in _local_files(spec, source)},
         secrets=tuple(name for name in env if env[name] is not None),
     )
-    spec = msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments))
-    return NewJob(spec, code, found)
+    job.spec = msgspec.structs.replace(spec, arguments=msgspec.json.encode(arguments))
+    return job
 
 
 def _local_files(spec: JobSpec, source: Path | None) -> Iterator[Path]:
@@ -121,24 +91,11 @@ def _local_files(spec: JobSpec, source: Path | None) -> Iterator[Path]:
             yield path
 
 
-def upload(config: ClusterConfig, master: Connection, job: NewJob, replace: bool) -> None:
-    """Upload the local inputs of a job, unless the master would refuse it."""
+def upload(job: Submission) -> None:
+    """Upload the local inputs of a job, and say how many were new."""
+    uploaded = job.upload()
     if copies := job.local.copies:
-        with open_store(config) as store:
-            check(store, master, job, replace)
-            uploaded = input_copies.upload(store, job.local)
         click.echo(_upload_summary(uploaded, len(copies) - len(uploaded)), err=True)
-
-
-def check(store: Store, master: Connection, job: NewJob, replace: bool) -> None:
-    """What the master will check, as far as it is possible before the upload."""
-    spec = records.complete(job.spec, job.code)
-    same_name = (record for record in master.jobs() if record["name"] == spec.name)
-    old = next((msgspec.convert(record, records.JobRecord) for record in same_name), None)
-    if old:
-        replacement.check_replaceable(old, replace)
-    if not (old and old.replaces_output and old.output == spec.output):  # the master may restore it
-        records.check_output(store, spec, old)
 
 
 def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
@@ -157,59 +114,20 @@ def _upload_summary(uploaded: Sequence[input_copies.Copy], there: int) -> str:
     return "; ".join(parts)
 
 
-def send(
-    config: ClusterConfig,
-    master: Connection,
-    job: NewJob,
-    *,
-    replace: bool = False,
-    start: bool = False,
-    reuse_options: Sequence[str] = (),
-    gives_up: outages.GivesUp = outages.never,
-) -> None:
-    """Create a job on the master, and start it with `start`. `reuse_options` are for that run of a
-    job that replaces another."""
-    spec, code, _ = job
-
-    def create(sent: JobSpec) -> None:
-        if start and not replace:
-            master.submit_job(sent, code)  # does both or neither
-        else:
-            master.new_job(sent, code, replace=replace)
-
-    with open_store(config) as store:
-        submission.send(store, spec, create, gives_up)
-    if start and replace:
-        master.run_job(spec.name, reuse_options)
-
-
-def preview(config: ClusterConfig, master: Connection, job: NewJob) -> list[str]:
-    """Lines on what a job would reuse. Its side files are in the store only meanwhile."""
-    spec, code, _ = job
-    with open_store(config) as store:
-        sent = submission.uploaded(store, spec)
-        try:
-            return master.preview_job(sent, code)
-        finally:
-            sidefiles.remove(store, sent)
-
-
 # Starting again ----------------------------------------------------------------------------------
 
 
-def unchanged(
-    config: ClusterConfig, master: Connection, name: str, reuse_options: Sequence[str] = ()
-) -> Start:
+def unchanged(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
     """Start a job as it was created, and report files that have changed since."""
-    arguments = _arguments(config, name)
+    arguments = _arguments(to, name)
     changed = [
         safe_name(Path(path).name)
         for path, digest in (arguments.digests if arguments else {}).items()
         if Path(path).is_file() and transfers.digest(Path(path)) != digest
     ]
 
-    def start(name: str, gives_up: outages.GivesUp) -> None:
-        master.run_job(name, reuse_options)
+    def start(gives_up: outages.GivesUp) -> None:
+        to.master.run_job(name, reuse_options)
         if changed:
             click.echo(
                 f"{', '.join(changed)} changed after job {name} was created; this run uses the old "
@@ -220,42 +138,32 @@ def unchanged(
     return start
 
 
-def updated(
-    config: ClusterConfig, master: Connection, name: str, reuse_options: Sequence[str] = ()
-) -> Start:
+def updated(to: Connections, name: str, reuse_options: Sequence[str]) -> Start:
     """Create a job again, from its files as they are now, and start it."""
-    job = described_again(config, master, name)
-    upload(config, master, job, replace=True)
-    return lambda _, gives_up: send(
-        config,
-        master,
-        job,
-        replace=True,
-        start=True,
-        reuse_options=reuse_options,
-        gives_up=gives_up,
-    )
+    job = described_again(to, name)
+    upload(job)
+    return lambda gives_up: job.start(gives_up, reuse_options)
 
 
-def described_again(config: ClusterConfig, master: Connection, name: str) -> NewJob:
+def described_again(to: Connections, name: str) -> Submission:
     """A job with its files as they are now. --reuse-despite-changes was meant for the changes of
     that time, so only --reuse is left of it."""
-    master.job_status(name)  # raises if there is no such job
-    given = _arguments(config, name)
+    to.master.job_status(name)  # raises if there is no such job
+    given = _arguments(to, name)
     if given is None:
         raise RequestError(
             f"job {name!r} was not created by a command, so its files are not known; "
             f"`mapreduce new_job {name} --replace` creates it again"
         )
     source = None if given.source is None else Path(given.source)
-    stored = _stored(config, name)  # with tokens, for which the master keeps the values
+    stored = _stored(to, name)  # with tokens, for which the master keeps the values
     kept = [f"{secret}={stored.env[secret]}" for secret in given.secrets if stored]
     options = {**given.options, "env": (*given.options.get("env", ()), *kept)}
     if options.pop("reuse_despite_changes", False):
         options["reuse"] = True
     try:
         with contextlib.chdir(given.folder):
-            return described(config, name, source, given.inputs, given.output, options)
+            return described(to, name, source, given.inputs, given.output, options, replace=True)
     except FileNotFoundError:
         raise RequestError(
             f"job {name!r} was created in the folder {given.folder}, which is not on this "
@@ -263,21 +171,21 @@ def described_again(config: ClusterConfig, master: Connection, name: str) -> New
         ) from None
 
 
-def run_and_wait(config: ClusterConfig, master: Connection, name: str, start: Start) -> None:
+def run_and_wait(to: Connections, name: str, start: Start) -> None:
     """Start a job and wait for its end. The error of a job that failed names the command that runs
     it with corrected files."""
     try:
-        wait_and_tell(config, master, name, start)
+        wait_and_tell(to, name, start)
     except CommandError as error:
-        if advice := _how_to_update(config, master, name):
+        if advice := _how_to_update(to, name):
             raise CommandError(f"job {name} failed; {advice}") from error
         raise
 
 
-def _how_to_update(config: ClusterConfig, master: Connection, name: str) -> str:
+def _how_to_update(to: Connections, name: str) -> str:
     with contextlib.suppress(DynamoError):  # it would hide how the job ended
-        record, command = master.job_status(name), f"mapreduce run_job {name} --wait --update"
-        if record["state"] != "failed" or not _arguments(config, name):
+        record, command = to.master.job_status(name), f"mapreduce run_job {name} --wait --update"
+        if record["state"] != "failed" or not _arguments(to, name):
             return ""
         if record["has_kept_work"]:
             return f"its finished work is kept: `{command} --reuse` continues with corrected files"
@@ -285,14 +193,13 @@ def _how_to_update(config: ClusterConfig, master: Connection, name: str) -> str:
     return ""
 
 
-def _arguments(config: ClusterConfig, name: str) -> Arguments | None:
+def _arguments(to: Connections, name: str) -> Arguments | None:
     """The arguments of a job; None if it was not created by a command."""
-    spec = _stored(config, name)
+    spec = _stored(to, name)
     return msgspec.json.decode(spec.arguments, type=Arguments) if spec and spec.arguments else None
 
 
-def _stored(config: ClusterConfig, name: str) -> JobSpec | None:
-    with open_store(config) as store:
-        record = records.read(store, name)
-        spec = store.get(store_keys.spec(name, record.revision if record else "")).value
+def _stored(to: Connections, name: str) -> JobSpec | None:
+    record = records.read(to.store, name)
+    spec = to.store.get(store_keys.spec(name, record.revision if record else "")).value
     return None if spec is None else msgspec.msgpack.decode(spec, type=JobSpec)

@@ -9,8 +9,8 @@ from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, name_value_p
 from dynamo.cli.options import local_files
 from dynamo.cli.views import job_view
 from dynamo.errors import RequestError
-from mapreduce.runners.bars import job_bars
-from mapreduce.runners.local import inline, pipes
+from mapreduce.runners import choice
+from mapreduce.runners.local import pipes
 from mapreduce.runners.local import runner as local
 from mapreduce.terminal import safe_text
 
@@ -91,14 +91,7 @@ def run(
             for line in local.preview(spec, code, reuses_tasks=runner != "spark"):
                 click.echo(safe_text(line))
         return
-    with pipes.copied(spec, progress=True) as spec, job_bars() as progress:
-        if runner == "inline":
-            result = inline.run(spec, code, limit=limit, progress=progress)
-        elif runner == "spark":
-            from mapreduce.runners.spark import runner as spark
-
-            result = spark.run(spec, code, master=master, settings=settings, progress=progress)
-        else:
-            result = local.run(spec, code, processes=processes, progress=progress)
+    own: dict[str, Any] = {"limit": limit, "master": master, "settings": settings}
+    result = choice.run(runner, spec, code, progress=True, processes=processes, **own)
     for line in job_view.local_summary(result.summary, output):
         click.echo(safe_text(line), err=True)

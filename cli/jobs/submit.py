@@ -1,7 +1,6 @@
 """The commands of `mapreduce` that create and run jobs on the cluster."""
 
 import contextlib
-import functools
 import itertools
 import pdb
 import signal
@@ -14,21 +13,21 @@ import click
 from dynamo import ending, keyfiles
 from dynamo.cli.errors import CommandError, with_notes
 from dynamo.cli.jobs import job_creation
-from dynamo.cli.jobs.job_creation import run_and_wait
 from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
-from dynamo.cli.options import config_option, local_files, open_master, open_store
+from dynamo.cli.options import config_option, local_files, open_cluster, open_master, open_store
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
-from mapreduce.cluster.connection import Connection, Record
+from mapreduce.cluster.connection import Record
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.environments import masking
 from mapreduce.environments.masked_output import data_output, masked_output
-from mapreduce.runners.cluster import input_copies, local_inputs, outages
+from mapreduce.runners.cluster import local_inputs, outages
+from mapreduce.runners.cluster.connections import Connections
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
@@ -79,8 +78,10 @@ def new_job(
         raise RequestError(
             f"{source!r} is not a Python file; name the input of programs with --input"
         )
-    master = open_master(config)
-    job_creation.create(config, master, name, path, inputs, output, replace=replace, **options)
+    to = open_cluster(config)
+    job = job_creation.described(to, name, path, inputs, output, options, replace=replace)
+    job_creation.upload(job)
+    job.create()
     click.echo(f"job {name} is ready; start it with `mapreduce run_job {name} --wait`")
 
 
@@ -120,25 +121,26 @@ def run_job(
       mapreduce run_job wc --wait --update
       mapreduce run_job wc --update --reuse --dry-run
     """
-    master = open_master(config)
+    to = open_cluster(config)
     if update and not trust:
-        _check_own(master.job_status(name), "--update runs and sends the local files that it names")
+        record = to.master.job_status(name)
+        _check_own(record, "--update runs and sends the local files that it names")
     reuse_options = [option for option, is_given in reuse.items() if is_given]
     if dry_run and update:
-        job = job_creation.described_again(config, master, name)
-        job = job._replace(spec=records.with_reuse(job.spec, reuse_options))
-        job_creation.upload(config, master, job, replace=True)
-        _print_preview(job_creation.preview(config, master, job))
+        job = job_creation.described_again(to, name)
+        job.spec = records.with_reuse(job.spec, reuse_options)
+        job_creation.upload(job)
+        _print_preview(job.preview())
         return
     if dry_run:
-        _print_preview(master.preview_run(name, reuse_options))
+        _print_preview(to.master.preview_run(name, reuse_options))
         return
     prepare = job_creation.updated if update else job_creation.unchanged
-    start = prepare(config, master, name, reuse_options)
+    start = prepare(to, name, reuse_options)
     if wait:
-        job_creation.run_and_wait(config, master, name, start)
+        job_creation.run_and_wait(to, name, start)
         return
-    start(name, outages.never)
+    start(outages.never)
     click.echo(f"job {name} is running; `mapreduce status {name}` shows its progress")
 
 
@@ -289,38 +291,19 @@ def submit(
     name = name or default_name(source, options)
     if fetch:
         _check_fetch(output, fetch, replace)
-    master = open_master(config)
+    to = open_cluster(config)
     given = words if source is None else words[1:]
-    with open_store(config) as store:
-        local = local_inputs.among(store, [*given, *(path for _, path in options["own_inputs"])])
-        job = job_creation.described(config, name, source, given + stored, output, options, local)
-        if not job.local.copies:  # for a dry run, which the master does not check
-            job_creation.check(store, master, job, replace)
-        job_creation.upload(config, master, job, replace)
-        if dry_run:
-            _print_preview(job_creation.preview(config, master, job))
-            return
-
-        def start(name: str, gives_up: outages.GivesUp) -> None:
-            job_creation.send(config, master, job, replace=replace, start=True, gives_up=gives_up)
-            # They may have been deleted before the job was planned.
-            are_stored = functools.partial(input_copies.are_stored, store, job.local)
-            if not outages.about_job(name, are_stored, gives_up):
-                _refuse(master, name)
-
-        run_and_wait(config, master, name, start)
+    local = local_inputs.among(to.store, [*given, *(path for _, path in options["own_inputs"])])
+    job = job_creation.described(to, name, source, given + stored, output, options, local, replace)
+    if not job.local.paths:  # for a dry run, which the master does not check
+        job.check()
+    job_creation.upload(job)
+    if dry_run:
+        _print_preview(job.preview())
+        return
+    job_creation.run_and_wait(to, name, job.start)
     if fetch:
-        _fetch(config, master, name, fetch)
-
-
-def _refuse(master: Connection, name: str) -> None:
-    """Kill a job that may have started with a part of its input."""
-    with contextlib.suppress(RequestError):  # it has ended already
-        master.kill_job(name)
-    raise RequestError(
-        f"uploaded inputs of job {name} were deleted while it started; submit it again with "
-        "--replace"
-    )
+        _fetch(to, name, fetch)
 
 
 # The output --------------------------------------------------------------------------------------
@@ -336,8 +319,8 @@ def _check_fetch(output: str, target: Path, replace: bool) -> None:
         FolderOutput(target).check_absent()
 
 
-def _fetch(config: ClusterConfig, master: Connection, name: str, target: Path) -> None:
-    record = master.job_status(name)
+def _fetch(to: Connections, name: str, target: Path) -> None:
+    record = to.master.job_status(name)
     if record["state"] != "succeeded":
         if record["state"] == "running":
             command = f"dynamo get -r {record['output']} -o {target}"
@@ -345,9 +328,9 @@ def _fetch(config: ClusterConfig, master: Connection, name: str, target: Path) -
         return
     target.mkdir(parents=True, exist_ok=True)
     # An older output stays until all of the new one is here.
-    with open_store(config) as store, tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
-        downloads = file_transfer.plan_downloads(store, record["output"], Path(new))
-        file_transfer.download(store, downloads)
+    with tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
+        downloads = file_transfer.plan_downloads(to.store, record["output"], Path(new))
+        file_transfer.download(to.store, downloads)
         names = [download.target.relative_to(new) for download in downloads]
         with ending.held_back():
             local = FolderOutput(target)

@@ -9,29 +9,20 @@ import click
 
 from dynamo import ending
 from dynamo.cli.errors import CommandError
-from dynamo.cli.options import open_store
 from dynamo.cli.views import job_view
-from dynamo.cli.views.job_view import Record
-from dynamo.config import ClusterConfig
-from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.connection import Record
 from mapreduce.cluster.launch.processes import wait_for
-from mapreduce.runners.bars import job_bars
 from mapreduce.runners.cluster import outages, polling
-from mapreduce.runners.cluster.logs import ShownLogs
+from mapreduce.runners.cluster.connections import Connections
 
 AGAIN_S = 2.0
 """Time for a second Ctrl-C, at a terminal."""
 
-Start = Callable[[str, outages.GivesUp], object]
-"""A function that starts the job of that name."""
+Start = Callable[[outages.GivesUp], object]
+"""A function that starts a job."""
 
 
-def wait_and_tell(
-    config: ClusterConfig,
-    master: Connection,
-    name: str,
-    start: Start | None = None,
-) -> None:
+def wait_and_tell(to: Connections, name: str, start: Start | None = None) -> None:
     """Start a job, or join one that is running, wait for its end and print a summary.
 
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
@@ -42,47 +33,20 @@ def wait_and_tell(
             return bool(signals) or presses() > 0
 
         if start:
-            start(name, lambda lost_s: detached())
-        record = wait_for_end(config, master, name, detached, was_started=start is not None)
+            start(lambda lost_s: detached())
+        record = polling.wait(
+            to, name, progress=True, printed=True, detached=detached, is_known=start is not None
+        )
         if not job_view.ended(record):
             _print_how_to_return(name)
             again = not signals and _pressed_again(presses)
     if not job_view.ended(record):
         if again and click.confirm(f"kill job {name}?", err=True):
-            click.echo(what_killing_did(master.interrupt_job(name)))
+            click.echo(what_killing_did(to.master.interrupt_job(name)))
         return
     job_view.print_summary(record)
     if record["state"] != "succeeded":
         raise CommandError(f"job {name} {record['state']}{_how_to_continue(record)}")
-
-
-def wait_for_end(
-    config: ClusterConfig,
-    master: Connection,
-    name: str,
-    detached: Callable[[], bool] = lambda: False,
-    *,
-    was_started: bool = True,
-) -> Record:
-    """Show progress bars, and what the tasks print, until a job ends or `detached` returns True.
-
-    Returns the last record of the job. The output of a job that has ended already is only shown if
-    the caller has started it."""
-
-    def gives_up(lost_s: float) -> bool:
-        """A cluster that has never answered may not have the job."""
-        return detached() or (not was_started and lost_s > outages.BRIEF_S)
-
-    with open_store(config, may_be_down=True) as store, job_bars() as show_bars:
-        show_logs = ShownLogs(store)
-        for record in polling.records(name, lambda: master.await_job(name), gives_up):
-            show_bars(record)
-            was_started = was_started or not job_view.ended(record)
-            if was_started:
-                show_logs(record)
-            if detached():
-                break
-    return record
 
 
 @contextmanager

@@ -24,9 +24,10 @@ from mapreduce.data.locations import is_uploaded
 from mapreduce.errors import JobFailed
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import notebook, outages, submission
-from mapreduce.runners.cluster.connections import Connections
+from mapreduce.runners.cluster import notebook, outages
+from mapreduce.runners.cluster.connections import Connections, configuration
 from mapreduce.runners.cluster.handle import JobHandle
+from mapreduce.runners.cluster.submission import Submission
 from mapreduce.runners.result import Progress, RunResult
 
 TEMPORARY = "/tmp/mapreduce"
@@ -58,7 +59,7 @@ class Cluster:
         *,
         key: str | os.PathLike[str] | None = None,
     ) -> None:
-        self._to = Connections(path, key)
+        self._to = Connections(configuration(path, key), key)
         self.config = self._to.config
         self.store = self._to.store
         self._master = self._to.master
@@ -102,35 +103,12 @@ class Cluster:
         spec = msgspec.structs.replace(spec, name=name, series=series)
         workers = self._master.workers([worker.name for worker in self.config.workers])
         checks.check_python(spec, {worker["python"] for worker in workers})
-        with _noting_local_inputs(spec):
-            if any(is_uploaded(one.path) for one in spec.inputs):
-                self._create_with_copies(spec, code, progress, first_bytes)
-            else:
-                self._create(spec, code)
-        return self._handle(name)
-
-    def _create_with_copies(
-        self, spec: JobSpec, code: bytes, progress: bool, first_bytes: int
-    ) -> None:
-        """Upload the local inputs, and create the job over their copies."""
-        from mapreduce.cluster import records  # these two are slow to import
-        from mapreduce.runners.cluster import input_copies
-
         local = {one.path for one in spec.inputs if is_uploaded(one.path)}
-        spec, found = input_copies.of_job(self.store, spec, local, progress, first_bytes)
-        records.check_output(self.store, records.complete(spec, code), None)
-        input_copies.upload(self.store, found, shown=progress)
-        self._create(spec, code)
-        # They may have been deleted before the job was planned.
-        if not outages.about_job(spec.name, lambda: input_copies.are_stored(self.store, found)):
-            with contextlib.suppress(RequestError):  # it has ended already
-                self._master.kill_job(spec.name)
-            raise RequestError(
-                f"uploaded inputs of job {spec.name} were deleted while it started; submit it again"
-            )
-
-    def _create(self, spec: JobSpec, code: bytes) -> None:
-        submission.send(self.store, spec, lambda sent: self._master.submit_job(sent, code))
+        with _noting_local_inputs(spec):
+            new = Submission(self._to, spec, code, local, shown=progress, first_bytes=first_bytes)
+            new.upload()
+            new.start()
+        return self._handle(name)
 
     @OneLineInterrupt()
     def run(

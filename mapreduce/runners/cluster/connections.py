@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from dynamo import keyfiles
+from dynamo.config import ClusterConfig
 from dynamo.config.from_key import load_for_client
 from dynamo.errors import ConfigError
 from dynamo.finalizers import in_a_thread
@@ -15,24 +16,27 @@ from dynamo.net.transport.hub import HubThread
 from dynamo.net.transport.sockets import SocketContext
 from mapreduce.cluster.connection import Connection
 
+LocalPath = str | os.PathLike[str]
+
+
+def configuration(path: LocalPath, key: LocalPath | None = None) -> ClusterConfig:
+    """The configuration for a client. Raises `ConfigError` if the file is not valid."""
+    is_path = isinstance(path, str | os.PathLike)
+    if not is_path or (":" in str(path) and not Path(path).exists()):
+        raise ConfigError(f"{path!r} is not a cluster.ini: name the file that has the addresses")
+    return load_for_client(path, key)
+
 
 class Connections:
-    """Connections to the cluster in the configuration file `path`, with a key as for `Cluster`.
-    They are closed when this object is garbage-collected; `store` only when nobody else has it.
-    Raises `ConfigError` if the file is not valid or has no master."""
+    """Connections to a cluster, with a key as for `Cluster`. They are closed when this object is
+    garbage-collected; `store` only when nobody else has it. Raises `ConfigError` if the cluster has
+    no master."""
 
-    def __init__(
-        self, path: str | os.PathLike[str], key: str | os.PathLike[str] | None = None
-    ) -> None:
-        is_path = isinstance(path, str | os.PathLike)
-        if not is_path or (":" in str(path) and not Path(path).exists()):
-            raise ConfigError(
-                f"{path!r} is not a cluster.ini: name the file that has the addresses"
-            )
-        self.config = load_for_client(path, key)
-        if not self.config.masters:
-            raise ConfigError(f"{self.config.path}: no [master NAME], and so no jobs; add one")
-        key = self.config.client_key if key is None else key
+    def __init__(self, config: ClusterConfig, key: LocalPath | None = None) -> None:
+        if not config.masters:
+            raise ConfigError(f"{config.path}: no [master NAME], and so no jobs; add one")
+        self.config = config
+        key = config.client_key if key is None else key
         self.person = keyfiles.person(key)
         name = self.config.required_name
         self.master = Connection(self.config.master_addresses.values(), key=key, cluster=name)

@@ -1,11 +1,9 @@
 """A handle for a job on a cluster, to control it and to read its results at any time."""
 
-import contextlib
 import functools
 import math
 import posixpath
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import msgspec
 
@@ -19,10 +17,10 @@ from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.errors import JobFailed
 from mapreduce.report.record import as_summary, of_reply
-from mapreduce.runners import bars, notebook_bar
-from mapreduce.runners.cluster import logs, notebook, outages, polling, transfers
+from mapreduce.runners.cluster import logs, notebook, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
+from mapreduce.runners.cluster.polling import as_status
 from mapreduce.runners.output_decoder import decoder_for
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling.events import JobState
@@ -50,7 +48,7 @@ class JobHandle:
 
     def status(self) -> JobStatus:
         """The status of the job. Times are in seconds since 1970."""
-        return _as_status(self.record())
+        return as_status(self.record())
 
     @property
     def counters(self) -> dict[str, int]:
@@ -73,33 +71,15 @@ class JobHandle:
         not the job. If no master answers, it says so on stderr and tries again for ten minutes, or
         until `timeout_s` is over, but at least for ten seconds. Then it raises `Unreachable`.
         """
-        show_logs = logs.ShownLogs(self._store) if printed else lambda record: None
-        with self._shown(progress) as show_progress:
-
-            def show(record: Record) -> None:
-                show_progress(record)
-                show_logs(record)
-
-            return _as_status(self._awaited(math.inf if timeout_s is None else timeout_s, show))
+        limit_s = math.inf if timeout_s is None else timeout_s
+        return as_status(self._awaited(progress, printed, limit_s))
 
     @OneLineInterrupt()
-    def _awaited(self, timeout_s: float, show: Callable[[Record], object]) -> Record:
-        """Wait for the end of the job and call `show` with each record. Returns the last one."""
-        deadline = time.monotonic() + timeout_s
-
-        def ask() -> Record:
-            return self._master.await_job(self.name, max(0.0, deadline - time.monotonic()))
-
-        def gives_up(lost_s: float) -> bool:
-            is_over = time.monotonic() > deadline or not self._to.is_open
-            return is_over and lost_s > outages.BRIEF_S
-
+    def _awaited(
+        self, progress: Progress | bool | None, printed: bool = False, timeout_s: float = math.inf
+    ) -> Record:
         try:
-            for record in polling.records(self.name, ask, gives_up):
-                show(record)
-                if time.monotonic() > deadline:
-                    break
-            return record
+            return polling.wait(self._to, self.name, progress, printed=printed, timeout_s=timeout_s)
         except KeyboardInterrupt as interrupt:
             interrupt.add_note(
                 f"job {self.name} is still running; Cluster(...).job({self.name!r}) returns its "
@@ -107,35 +87,25 @@ class JobHandle:
             )
             raise
 
-    @contextlib.contextmanager
-    def _shown(self, progress: Progress | bool | None) -> Iterator[Callable[[Record], object]]:
-        """Yields the function that shows the progress of the job."""
-        if notebook_bar.is_here() and not callable(progress) and progress is not False:
-            with notebook.live(self.record()) as show:
-                yield show
-        else:
-            with bars.progress_callback(progress) as show_status:
-                yield lambda record: show_status(_as_status(record))
-
     def run(self, *, reuse: bool = False) -> JobStatus:
         """Start the job again after it has failed or was killed. With `reuse`, the finished work
         that was kept does not run again."""
-        return _as_status(self._master.run_job(self.name, ["reuse"] if reuse else []))
+        return as_status(self._master.run_job(self.name, ["reuse"] if reuse else []))
 
     def kill(self, task: str | None = None) -> JobStatus:
         """Kill the job: end its processes and delete its intermediate data. With `task`, such as
         "map-00003", kill only the running attempts of that task, which then starts again."""
         if task is None:
-            return _as_status(self._master.kill_job(self.name))
-        return _as_status(self._master.kill_task(self.name, task))
+            return as_status(self._master.kill_job(self.name))
+        return as_status(self._master.kill_task(self.name, task))
 
     def pause(self) -> JobStatus:
         """Start no further tasks of the job. Running tasks continue."""
-        return _as_status(self._master.pause_job(self.name))
+        return as_status(self._master.pause_job(self.name))
 
     def resume(self) -> JobStatus:
         """Continue a paused job."""
-        return _as_status(self._master.resume_job(self.name))
+        return as_status(self._master.resume_job(self.name))
 
     def remove(self, output: bool = False) -> None:
         """Delete everything about the job, including its logs and history, and with `output` also
@@ -150,7 +120,7 @@ class JobHandle:
         objects, and so lets that person run code in this process. Pickled files that the job did
         not write never load: reading them raises `OutputChanged`.
         """
-        record = self._awaited(math.inf, lambda record: None)
+        record = self._awaited(progress=False)
         if record["state"] != JobState.SUCCEEDED:
             raise JobFailed(self.name, record["state"], record["error"])
         output = outputs.open_output("store", record["output"], self._store)
@@ -201,10 +171,3 @@ def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:
         yield from outputs.open_output("store", folder, to.store).read(part)
     else:
         yield from transfers.blocks_of(to.store, files.stat(to.store, posixpath.join(folder, part)))
-
-
-def _as_status(record: Record) -> JobStatus:
-    job = {**record, "job": record["name"], "parallel": ()}
-    # The record of a parallel step has only what differs from the job's.
-    parallel = [job | step for step in record.get("parallel", ())]
-    return msgspec.convert(job | {"parallel": parallel}, JobStatus)

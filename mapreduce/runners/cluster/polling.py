@@ -1,10 +1,54 @@
-"""Waits for a job on a cluster, even while no master answers."""
+"""Waits for a job on a cluster, for `JobHandle` and the commands, even while no master answers."""
 
+import contextlib
+import math
+import time
 from collections.abc import Callable, Iterator
 
+import msgspec
+
 from mapreduce.cluster.connection import Record
-from mapreduce.runners.cluster import outages
+from mapreduce.runners import bars, notebook_bar
+from mapreduce.runners.cluster import logs, notebook, outages
+from mapreduce.runners.cluster.connections import Connections
+from mapreduce.runners.result import Progress
 from mapreduce.scheduling.events import JobState
+from mapreduce.scheduling.status import JobStatus
+
+
+def wait(
+    to: Connections,
+    name: str,
+    progress: Progress | bool | None = False,
+    *,
+    printed: bool = False,
+    timeout_s: float = math.inf,
+    detached: Callable[[], bool] = lambda: False,
+    is_known: bool = True,
+) -> Record:
+    """Wait as `JobHandle.wait` does, or until `detached` returns True. Returns the last record.
+
+    Unless the job `is_known` to exist, an outage before the first answer ends the wait soon, and
+    what the job has printed is shown only if it has not ended yet.
+    """
+    deadline, show_logs = time.monotonic() + timeout_s, logs.ShownLogs(to.store)
+
+    def ask() -> Record:
+        return to.master.await_job(name, max(0.0, deadline - time.monotonic()))
+
+    def gives_up(lost_s: float) -> bool:
+        is_patient = is_known and to.is_open and time.monotonic() <= deadline
+        return detached() or (not is_patient and lost_s > outages.BRIEF_S)
+
+    with _shown(to, name, progress) as show_progress:
+        for record in records(name, ask, gives_up):
+            show_progress(record)
+            is_known = is_known or not JobState(record["state"]).ended
+            if printed and is_known:
+                show_logs(record)
+            if detached() or time.monotonic() > deadline:
+                break
+    return record
 
 
 def records(
@@ -20,3 +64,23 @@ def records(
         yield record
         if JobState(record["state"]).ended:
             return
+
+
+@contextlib.contextmanager
+def _shown(
+    to: Connections, name: str, progress: Progress | bool | None
+) -> Iterator[Callable[[Record], object]]:
+    """Yields the function that shows the progress of the job."""
+    if notebook_bar.is_here() and not callable(progress) and progress is not False:
+        with notebook.live(to.master.job_status(name)) as show:
+            yield show
+    else:
+        with bars.progress_callback(progress) as show_status:
+            yield lambda record: show_status(as_status(record))
+
+
+def as_status(record: Record) -> JobStatus:
+    job = {**record, "job": record["name"], "parallel": ()}
+    # The record of a parallel step has only what differs from the job's.
+    parallel = [job | step for step in record.get("parallel", ())]
+    return msgspec.convert(job | {"parallel": parallel}, JobStatus)

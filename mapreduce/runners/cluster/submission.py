@@ -1,51 +1,122 @@
-"""Sends a job and its side files to a cluster, so that a lost reply does no harm.
+"""Submits a job to a cluster, for `Cluster.submit` and the commands: first its local inputs, then
+its side files, then the job itself.
 
-The job carries a random `JobSpec.submission`. A master that gets it again answers as it did the
-first time, so the call can be repeated until there is an answer.
+A lost reply does no harm. The job carries a random `JobSpec.submission`. A master that gets it
+again answers as it did the first time, so the call can be repeated until there is an answer.
 """
 
 import contextlib
 import secrets
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 import msgspec
 
-from dynamo.errors import DynamoError, Unreachable
-from dynamo.store import Store
+from dynamo.errors import DynamoError, RequestError, Unreachable
+from mapreduce.cluster import records
 from mapreduce.cluster.connection import Unanswered
+from mapreduce.cluster.master.calls import replacement
+from mapreduce.errors import JobError
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.runners.cluster import outages
+from mapreduce.runners.cluster import input_copies, outages
+from mapreduce.runners.cluster.connections import Connections
 from mapreduce.usercode.shipping import modules, sidefiles
 
 
-def send(
-    store: Store,
-    spec: JobSpec,
-    create: Callable[[JobSpec], object],
-    gives_up: outages.GivesUp = outages.never,
-) -> None:
-    """Upload the side files and modules of a job, and `create` it on the master. They are deleted
-    again only if it is certain that the job was not created."""
-    sent = msgspec.structs.replace(uploaded(store, spec), submission=secrets.token_hex(16))
-    try:
-        create(sent)
-    except Unanswered:
-        _repeat(sent, create, gives_up)
-    except DynamoError:
-        with contextlib.suppress(DynamoError):  # it would hide the first error
-            sidefiles.remove(store, sent)
-        raise
+class Submission:
+    """A job that is not on the master yet. Its inputs with the paths `local` are on this machine.
 
+    With `replace` it may replace a job of the same name that is not running. `shown` shows progress
+    bars; `first_bytes` is as for `Cluster.submit`.
+    """
 
-def uploaded(store: Store, spec: JobSpec) -> JobSpec:
-    """Upload the side files and modules of a job. Returns `spec` with their paths in the store."""
-    if not (spec.files or spec.modules):
-        return spec
-    sidefiles.check_files(spec)
-    with tempfile.TemporaryDirectory() as folder:
-        return sidefiles.uploaded(modules.zipped(spec, Path(folder)), store)
+    def __init__(
+        self,
+        to: Connections,
+        spec: JobSpec,
+        code: bytes,
+        local: Collection[str],
+        *,
+        replace: bool = False,
+        shown: bool = True,
+        first_bytes: int = 0,
+    ) -> None:
+        self._store, self._master = to.store, to.master
+        self._code, self._replace, self._shown = code, replace, shown and bool(local)
+        self.spec, self.local = input_copies.of_job(to.store, spec, local, self._shown, first_bytes)
+
+    def check(self) -> None:
+        """What the master will check, as far as it is possible before the upload."""
+        spec, old = records.complete(self.spec, self._code), None
+        with contextlib.suppress(JobError):  # there is no job of that name
+            old = msgspec.convert(self._master.job_status(spec.name), records.JobRecord)
+        if old:
+            replacement.check_replaceable(old, self._replace)
+        may_be_restored = old and old.replaces_output and old.output == spec.output
+        if not may_be_restored:
+            records.check_output(self._store, spec, old)
+
+    def upload(self) -> list[input_copies.Copy]:
+        """Upload the local inputs, unless the master would refuse the job. Returns the files that
+        were not in the store yet."""
+        if not self.local.paths:
+            return []
+        self.check()
+        return input_copies.upload(self._store, self.local, self._shown)
+
+    def preview(self) -> list[str]:
+        """Lines on what the job would reuse. Its side files are in the store only meanwhile."""
+        sent = self._with_side_files()
+        try:
+            return self._master.preview_job(sent, self._code)
+        finally:
+            sidefiles.remove(self._store, sent)
+
+    def create(self, gives_up: outages.GivesUp = outages.never) -> None:
+        """Create the job without starting it."""
+        master = self._master
+        self._send(lambda sent: master.new_job(sent, self._code, replace=self._replace), gives_up)
+
+    def start(
+        self, gives_up: outages.GivesUp = outages.never, reuse_options: Sequence[str] = ()
+    ) -> None:
+        """Create the job and start it. `reuse_options` are for a job that replaces another."""
+        name = self.spec.name
+        if self._replace:
+            self.create(gives_up)
+            self._master.run_job(name, reuse_options)
+        else:  # one call does both or neither
+            self._send(lambda sent: self._master.submit_job(sent, self._code), gives_up)
+        if not outages.about_job(
+            name, lambda: input_copies.are_stored(self._store, self.local), gives_up
+        ):
+            with contextlib.suppress(RequestError):  # it has ended already
+                self._master.kill_job(name)  # it may have been planned with a part of its input
+            raise RequestError(
+                f"uploaded inputs of job {name} were deleted while it started; submit it again"
+                + (" with --replace" if self.spec.arguments else "")
+            )
+
+    def _send(self, create: Callable[[JobSpec], object], gives_up: outages.GivesUp) -> None:
+        """The side files are deleted again only if it is certain that the job was not created."""
+        sent = msgspec.structs.replace(self._with_side_files(), submission=secrets.token_hex(16))
+        try:
+            create(sent)
+        except Unanswered:
+            _repeat(sent, create, gives_up)
+        except DynamoError:
+            with contextlib.suppress(DynamoError):  # it would hide the first error
+                sidefiles.remove(self._store, sent)
+            raise
+
+    def _with_side_files(self) -> JobSpec:
+        """Upload the side files and modules. Returns `spec` with their paths in the store."""
+        if not (self.spec.files or self.spec.modules):
+            return self.spec
+        sidefiles.check_files(self.spec)
+        with tempfile.TemporaryDirectory() as folder:
+            return sidefiles.uploaded(modules.zipped(self.spec, Path(folder)), self._store)
 
 
 def _repeat(spec: JobSpec, create: Callable[[JobSpec], object], gives_up: outages.GivesUp) -> None:

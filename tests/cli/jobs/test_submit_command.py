@@ -14,7 +14,6 @@ from click.testing import CliRunner
 
 from dynamo import files
 from dynamo.cli.dynamo import main as dynamo_main
-from dynamo.cli.jobs import job_creation
 from dynamo.cli.options import open_master
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
@@ -22,6 +21,7 @@ from dynamo.store import MemoryStore
 from mapreduce.data import inputs
 from mapreduce.errors import InputMissing
 from mapreduce.runners.cluster import input_copies
+from mapreduce.runners.cluster.submission import Submission
 from tests.cli.conftest import Call, done, failed
 from tests.cli.jobs.test_jobs import SLOW
 from tests.waiting import DEADLINE_S, wait_until
@@ -141,14 +141,14 @@ def test_an_invalid_submission_changes_nothing(
 def test_a_job_whose_input_is_deleted_while_it_starts_fails(
     folder: Path, mapreduce: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    create = job_creation.send
+    create = Submission._send
 
     def send(*arguments: Any, **options: Any) -> None:
         create(*arguments, **options)
         done(CliRunner().invoke(dynamo_main, ["delete", "-r", "/uploads"]))
 
     Path("first.py").write_text(SLOW)
-    monkeypatch.setattr(job_creation, "send", send)
+    monkeypatch.setattr(Submission, "_send", send)
     result = mapreduce("submit", "first.py", "one.txt", "-o", "/out/first")
     failed(result, 2, "inputs of job first were deleted while it started; submit it again with")
     wait_until(lambda: "killed" in done(mapreduce("status", "first")).stdout, "the kill")

@@ -56,8 +56,9 @@ def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
     with running(config), keyfiles.used(config.keys / keyfiles.SERVER_KEY):
         with open_store(config) as store:
             files.write(store, "/line", io.BytesIO(b"to be\n"))
-        master = options.open_master(config)
-        job_creation.create(config, master, "wc", source, ("/line",), "/out/wc", reducers=1)
+        to = options.open_cluster(config)
+        job_creation.described(to, "wc", source, ("/line",), "/out/wc", {"reducers": 1}).create()
+        to.close()
         yield config
 
 

@@ -16,7 +16,7 @@ from mapreduce.data.outputs import keys
 from mapreduce.errors import BadRecord, JobError
 from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import handle, notebook
+from mapreduce.runners.cluster import notebook, polling
 from mapreduce.scheduling.events import AttemptId, JobState
 from tests.mapreduce.cluster.master.stored.test_takeover import begin, state
 from tests.mapreduce.cluster.master.succession import (
@@ -106,7 +106,7 @@ def test_users_see_how_many_keys_are_written(store, tmp_path, monkeypatch, capsy
         assert job_page.stages(record())[-1][:2] == ("keys", 50.0)
         assert "2 of 4" in notebook.job(record())
         with bars.job_bars() as show:
-            show(handle._as_status(record()))
+            show(polling.as_status(record()))
         assert re.search("keys .*2/4", capsys.readouterr().err)
         store.open()
         yield_until(lambda: state(term) is JobState.SUCCEEDED, "the end")
