@@ -70,7 +70,8 @@ class S3Error(Exception):
 
 
 def not_implemented(what: str) -> S3Error:
-    return S3Error("NotImplemented", f"this gateway does not support {what}; see docs/guides/s3.md")
+    text = f"this gateway does not support {what}; see docs/reference/s3-calls.md"
+    return S3Error("NotImplemented", text)
 
 
 def translated(error: errors.DynamoError) -> S3Error:

@@ -1,8 +1,8 @@
 """Properties of Hadoop's configuration that affect a job's output or how it runs.
 
 Each of them is either supported, or refused with an alternative; none is ignored silently. Hadoop's
-other properties have no meaning here (docs/guides/hadoop.md). Unknown properties belong to the
-user.
+other properties have no meaning here (docs/reference/hadoop-classes.md). Unknown properties belong
+to the user.
 """
 
 from collections.abc import Callable, Iterator, Mapping

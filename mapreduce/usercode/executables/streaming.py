@@ -4,8 +4,8 @@ A mapper reads the values of its records, one in a line, and writes lines `key T
 reads such lines, sorted by the bytes of their keys. It has to detect itself where a new key begins.
 It writes the lines of the output. A combiner does the same with the buffered pairs of a map task.
 
-docs/guides/streaming.md has the details. The protocol is that of Hadoop Streaming, from its manual
-and the source of PipeMapRed.
+docs/reference/streaming-protocol.md has the details. The protocol is that of Hadoop Streaming, from
+its manual and the source of PipeMapRed.
 """
 
 import contextlib

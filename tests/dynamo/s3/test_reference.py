@@ -110,7 +110,7 @@ def test_the_replies_are_those_of_moto(s3, moto, bucket, seed):
     for _ in range(150):
         name, key, call = random_call(chance, bucket, moto)
         ours = outcome(call, s3)
-        if ours == "InvalidArgument":  # the rule for names in docs/guides/s3.md
+        if ours == "InvalidArgument":  # the rule for names in docs/reference/s3-calls.md
             assert key in ("a", "a/b", "a//b", "b/"), name
         else:
             assert ours == outcome(call, moto), name

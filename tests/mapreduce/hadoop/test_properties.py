@@ -13,7 +13,7 @@ from mapreduce.hadoop import IntWritable, Job, Mapper, Text
 from mapreduce.hadoop.properties import OPTIONS, REFUSED
 from tests.mapreduce.hadoop.jobs import COUNTS, Words, counting, output
 
-PAGE = (Path(__file__).parents[3] / "docs/guides/hadoop.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/reference/hadoop-classes.md").read_text()
 MOST = str(2**63 - 1)
 SPLIT = "mapreduce.input.fileinputformat.split"
 
