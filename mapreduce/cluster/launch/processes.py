@@ -3,6 +3,7 @@
 A process is identified by its id *and* its start time, because the system reuses ids.
 """
 
+import atexit
 import contextlib
 import os
 import signal
@@ -47,8 +48,17 @@ _children: dict[Process, subprocess.Popen[bytes]] = {}
 """What this process has started itself and must await, or it would stay as a zombie."""
 
 
+@atexit.register
+def _await_ended() -> None:
+    """Await the children that have ended unnoticed: another command may have stopped them."""
+    for process, child in list(_children.items()):
+        if child.poll() is not None:
+            _children.pop(process, None)
+
+
 def start(command: list[str], log: Path, pass_fds: Iterable[int] = ()) -> Process:
     """Start a process in a session of its own, so that Ctrl-C and a closed terminal spare it."""
+    _await_ended()
     with log.open("ab") as output:
         child = subprocess.Popen(
             command,

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -112,3 +113,14 @@ def test_the_start_time_is_the_one_that_earlier_versions_have_stored(start):
     process = start(PARENT)
     fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
     assert process.started == fields[19]
+
+
+def test_a_child_that_ends_unnoticed_is_awaited_without_a_warning(tmp_path: Path) -> None:
+    program = (
+        f"import os, pathlib, {processes.__name__} as processes\n"
+        "child = processes.start(['true'], pathlib.Path('log'))\n"
+        "os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)"
+    )
+    command = [sys.executable, "-W", "error::ResourceWarning", "-c", program]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (0, "")
