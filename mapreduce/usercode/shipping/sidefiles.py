@@ -174,6 +174,9 @@ def importable(paths: Sequence[str]) -> Iterator[None]:
     At the end of the `with` block they are removed, and so are the modules imported from them, as
     the next job may have another module of the same name.
     """
+    if not paths:  # to look at every loaded module would take longer than many a small job
+        yield
+        return
     shadowed = shadowed_by(paths)
     loaded = list(sys.modules.items())
     replaced = {name: module for name, module in loaded if name.partition(".")[0] in shadowed}
