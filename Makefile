@@ -19,7 +19,7 @@ LARGE := $(VENV)/installed-large
 INSTALL := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt \
 	--config-settings editable_mode=compat --editable
 
-.PHONY: help core demo test test-python test-rest test-all check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
+.PHONY: help core demo test test-python test-rest test-all test-long check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -56,19 +56,24 @@ demo: $(READY) $(CORE)  ## Start a cluster, count the words of Python's own libr
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist worksteal
 
 test: $(DEVELOPERS)  ## The quick tests, in a few minutes (PROCESSES=n)
-	$(PYTEST) -m 'not slow and not faults and not systems'
+	$(PYTEST) -m 'not slow and not faults and not systems and not long'
 
-test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs, without the compiled core
-	MAPREDUCE_CORE=python $(PYTEST) -m 'not faults and not systems' tests/mapreduce/data/shuffle \
+test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core
+	MAPREDUCE_CORE=python $(PYTEST) -k 'not cluster and not test_local_' tests/mapreduce/data/shuffle \
 		tests/mapreduce/data/test_ordering.py tests/mapreduce/usercode/test_calling.py \
 		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
-		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/data/shuffle/test_core.py
+		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/battery/test_parquet_reference.py \
+		--ignore tests/mapreduce/data/shuffle/test_core.py
 
-test-rest: $(LARGE)  ## The tests that `make test` leaves out
-	$(PYTEST) -m 'slow or faults or systems'
+test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out
+	$(PYTEST) -m '(slow or faults or systems) and not long'
 
-test-all: $(LARGE)  ## Every test
-	$(PYTEST) -m ''
+test-all: $(LARGE)  ## Both, as CI runs them
+	$(PYTEST) -m 'not long'
+
+test-long: $(LARGE)  ## What CI leaves out: more seeds, rows and examples, and larger clusters
+	$(PYTEST) -m 'long or hypothesis' --hypothesis-profile=thorough --timeout 3600
+	$(BIN)/python -m dynamo.simulation --seed 1 --seeds 2000
 
 lint: $(DEVELOPERS)  ## ruff: rules and layout
 	$(BIN)/ruff check .
@@ -78,7 +83,7 @@ types: $(DEVELOPERS)  ## mypy --strict over dynamo, mapreduce and cli, for Linux
 	$(BIN)/mypy --platform linux
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
-check: lint types test-all  ## Lint, types and every test
+check: lint types test-all  ## Lint, types and `make test-all`
 
 simulate: $(READY)  ## One simulated run with its ladder (SEED=n), or many on all cores (SEED=n SEEDS=1000)
 	$(BIN)/python -m dynamo.simulation --seed $(SEED) --seeds $(SEEDS)

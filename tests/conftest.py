@@ -26,6 +26,7 @@ settings.register_profile(
     "repeatable", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.register_profile("short", settings.get_profile("repeatable"), max_examples=25)
+settings.register_profile("thorough", settings.get_profile("repeatable"), max_examples=400)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -35,12 +36,12 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.load_profile(config.getoption("--hypothesis-profile") or default)
     if examples := os.environ.get("FUZZ_EXAMPLES"):  # `make fuzz`
         settings.register_profile(
-            "long",
+            "fuzz",
             settings.get_profile("repeatable"),
             derandomize=False,
             max_examples=int(examples),
         )
-        settings.load_profile("long")
+        settings.load_profile("fuzz")
 
 
 @pytest.fixture(scope="session", autouse=True)

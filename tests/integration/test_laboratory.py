@@ -25,6 +25,7 @@ from dynamo import files
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.cli.options import open_master
 from dynamo.errors import DynamoError
+from tests import lengths
 from tests.cli.pages import blocks, commands, prints
 from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.waiting import wait_until
@@ -309,7 +310,7 @@ def test_maps_run_once_where_they_wait_for_one_another_too(
 
 @pytest.mark.systems
 @pytest.mark.parametrize("victim", ["task", "worker"])
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", lengths.first([1, 2], in_ci=1))
 def test_exits_and_stalls_of_ten_seconds(
     calm: JobCluster, tmp_path: Path, seed: int, victim: str
 ) -> None:

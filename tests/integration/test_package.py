@@ -17,6 +17,8 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 
+from tests import lengths
+
 ROOT = Path(__file__).parents[2]
 CONSTRAINTS = ROOT / "constraints.txt"
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -24,10 +26,12 @@ PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["class
 """The supported versions, oldest first."""
 BOOK = "to be or not to be\n"
 COUNTS = "be\t2\nnot\t1\nor\t1\nto\t2\n"
-ENVIRONMENT = {
+QUICKLY = {"CFLAGS": "-O0 -g0", "PIP_COMPILE": "no", "PYTHONDONTWRITEBYTECODE": ""}
+"""Compiling is most of an installation: don't optimize C, and compile modules only on use."""
+ENVIRONMENT = QUICKLY | {
     name: value
     for name, value in os.environ.items()
-    if name not in ("PYTHONPATH", "VIRTUAL_ENV", "MAPREDUCE_CORE")
+    if name not in (*QUICKLY, "PYTHONPATH", "VIRTUAL_ENV", "MAPREDUCE_CORE")
 }
 
 pytestmark = pytest.mark.systems
@@ -112,7 +116,8 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
     assert {name for name in folders if ".dist-info" not in name} == {"dynamo", "mapreduce"}
 
 
-@pytest.mark.parametrize("source", ["*.whl", "*.tar.gz", "git"])
+# The last three tests install the sdist too.
+@pytest.mark.parametrize("source", lengths.first(["*.whl", "git", "*.tar.gz"], in_ci=2))
 def test_an_installed_package_runs_jobs(
     source: str, repository: Path, packages: Path, tmp_path: Path
 ) -> None:

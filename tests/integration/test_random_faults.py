@@ -14,11 +14,12 @@ from random import Random
 
 import pytest
 
+from tests import lengths
 from tests.integration.job_cluster import HeldJob, JobCluster
 
-TASKS, REDUCES = 1200, 12
+TASKS, REDUCES = (300, 1200), 12
 LONGEST_S = 900.0
-"""How long the job may take; without faults it is a minute and a half."""
+"""How long the job may take; without faults the longer one is a minute and a half."""
 
 SOURCE = b"""
 import random
@@ -89,10 +90,11 @@ class Trouble:
 
 @pytest.mark.faults
 @pytest.mark.timeout(LONGEST_S + 120.0)
-def test_servers_that_die_at_random_change_nothing(tmp_path: Path) -> None:
+@pytest.mark.parametrize("tasks", lengths.first(TASKS, in_ci=1))
+def test_servers_that_die_at_random_change_nothing(tmp_path: Path, tasks: int) -> None:
     seed = int(os.environ.get("FAULTS_SEED", "1"))
     with JobCluster(tmp_path, slots=2) as cluster:
-        inputs = (f"range:{TASKS}",)
+        inputs = (f"range:{tasks}",)
         given = {"code_text": SOURCE, "inputs": inputs, "reducers": REDUCES, "backups": True}
         job = HeldJob(cluster, tmp_path, "random", "slow", **given)
         trouble = Trouble(cluster, job, seed)
@@ -103,4 +105,4 @@ def test_servers_that_die_at_random_change_nothing(tmp_path: Path) -> None:
             f"{record['takeovers']} times another master, {record['backups']} copies"
         )
         assert trouble.killed
-        assert record["counters"]["numbers"] == TASKS
+        assert record["counters"]["numbers"] == tasks

@@ -9,6 +9,7 @@ import pytest
 from dynamo.simulation.large_cluster import LargeCluster
 from dynamo.values.cluster import Phase, RingState
 from dynamo.values.moves import moves
+from tests import lengths
 
 
 def is_balanced(ring_state: RingState) -> bool:
@@ -17,13 +18,13 @@ def is_balanced(ring_state: RingState) -> bool:
     return all(shares[member] in (least, least + 1) for member in ring_state.members)
 
 
-@pytest.mark.slow
-def test_a_thousand_new_nodes_agree_and_share_the_partitions_evenly() -> None:
-    cluster = LargeCluster(nodes=1000, partitions=2048)
+@pytest.mark.parametrize("nodes", lengths.first([250, 1000], in_ci=1))
+def test_hundreds_of_new_nodes_agree_and_share_the_partitions_evenly(nodes: int) -> None:
+    cluster = LargeCluster(nodes, partitions=nodes * 2048 // 1000)
     cluster.until(cluster.has_settled)
     assert cluster.has_come_to(Phase.STABLE, epoch=1)
     assert len({machine.view.table for machine in cluster.members if machine.view}) == 1
-    assert len(cluster.members) == 1000
+    assert len(cluster.members) == nodes
     assert is_balanced(cluster.table)
 
 

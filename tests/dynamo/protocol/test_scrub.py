@@ -16,11 +16,14 @@ from dynamo.disk.contract import (
 )
 from dynamo.errors import CorruptData
 from dynamo.protocol.messages import GetTreeRoots, GetTreeRootsReply
+from dynamo.protocol.repair.scrub import POLL_S
 from dynamo.values.hashtree import segment_of
 from tests.dynamo.protocol.bench import SETTINGS, Bench
 from tests.dynamo.protocol.benches import version
 
-WEEKLY = replace(SETTINGS, scrub_interval_s=7 * 86400.0)
+DAY_S = POLL_S / 3
+"""Days are short here, as the node gossips all the time. A week still spans several polls."""
+WEEKLY = replace(SETTINGS, scrub_interval_s=7 * DAY_S)
 INDEX = (b"w", b"x")
 ALL = tuple(range(8))
 
@@ -115,15 +118,15 @@ def test_each_week_every_copy_is_read_and_damage_is_told() -> None:
     bench.node.scrub.when_damaged.append(damaged.append)
     place = copy_key(bench.ring.partition_of("key 7"), "key 7")
     bench.disk.commit([Write(place, b"rubbish")], sync=True)
-    run(bench, 6 * 86400.0)
+    run(bench, 6 * DAY_S)
     assert damaged == []
-    run(bench, 2 * 86400.0)
+    run(bench, 2 * DAY_S)
     assert damaged == ["key 7"]
     bench.restart(incarnation=3)  # and the week begins again, whoever starts
     bench.node.scrub.when_damaged.append(damaged.append)
-    run(bench, 86400.0)
+    run(bench, DAY_S)
     assert damaged == ["key 7"]
-    run(bench, 7 * 86400.0)
+    run(bench, 7 * DAY_S)
     assert damaged == ["key 7"] * 2
     assert len(list(bench.disk.scan(*COPIES))) == len(KEYS)
 
@@ -132,7 +135,7 @@ def test_a_wrong_entry_is_made_good_within_the_week() -> None:
     bench = Bench(settings=WEEKLY, disk=held_by(*KEYS))
     before = list(bench.disk.scan(*INDEX))
     bench.disk.commit([Write(before[3][0], b"rubbish!"), Write(before[5][0], None)], sync=True)
-    run(bench, 8 * 86400.0)
+    run(bench, 8 * DAY_S)
     assert list(bench.disk.scan(*INDEX)) == before
     assert bench.node.scrub.mended == 2
 
@@ -167,6 +170,6 @@ def test_copies_in_a_block_that_can_t_be_read_are_told_of_and_those_behind_it_ar
     bench.restart(incarnation=2)
     damaged: list[str] = []
     bench.node.scrub.when_damaged.append(damaged.append)
-    run(bench, 8 * 86400.0)
+    run(bench, 8 * DAY_S)
     assert set(damaged) == {key_of_copy(place) for place in [*lost, place]}
     assert bench.node.corruption.waiting == 21

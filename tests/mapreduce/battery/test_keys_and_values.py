@@ -17,9 +17,10 @@ from hypothesis import strategies as st
 from mapreduce import Job, Mapper, Reducer, checks
 from mapreduce.api import REDUCERS
 from mapreduce.errors import BadPair
+from tests import lengths
 from tests.mapreduce.spellings import FAMILIES, KEYS, MOMENTS, NANS, NULLS, NUMBERS, WRAPPERS
 
-unshrunk = settings(phases=[Phase.generate])
+unshrunk = settings(lengths.fewer_examples, phases=[Phase.generate])
 """The examples are small, and to shrink one would run jobs for minutes."""
 
 

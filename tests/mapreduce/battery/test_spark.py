@@ -14,7 +14,7 @@ from mapreduce import Executable, Job, Mapper, Reducer
 from mapreduce.environments import library_versions
 from mapreduce.errors import JobFailed
 from tests.mapreduce.battery import pipelines
-from tests.mapreduce.battery.jobs import BATTERY
+from tests.mapreduce.battery.jobs import BATTERY, ON_LOCAL
 from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
 from tests.mapreduce.battery.test_lists import check_sales
@@ -34,7 +34,11 @@ def spark() -> Iterator[None]:
     stop_java()
 
 
-@pytest.mark.parametrize("case", BATTERY, ids=lambda case: case.name)
+@pytest.mark.parametrize(
+    "case",
+    [case if case in ON_LOCAL else pytest.param(case, marks=pytest.mark.long) for case in BATTERY],
+    ids=lambda case: case.name,
+)
 def test_spark_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "spark")
 

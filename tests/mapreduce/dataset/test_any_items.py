@@ -17,6 +17,7 @@ import pydantic
 import pytest
 
 from mapreduce import Dataset
+from tests import lengths
 
 INLINE = {"runner": "inline"}
 SCHEMA = pyarrow.schema({"id": "int16", "marks": pyarrow.list_(pyarrow.float32())})
@@ -153,7 +154,7 @@ def source(kind, plan, folder):
     return Dataset.read(folder), rows
 
 
-@pytest.mark.parametrize("seed", range(3 * len(KINDS)))
+@pytest.mark.parametrize("seed", lengths.first(range(3 * len(KINDS)), in_ci=len(KINDS)))
 def test_every_plan_gives_what_lists_give(seed, tmp_path):
     kind, operations = KINDS[seed % len(KINDS)], random.Random(seed).sample(OPERATIONS, 4)
     for number, plan in enumerate(PLANS):

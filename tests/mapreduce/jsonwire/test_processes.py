@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import lengths
 from tests.mapreduce.jsonwire.site import HEARTBEAT_S, HELD, Site, end, kill, site_in
 from tests.waiting import stall, wait_until
 
@@ -109,7 +110,7 @@ def test_a_worker_that_was_stopped_comes_back_and_works(site: Site) -> None:
 
 
 @pytest.mark.systems
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", lengths.first(range(3), in_ci=1))
 def test_workers_that_die_stop_and_come_at_random_never_change_the_output(
     site: Site, seed: int
 ) -> None:

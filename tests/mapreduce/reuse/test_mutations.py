@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from tests import lengths
 from tests.integration.test_package import PYTHONS, ROOT, run
 from tests.mapreduce.reuse.mutation import LIBRARIES, mutants
 
 SEED = 1
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("version", [PYTHONS[0], PYTHONS[-1]])
+@pytest.mark.parametrize("version", lengths.first([PYTHONS[-1], PYTHONS[0]], in_ci=1))
 def test_after_any_edit_reuse_equals_a_fresh_run(tmp_path: Path, version: str) -> None:
     is_this_one = version == "{}.{}".format(*sys.version_info)
     if (base := sys.executable if is_this_one else shutil.which(f"python{version}")) is None:

@@ -7,13 +7,14 @@ import zlib
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from dynamo import files
 from dynamo.store import MemoryStore
 from mapreduce.data import formats, inputs, sampling
 from mapreduce.data.inputs import InputSpec
+from tests import lengths
 
 KIB, MIB = 1 << 10, 1 << 20
 
@@ -84,7 +85,7 @@ OPTIONS = st.sampled_from(
 )
 
 
-@settings(deadline=None)
+@lengths.fewer_examples
 @given(FILES, OPTIONS, st.sampled_from([3, 6, 40]))
 def test_splits_batches_and_samples_are_the_same_wherever_the_files_are(contents, options, nodes):
     store = PlacedStore(nodes)
