@@ -26,6 +26,7 @@ def test_examples_in_docstrings_are_true(name: str) -> None:
     assert result.failed == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.name)
 def test_examples_in_documents_are_true(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -83,6 +83,7 @@ def test_a_job_that_is_ended_can_be_run_again(tmp_path: Path, start, number: int
     assert (tmp_path / "out" / "part-00000").read_text() == "a\t1\n"
 
 
+@pytest.mark.slow
 def test_a_terminal_that_closes_ends_a_job_which_leaves_nothing(tmp_path: Path, start) -> None:
     terminal, its_end = pty.openpty()
     script = "import os, sys, fcntl, termios; fcntl.ioctl(0, termios.TIOCSCTTY, 0); "

@@ -17,6 +17,8 @@ from dynamo import files
 from dynamo.errors import RequestError
 from tests.dynamo.file_systems import contents, in_memory, local_contents, unused_chunks
 
+pytestmark = pytest.mark.slow
+
 # As patterns, "[a]" and "?" match "a". "a-b" sorts between "a" and "a/".
 NAMES = st.lists(st.sampled_from(["a", "b", "a-b", "[a]", "?"]), min_size=1, max_size=3)
 NEW = NAMES.map(lambda names: "/" + "/".join(names))

@@ -51,6 +51,7 @@ def lines(size_bytes: int, seed: int = 1) -> bytes:
 # Contents ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "data",
     [
@@ -105,6 +106,7 @@ def test_the_pieces_that_are_written_need_not_be_lines_or_chunks(store: MemorySt
     assert writer.manifest.extents[0].chunks == stored(store, data).extents[0].chunks
 
 
+@pytest.mark.slow
 def test_chunks_and_extents_are_cut_behind_newlines(store: MemoryStore) -> None:
     data = lines(2 * EXTENT_BYTES)
     manifest = stored(store, data)
@@ -208,6 +210,7 @@ class CountingStore(MemoryStore):
         return super().multi_get(keys)
 
 
+@pytest.mark.slow
 def test_a_file_is_read_window_by_window() -> None:
     store = CountingStore()
     stored(store, lines(2 * EXTENT_BYTES))
@@ -215,6 +218,7 @@ def test_a_file_is_read_window_by_window() -> None:
     assert store.largest_call == WINDOW_CHUNKS
 
 
+@pytest.mark.slow
 def test_progress_tells_every_byte_once(store: MemoryStore) -> None:
     data = lines(2 * EXTENT_BYTES)
     up: list[int] = []
@@ -265,6 +269,7 @@ def test_nothing_is_seen_before_the_manifest_is_published(store: MemoryStore) ->
     assert files.stat(store, PATH).size_bytes == 20 * CHUNK_BYTES
 
 
+@pytest.mark.slow
 def test_a_reader_of_a_replaced_file_can_finish(store: MemoryStore) -> None:
     old = lines(4 * EXTENT_BYTES, seed=1)
     stored(store, old)
@@ -274,6 +279,7 @@ def test_a_reader_of_a_replaced_file_can_finish(store: MemoryStore) -> None:
     assert first + b"".join(blocks) == old
 
 
+@pytest.mark.slow
 def test_a_reader_of_a_collected_file_gets_an_error_not_a_mixture(store: MemoryStore) -> None:
     stored(store, lines(4 * EXTENT_BYTES, seed=1))
     blocks = files.read(store, PATH)
@@ -324,6 +330,7 @@ class DeadStore(FailingStore):
         raise Unreachable("still no node answered")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failing_call", range(3))
 def test_an_upload_that_resumes_sends_only_what_has_failed(
     store: MemoryStore, failing_call: int
@@ -481,6 +488,7 @@ def test_many_manifests_are_read_at_once(store: MemoryStore) -> None:
     }
 
 
+@pytest.mark.slow
 def test_a_chunk_with_other_bytes_and_the_same_crc_is_not_read(store: MemoryStore) -> None:
     data = bytes(EXTENT_BYTES + 2 * CHUNK_BYTES)
     parts = [files.write(store, f"/{name}", io.BytesIO(data)) for name in "ab"]

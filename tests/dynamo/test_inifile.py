@@ -83,6 +83,7 @@ lines = st.one_of(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @settings(max_examples=3 * settings().max_examples)
 @given(st.lists(lines, max_size=8))
 def test_it_reads_what_configparser_reads(tmp_path_factory: pytest.TempPathFactory, text) -> None:

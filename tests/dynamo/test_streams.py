@@ -51,6 +51,7 @@ def contents(store: RecordingStore) -> bytes:
     return b"".join(files.read(store, "/text"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_a_reader_does_what_a_local_file_does(store: RecordingStore, seed: int) -> None:
     chance = random.Random(seed)

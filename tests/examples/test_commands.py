@@ -52,6 +52,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("source", "command"), COMMANDS)
 def test_a_command_works(here: Path, source: str, command: str) -> None:
     arguments = shlex.split(command)

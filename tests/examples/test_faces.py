@@ -68,6 +68,7 @@ def test_the_answer_is_the_same_however_it_is_parted_and_as_one_process_finds_it
     assert expected == (folder / "answer.txt").read_text().split()
 
 
+@pytest.mark.slow
 def test_a_file_that_is_no_photo_is_counted_and_left_out(folder: Path, tmp_path: Path) -> None:
     (tmp_path / "letter.txt").write_text("Dear Eileen")
     job = recognize.job(str(folder / "portrait.jpg"))
@@ -76,6 +77,7 @@ def test_a_file_that_is_no_photo_is_counted_and_left_out(folder: Path, tmp_path:
     assert result.counters["inputs that are no photos"] == 1
 
 
+@pytest.mark.slow
 def test_a_portrait_of_no_face_is_an_error(folder: Path) -> None:
     rocket = folder / "photo-003.jpg"
     with pytest.raises(ValueError, match=r"photo-003\.jpg shows 0 faces"):

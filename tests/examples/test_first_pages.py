@@ -28,9 +28,8 @@ def steps(page: str) -> Iterator[str]:
                 yield f"cat > session.py <<'END'\n{session}END\npython session.py"
 
 
-@pytest.mark.parametrize(
-    "page", ["README.md", pytest.param("docs/guides/getting-started.md", marks=pytest.mark.slow)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("page", ["README.md", "docs/guides/getting-started.md"])
 def test_the_commands_of_a_page_run_one_after_the_other(page: str, tmp_path: Path) -> None:
     (tmp_path / "README.md").symlink_to(ROOT / "README.md")
     (tmp_path / "docs").symlink_to(ROOT / "docs")

@@ -11,6 +11,8 @@ import pytest
 
 from tests.examples.running import only_once, run
 
+pytestmark = pytest.mark.slow
+
 # PageRank ----------------------------------------------------------------------------------------
 
 GRAPHS = {
@@ -48,7 +50,6 @@ def page_ranks(links: dict[str, list[str]], rounds: int, damping: float) -> dict
     return {page: rank * len(pages) for page, rank in zip(pages, ranks)}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("damping", [0.85, 0.5])
 @pytest.mark.parametrize("links", [*GRAPHS.values(), random_links(40)], ids=[*GRAPHS, "random"])
 def test_page_rank(tmp_path: Path, links: dict[str, list[str]], damping: float) -> None:

@@ -17,6 +17,8 @@ from examples import clean_corpus, near_duplicates
 from mapreduce import Dataset
 from tests.examples.running import EXAMPLES, run
 
+pytestmark = pytest.mark.slow
+
 VISITS = """
     with marked as (
         select *, coalesce(time - lag(time) over (partition by name order by time) > 1800, true) new
@@ -70,7 +72,6 @@ def test_texts_without_near_duplicates_give_no_group() -> None:
     assert near_duplicates.groups(texts, runner="inline").collect() == []
 
 
-@pytest.mark.slow
 def test_the_command_of_near_duplicates_works(tmp_path: Path) -> None:
     (tmp_path / "texts.tsv").write_text("b\tTo be or not\na\tto be or NOT\nc\tthe question\n")
     command = [sys.executable, str(EXAMPLES / "near_duplicates.py"), "texts.tsv", "out/"]
@@ -78,7 +79,6 @@ def test_the_command_of_near_duplicates_works(tmp_path: Path) -> None:
     assert sorted(Dataset.read(tmp_path / "out").collect(runner="inline")) == ["a\ta", "b\ta"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["visits", "near_duplicates"])
 def test_dask_writes_the_same_and_needs_no_fewer_lines(name: str, tmp_path: Path) -> None:
     inputs = [benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)]

@@ -119,6 +119,7 @@ def test_ngrams(books: Path, tmp_path: Path, n: int, least: int) -> None:
     assert ran.counters.get("n-grams left out", 0) == len(counts) - len(expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_next_word(books: Path, tmp_path: Path, runner: str) -> None:
     params = {"top": "2", "reducers": "2"}
@@ -140,6 +141,7 @@ def test_next_word(books: Path, tmp_path: Path, runner: str) -> None:
     assert len(rows) == sum(map(len, expected.values()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("k", [1, 10, 10_000])
 def test_top_k(books: Path, tmp_path: Path, k: int) -> None:
     counts = Counter(word for line in lines_of(books) for word in line.split())

@@ -124,6 +124,7 @@ FIELDS = [
 ]
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(FIELDS) | st.text(max_size=5), PLAIN))
 def test_a_job_is_understood_or_refused(fields: dict[str, object]) -> None:
     try:

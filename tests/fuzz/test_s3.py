@@ -5,6 +5,7 @@ import io
 from contextlib import suppress
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -104,6 +105,7 @@ def with_an_upload():
     return store
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_each_call_replies_or_refuses(data):
     for route in data.draw(st.permutations(routes.ROUTES))[:5]:

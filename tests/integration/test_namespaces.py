@@ -10,6 +10,8 @@ import pytest
 from tests.integration.namespaces import Network, why_not
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 PORT = 7401
 
 

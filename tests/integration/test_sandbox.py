@@ -24,7 +24,7 @@ from tests.mapreduce.sandboxes import needs_bwrap
 from tests.running import running
 from tests.waiting import wait_until
 
-pytestmark = needs_bwrap
+pytestmark = [pytest.mark.slow, needs_bwrap]
 
 WORDS = "to be or not to be that is the question\n" * 200
 JOB = """
@@ -145,7 +145,6 @@ def call(
     return call
 
 
-@pytest.mark.slow
 def test_a_job_gives_the_right_output_from_inside(
     config: ClusterConfig, call: Callable[..., Result]
 ) -> None:
@@ -248,7 +247,6 @@ def test_kill_job_ends_all_that_runs_inside(
     call(mapreduce, "rm", "hangs")
 
 
-@pytest.mark.slow
 def test_a_worker_that_can_have_no_sandbox_does_not_start(
     config: ClusterConfig, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -21,6 +21,7 @@ def all_pairs(meanings, wrap):
     return itertools.product(spelled, repeat=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrap", WRAPPERS)
 def test_only_spellings_of_one_key_are_equal(wrap):
     tied = Ordering(sort_key=lambda key: 0).rank
@@ -38,6 +39,7 @@ class Ranked:
     part: Any
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rank", [comparable, order])
 @pytest.mark.parametrize("wrap", [lambda item: [item], lambda item: (1, item), Named, Ranked])
 def test_nulls_are_first_and_nan_is_last_inside_other_objects(rank, wrap):

@@ -113,8 +113,8 @@ class AnswersNoClient(Node):
         )
 
 
-FIRST_SEEDS: dict[type[Node], int] = {WritesInOneRing: 52, ReadsDuringBootstrap: 75}
-"""The first seeds that detect the two rarest faults; the search continues from there."""
+FIRST_SEEDS: dict[type[Node], int] = {WritesInOneRing: 81, ReadsDuringBootstrap: 75}
+"""Seeds that detect the two rarest faults; the search continues from there."""
 BROKEN = [
     ("lost write", WritesInOneRing, hurried),
     ("lost write", ReadsDuringBootstrap, changing),

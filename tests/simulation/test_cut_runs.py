@@ -50,6 +50,7 @@ def cut(scenario, *, before: tuple[int, ...] = (), deposes: bool = False) -> Ite
             return
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deposes", [False, True], ids=["dead", "deposed"])
 @pytest.mark.parametrize(
     ("scenario", "ends"),

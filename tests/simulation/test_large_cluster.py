@@ -61,6 +61,7 @@ def test_an_idle_node_does_not_send_more_in_a_larger_cluster() -> None:
     assert messages_per_node_and_s(128) < 1.2 * messages_per_node_and_s(64)
 
 
+@pytest.mark.slow
 def test_all_members_that_share_partitions_with_an_unreachable_node_detect_it() -> None:
     cluster = LargeCluster(nodes=32, partitions=256)
     cluster.until(cluster.has_settled)

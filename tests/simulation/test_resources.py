@@ -97,6 +97,7 @@ def _maps(count: int) -> StepPlan:
     return StepPlan(map_nodes=((),) * count, reduce_nodes=())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_large_task_starts_long_before_the_small_ones_are_done(seed, monkeypatch) -> None:
     assert small_tasks_done_before_the_large_one(seed) < 150

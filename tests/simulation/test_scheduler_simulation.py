@@ -48,6 +48,7 @@ def test_some_seeds_have_ten_thousand_tasks() -> None:
     assert BIG_EVERY <= SEEDS
 
 
+@pytest.mark.slow
 def test_without_trouble_each_job_succeeds_unless_its_input_is_bad() -> None:
     for seed in range(1, 31):
         run = simulate(Plan.drawn(seed).without(*TROUBLE))
@@ -111,6 +112,7 @@ def test_the_rules_notice_if_jobs_are_served_in_order(
     assert any("which has less" in simulate(crowded(seed)).report for seed in range(1, 11))
 
 
+@pytest.mark.slow
 def test_shares_hold_while_people_compete_for_slots() -> None:
     counted: Counter[str] = Counter()
     for seed in range(1, 13):
@@ -147,6 +149,7 @@ def events(seed: int) -> list[str]:
     return lines
 
 
+@pytest.mark.slow
 def test_a_seed_does_not_depend_on_python_s_string_hashes() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tests.simulation.jobs", "--seed", "7"],

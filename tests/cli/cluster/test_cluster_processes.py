@@ -20,6 +20,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.processes import Process
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def config(tmp_path: Path) -> ClusterConfig:
@@ -60,7 +62,6 @@ def test_up_starts_nodes_that_answer_and_down_leaves_nothing_but_values(
         assert store.get("colour").value == b"green"
 
 
-@pytest.mark.slow
 def test_a_second_up_starts_what_is_missing_and_down_stops_what_the_file_no_longer_names(
     config: ClusterConfig, cluster: ClusterProcesses
 ) -> None:
@@ -86,7 +87,6 @@ def test_a_second_up_starts_what_is_missing_and_down_stops_what_the_file_no_long
     assert not running.alive
 
 
-@pytest.mark.slow
 def test_a_port_in_use_stops_what_was_started_and_shows_the_log(
     config: ClusterConfig, cluster: ClusterProcesses
 ) -> None:

@@ -154,6 +154,7 @@ def test_up_with_init_writes_a_file_and_starts_its_servers() -> None:
         mapreduce("down")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("answer", "writes"), [(b"n\n", False), (b"\n", True)])
 def test_up_offers_to_write_a_file_at_a_terminal(folder: Path, answer: bytes, writes: bool) -> None:
     (folder / "var").touch()  # not a folder, so no server starts

@@ -128,6 +128,7 @@ def test_a_key_that_the_store_did_not_get_is_not_left_behind(
 # People ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_person_with_a_key_uses_the_cluster_from_anywhere(elsewhere: ClusterConfig) -> None:
     failed(dynamo("get", "colour"), 2, "name your key file in the variable DYNAMO_KEY")
     add(elsewhere, "ann")
@@ -161,6 +162,7 @@ def test_a_plain_zerorpc_client_needs_three_options(elsewhere: ClusterConfig) ->
     assert "b'green'" in ended.stdout, ended.stderr
 
 
+@pytest.mark.slow
 def test_an_existing_file_is_never_overwritten(elsewhere: ClusterConfig) -> None:
     Path("bob.key").write_text("mine")
     command = ("keys", "add", "bob", "--config", str(elsewhere.path))

@@ -115,6 +115,7 @@ def test_units_and_containers_run_a_cluster(start: Start, tmp_path: Path) -> Non
     assert json.loads(re.findall(r"^CMD (.*)$", PAGE, re.M)[0]) == container_commands()[0]
 
 
+@pytest.mark.slow
 def test_an_error_in_the_configuration_is_not_repeated(start: Start) -> None:
     for unit, command in zip(units().values(), unit_commands(["x"] * 4)):
         assert start(command).wait(DEADLINE_S) == int(setting(unit, "RestartPreventExitStatus"))

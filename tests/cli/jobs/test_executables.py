@@ -41,6 +41,7 @@ def run(*arguments: str) -> Result:
     return CliRunner().invoke(main, ["run", *arguments, "-o", "out", "--runner", "inline"])
 
 
+@pytest.mark.slow
 def test_programs_go_to_a_cluster_with_all_that_they_name(mapreduce: Call, here: Path) -> None:
     paths = ("--input", "/texts", "--output", "/out/programs", "--reducers", "2")
     done(mapreduce("new_job", "programs", *PROGRAMS, "--combiner", "./sum.awk", *paths))
@@ -65,6 +66,7 @@ def test_a_program_that_fails_on_a_cluster_says_how(mapreduce: Call, here: Path)
     assert "no luck" in result.stdout
 
 
+@pytest.mark.slow
 def test_only_a_mapper_only_a_reducer_or_tasks_that_sort(here: Path) -> None:
     for arguments, output in (
         (("--mapper", "tr a-z A-Z"), "TO BE OR\nNOT TO BE\n"),

@@ -59,6 +59,7 @@ def new_job(mapreduce: Call, name: str, source: Path = WORDCOUNT, *more: str) ->
 # A job's life ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_job_from_new_job_to_output(mapreduce: Call, tmp_path: Path) -> None:
     assert "job wc is ready" in done(new_job(mapreduce, "wc", WORDCOUNT, "--reducers", "2")).stdout
     result = done(mapreduce("run_job", "wc", "--wait"))
@@ -96,6 +97,7 @@ no request
 """
 
 
+@pytest.mark.slow
 def test_examples_run_on_a_cluster_without_a_change(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path
 ) -> None:
@@ -153,6 +155,7 @@ def MyMapper(key, value):
 """
 
 
+@pytest.mark.slow
 def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -178,6 +181,7 @@ def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
     assert "sesame" not in talks.stdout + talks.stderr + echoes.stderr
 
 
+@pytest.mark.slow
 def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) -> None:
     source = tmp_path / "failing.py"
     source.write_text(FAILING)
@@ -229,6 +233,7 @@ def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
     failed(mapreduce("kill_job", "slow"), 2, "is not running")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("number", "exit_code"), [(signal.SIGINT, 0), (signal.SIGTERM, -signal.SIGTERM)]
 )
@@ -379,6 +384,7 @@ def test_a_job_runs_without_a_cluster(tmp_path: Path) -> None:
     failed(CliRunner().invoke(main, [*arguments, "-o", str(tmp_path / "out")]), 2, "exists already")
 
 
+@pytest.mark.slow
 def test_a_local_job_that_cannot_run_is_refused(tmp_path: Path) -> None:
     (tmp_path / "failing.py").write_text(FAILING)
     (tmp_path / "book.txt").write_text(TEXT)
@@ -457,6 +463,7 @@ def beside(tmp_path: Path) -> Path:
     return tmp_path / "beside"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["job.py", "whole.py"])
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_modules_beside_a_job_file_come_along(beside: Path, source: str, runner: str) -> None:
@@ -468,6 +475,7 @@ def test_modules_beside_a_job_file_come_along(beside: Path, source: str, runner:
     assert not {"tools", "tools.words", "job"} & sys.modules.keys()
 
 
+@pytest.mark.slow
 def test_they_go_to_a_cluster_too(mapreduce: Call, beside: Path) -> None:
     done(CliRunner().invoke(dynamo_main, ["put", str(beside / "book.txt"), "/beside/book.txt"]))
     paths = ("--input", "/beside", "--output", "/out/beside")
@@ -478,6 +486,7 @@ def test_they_go_to_a_cluster_too(mapreduce: Call, beside: Path) -> None:
     assert done(mapreduce("output", "beside")).stdout == "be\t4\nto\t4\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "source",
     [

@@ -78,6 +78,7 @@ def rows_in(folder: str, format: str) -> dict[str, int]:
     return {row["word"]: row["size"] for row in rows.to_pylist()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_a_pipeline_reads_and_writes_what_the_command_names(runner: str) -> None:
     run(f"words.py hamlet -o out --runner {runner}")
@@ -100,6 +101,7 @@ def test_a_function_returns_a_pipeline_for_its_parameters(format: str) -> None:
     assert found == {word: len(word) for word in COUNTS if len(word) >= 3}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_small", [True, False])
 def test_tasks_join_as_was_chosen_when_the_job_was_described(
     is_small: bool, monkeypatch: pytest.MonkeyPatch

@@ -130,6 +130,7 @@ def test_history_and_logs_of_a_job_that_never_ran(patient: str, mapreduce: Call)
     failed(mapreduce("drain", "w1", "--undo", "--wait"), 2, "can't be combined with --undo")
 
 
+@pytest.mark.slow
 def test_a_second_ctrl_c_kills_the_job_after_asking(
     patient: str, mapreduce: Call, config: ClusterConfig
 ) -> None:

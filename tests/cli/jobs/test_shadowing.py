@@ -10,6 +10,8 @@ import pytest
 from mapreduce.cluster.launch.loopback import write_config
 from tests.waiting import DEADLINE_S
 
+pytestmark = pytest.mark.slow
+
 JOB = """
 from helpers import words
 from mapreduce import Mapper
@@ -66,7 +68,6 @@ def test_a_pythonpath_with_an_empty_entry_does_no_harm(folder: Path) -> None:
     assert (folder / "out" / "part-00000").read_text() == "to\t2\nbe\t2\nor\t2\n"
 
 
-@pytest.mark.slow
 def test_servers_start_where_files_are_named_as_modules(folder: Path) -> None:
     write_config(folder, nodes=1, workers=1, settings="partitions = 8")
     try:
@@ -75,7 +76,6 @@ def test_servers_start_where_files_are_named_as_modules(folder: Path) -> None:
         mapreduce(folder, "down")
 
 
-@pytest.mark.slow
 def test_a_program_that_has_its_folder_on_the_module_path_gets_tasks_that_start(
     folder: Path,
 ) -> None:

@@ -108,6 +108,7 @@ def test_a_job_with_a_bug_its_correction_and_new_input(folder: Path, mapreduce: 
     done(mapreduce(*submit, "--replace"))
 
 
+@pytest.mark.slow
 def test_an_invalid_submission_changes_nothing(
     folder: Path, mapreduce: Call, config: ClusterConfig
 ) -> None:
@@ -158,6 +159,7 @@ def listing() -> str:
     return done(CliRunner().invoke(dynamo_main, ["ls", "/"])).stdout
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_the_waiting_and_a_running_job_is_not_replaced(
     folder: Path, mapreduce: Call, config: ClusterConfig
 ) -> None:

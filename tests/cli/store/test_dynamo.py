@@ -389,6 +389,7 @@ def test_help_lists_the_commands_in_order_of_use(dynamo: Dynamo) -> None:
     assert listed == COMMANDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["dynamo", "mapreduce"])
 def test_help_does_not_load_what_it_does_not_need(command: str) -> None:
     code = (

@@ -16,6 +16,8 @@ from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.store.growing import Growing
 from tests.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Growing]:
@@ -117,7 +119,6 @@ def test_a_plan_says_what_would_move_and_nothing_does(cluster: Growing) -> None:
     assert cluster.found("plan")["plan"] is None
 
 
-@pytest.mark.slow
 def test_a_plan_counts_the_bytes_that_a_node_would_get(cluster: Growing) -> None:
     drawn = random.Random(1)  # bytes that LevelDB can't compress
     values = {f"some/{number}": drawn.randbytes(10_000) for number in range(300)}
@@ -185,7 +186,6 @@ def test_only_the_plan_that_was_shown_is_committed(cluster: Growing) -> None:
         admin.commit(admin.survey(cluster.config.node_addresses), RingVersion(1, 1, "nobody"))
 
 
-@pytest.mark.slow
 def test_a_plan_names_who_is_down_and_would_hold_it_up(own: Growing) -> None:
     own.signal("n3", signal.SIGKILL)
     own.run("leave", "n2")
@@ -236,7 +236,6 @@ def test_a_member_of_another_cluster_can_not_join(
         other.down()
 
 
-@pytest.mark.slow
 def test_a_node_that_was_removed_as_dead_joins_without_what_it_held_only(own: Growing) -> None:
     own.add("n4")
     own.up()
@@ -294,7 +293,6 @@ def test_the_numbers_of_the_cluster_hold_and_a_difference_is_told(restarting: Gr
     assert isinstance(inspect.ask_each(n3, put)["n3"], PutReply)
 
 
-@pytest.mark.slow
 def test_a_node_that_moves_to_another_address_is_found_there(restarting: Growing) -> None:
     with Client([restarting.config.node_addresses["n1"]]) as client:
         client.put("before", b"1", w=3)

@@ -64,6 +64,7 @@ class Unsteady(MemoryStore):
         return super().multi_get(keys, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failing", [1, 2, 3])
 @pytest.mark.parametrize("sizes", [[9 * CHUNK_BYTES], [10] * 9], ids=["large", "small"])
 def test_transfers_go_on_after_an_outage(tmp_path, monkeypatch, sizes, failing):

@@ -124,6 +124,7 @@ def config(tmp_path: Path) -> ClusterConfig:
     return write_config(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/jobs", "/jobs/wc"])
 @pytest.mark.parametrize(
     ("state", "sentence"),
@@ -144,6 +145,7 @@ def test_a_sentence_says_what_happened(
     assert sentence in reply.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", [JobState.FAILED, JobState.KILLED])
 def test_bars_show_how_far_a_job_came(config: ClusterConfig, state: JobState) -> None:
     began = StageRecord(total=4, done=1, started_at=1000.0)
@@ -153,6 +155,7 @@ def test_bars_show_how_far_a_job_came(config: ClusterConfig, state: JobState) ->
     assert f'class="bar {state.value}"' in shown(cluster, "/jobs").text
 
 
+@pytest.mark.slow
 def test_what_users_wrote_is_text(config: ClusterConfig) -> None:
     running = TaskRecord(attempt="map-1", worker=MARKUP, seconds=1.0, status=MARKUP)
     hostile = record(
@@ -243,6 +246,7 @@ def test_the_last_state_of_a_silent_master_is_dated(config: ClusterConfig) -> No
     assert "This is the state of 1 min 15 s ago." in text
 
 
+@pytest.mark.slow
 def test_a_form_needs_the_token_of_its_session(config: ClusterConfig) -> None:
     cluster = Cluster(config, record())
     assert f'value="{TOKEN}"' in shown(cluster, "/jobs/wc").text

@@ -24,6 +24,8 @@ from dynamo.store import MemoryStore
 from dynamo.values import versions
 from tests.dynamo.backup.stores import MIB, back_up, check, contents, fill, local, restore, write
 
+pytestmark = pytest.mark.slow
+
 DOCS = Path(__file__).parents[3] / "docs/reference"
 
 

@@ -48,6 +48,7 @@ def extent_of(folder, manifest):
 # The store's files -------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("saved_sealed", [True, False])
 @pytest.mark.parametrize("present_sealed", [True, False])
@@ -117,6 +118,7 @@ def test_a_damaged_extent_names_its_files_and_the_rest_is_restored(folder):
     assert contents(target) == contents(store, "/out/run/part-1") | contents(store, "/out/other/")
 
 
+@pytest.mark.slow
 def test_the_loss_of_any_segment_leaves_no_unit_that_claims_to_be_complete(folder, monkeypatch):
     """Nor does a part of the backup get into a complete unit of the store."""
     monkeypatch.setattr(format, "SEGMENT_KEYS", 16)
@@ -226,6 +228,7 @@ def test_copies_share_their_chunks_again_and_outlast_each_other(folder, days):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/days/0", "/days/2"])
 @pytest.mark.parametrize("is_file", [True, False])
 def test_copies_are_restored_whatever_has_taken_their_place(folder, days, path, is_file):

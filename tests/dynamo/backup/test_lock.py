@@ -53,6 +53,7 @@ def test_a_number_from_another_namespace_says_nothing_of_its_process(folder, dea
         pass
 
 
+@pytest.mark.slow
 def test_a_container_with_the_name_of_its_host_leaves_the_lock_alone(folder):
     container = ["bwrap", "--bind", "/", "/", "--dev", "/dev", "--unshare-pid", "--proc", "/proc"]
     if not shutil.which("bwrap"):

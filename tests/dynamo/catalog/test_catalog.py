@@ -151,6 +151,7 @@ def test_small_files_whose_upload_was_paused_too_long_are_uploaded_again(store, 
     assert contents(store) == {"/a": ONE, "/b": TWO}
 
 
+@pytest.mark.slow
 def test_a_writer_that_is_dropped_leaves_nothing(store, later):
     writer = files.Writer(store)
     writer.write(bytes(files.CHUNK_BYTES * files.WINDOW_CHUNKS))

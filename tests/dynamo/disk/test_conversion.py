@@ -52,6 +52,7 @@ def nothing(size_bytes: int) -> None:
     pass
 
 
+@pytest.mark.slow
 def test_all_is_copied_there_and_back_and_nothing_is_left_beside_it(folder: Path) -> None:
     sizes: list[int] = []
     assert conversion.convert(folder, "rocksdb", sizes.append)
@@ -69,6 +70,7 @@ def test_a_node_does_not_start_on_the_data_of_the_other_engine(folder: Path) -> 
     assert held(folder, "leveldb") == ITEMS
 
 
+@pytest.mark.slow
 def test_an_interrupted_conversion_changes_nothing_and_can_be_repeated(folder: Path) -> None:
     def interrupt(size_bytes: int) -> None:
         raise KeyboardInterrupt
@@ -81,6 +83,7 @@ def test_an_interrupted_conversion_changes_nothing_and_can_be_repeated(folder: P
     assert list(folder.parent.iterdir()) == [folder]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", [held, conversion.convert])
 def test_a_crash_before_each_rename_loses_nothing(
     target: str, tmp_path: Path, then: Callable[..., object], monkeypatch: pytest.MonkeyPatch

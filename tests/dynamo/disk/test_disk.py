@@ -200,6 +200,7 @@ while True:
 """
 
 
+@pytest.mark.slow
 def test_kill_9_of_the_writer_loses_nothing_committed_and_halves_nothing(
     engine: type[LocalDisk], tmp_path: Path
 ) -> None:
@@ -268,6 +269,7 @@ except ReadOnly as error:
 """
 
 
+@pytest.mark.slow
 def test_a_disk_that_is_full_is_one_clear_error(engine: type[LocalDisk], tmp_path: Path) -> None:
     folder = tmp_path / "disk"
     done = subprocess.run(

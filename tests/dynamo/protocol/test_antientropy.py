@@ -326,6 +326,7 @@ def test_who_has_nothing_to_fill_compares_no_sooner_for_it() -> None:
     assert not [e for e in benches.seen if isinstance(e.message, GetTreeRoots) and e.sender == "n1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", [0, 1, 2, 3, 4, 5, 6, 7, 8, 9])
 def test_any_message_may_be_lost(lost: int) -> None:
     benches = Benches()

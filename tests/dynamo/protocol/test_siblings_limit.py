@@ -58,6 +58,7 @@ def test_a_put_that_would_leave_too_much_is_refused_and_changes_nothing() -> Non
     assert len(bench.copy(KEY).versions) == 1
 
 
+@pytest.mark.slow
 def test_what_is_too_much_already_can_be_made_less() -> None:
     bench = Bench()
     for name in ("n2", "n3"):

@@ -76,6 +76,7 @@ def test_a_tree_is_always_that_of_what_is_on_disk(
     assert index.root() == fresh_root(index)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, TOO_MANY, 10_000])
 def test_few_changes_and_many_give_the_same_tree_as_a_new_one(count: int) -> None:
     index = Index()
@@ -88,6 +89,7 @@ def test_few_changes_and_many_give_the_same_tree_as_a_new_one(count: int) -> Non
     assert index.root() == fresh_root(index) != before
 
 
+@pytest.mark.slow
 def test_one_step_hashes_a_slice_only() -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(10_000)))
@@ -99,6 +101,7 @@ def test_one_step_hashes_a_slice_only() -> None:
     assert index.trees.next_wake() == math.inf
 
 
+@pytest.mark.slow
 def test_what_is_staged_while_a_tree_is_hashed_is_in_the_next_one() -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(10_000)))

@@ -77,6 +77,7 @@ class Cluster(Benches):
         return {p: by for b in self.benches.values() for p, by in b.node.bootstrap.unknown.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("nodes", "n", "absent"),
     [(2, 1, ["n1"]), (3, 3, ["n1", "n2"]), (4, 3, ["n1", "n2", "n3"]), (4, 3, ["n1", "n2"])],

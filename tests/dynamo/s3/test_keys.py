@@ -3,6 +3,7 @@
 import io
 from itertools import islice
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -24,6 +25,7 @@ class Counting(MemoryStore):
             yield key
 
 
+@pytest.mark.slow
 @given(st.sets(TEXTS, max_size=30), TEXTS.map(lambda t: t[:2]), st.sampled_from("/.-") | TEXTS)
 def test_a_listing_goes_on_from_anywhere_in_the_order_of_s3(texts, prefix, delimiter):
     store, written = MemoryStore(), {key for key in texts if names.path_of("b", key)}
@@ -38,6 +40,7 @@ def test_a_listing_goes_on_from_anywhere_in_the_order_of_s3(texts, prefix, delim
         assert listed == sorted(entry for entry in expected if entry[0] > after)
 
 
+@pytest.mark.slow
 def test_a_page_reads_neither_the_rest_of_the_bucket_nor_all_of_a_folder():
     store, many = Counting(), range(3 * SKIPPED_KEYS)
     store.multi_put(

@@ -44,6 +44,7 @@ def test_a_new_assignment_is_spread_if_the_members_allow_it(partitions: int) -> 
                 assert spacing_violations(claim(members(count), partitions, n), n) == 0, (count, n)
 
 
+@pytest.mark.slow
 def test_many_fallbacks_share_the_work_of_a_lost_member() -> None:
     ring = Ring(claim(members(12), 64, 3))
     for lost in ring.members:
@@ -75,6 +76,7 @@ def test_every_machine_computes_the_same_assignment() -> None:
         assert there.stdout.strip() == ",".join(claim(members(7), 64, 3))
 
 
+@pytest.mark.slow
 def test_a_thousand_members_share_4096_partitions() -> None:
     owners = claim(members(1000), 4096, 3)
     assert is_balanced(owners, 1000)

@@ -120,6 +120,7 @@ def test_merge_is_commutative_associative_and_idempotent(
     assert reduce(merge, states) == reduce(merge, reversed(states))
 
 
+@pytest.mark.slow
 @given(reachable_states())
 def test_versions_never_decrease(states: list[ClusterState]) -> None:
     for one in states:
@@ -133,6 +134,7 @@ def test_versions_never_decrease(states: list[ClusterState]) -> None:
                 assert seen >= one.seen.get(name, seen)
 
 
+@pytest.mark.slow
 @given(reachable_states())
 def test_every_member_has_an_address(states: list[ClusterState]) -> None:
     for cluster in states:

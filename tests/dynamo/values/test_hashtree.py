@@ -83,6 +83,7 @@ class Descent:
 # Roots -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 @given(changes=CHANGES)
 def test_a_tree_depends_on_its_contents_and_not_on_their_history(

@@ -73,6 +73,7 @@ def fewest_moves(present, allowed, shares):
     return min(costs.values())
 
 
+@pytest.mark.slow
 @given(clusters(), clusters(), N, N)
 def test_lists_are_as_spread_as_the_cluster_allows(before, after, old_n, n):
     lists = rebalance(new_lists(before, 16, old_n), after, n)
@@ -88,6 +89,7 @@ def test_a_change_moves_at_most_one_copy_more_than_it_must(before, after, old_n,
     assert moved(present, lists) <= fewest_moves(present, best_lists(after, n), held(lists)) + 1
 
 
+@pytest.mark.slow
 @given(clusters(5), N)
 def test_no_other_lists_give_more_usable_space(sites, n):
     def fullness(counts):

@@ -3,6 +3,7 @@
 import math
 from dataclasses import dataclass, field
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -89,6 +90,7 @@ def test_copies_match_the_model(actions: list[tuple[str, str, str, int]]) -> Non
         assert current == cluster.models[actor].current
 
 
+@pytest.mark.slow
 @given(ACTIONS)
 def test_merging_is_commutative_associative_and_idempotent(
     actions: list[tuple[str, str, str, int]],

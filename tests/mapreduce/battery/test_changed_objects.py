@@ -107,6 +107,7 @@ def pairs_of(folder: Path, kind: str = "list", runner: Any = "inline", **parts: 
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("mapper", [Refills, Returns, Emits, RefillsPairs, RefillsKeys])
 def test_a_reducer_gets_it(mapper: type, kind: str, tmp_path: Path) -> None:

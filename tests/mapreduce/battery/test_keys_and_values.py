@@ -119,6 +119,7 @@ def test_equal_keys_meet_under_their_first_spelling(reducer, data, wrap, ones):
     assert_same(run(pairs, **layout), expected, layout)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reducer", ["list", Reducer])
 def test_equal_keys_meet_among_many_distinct_ones(reducer):
     pairs = [(-number, number) for number in range(1, 4200)]
@@ -134,6 +135,7 @@ def test_equal_group_keys_meet():
     assert sorted(map(repr, found)) == sorted(repr((keys[0], len(keys))) for keys in KEYS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nan", NANS)
 @pytest.mark.parametrize(
     "option", [{}, {"do_hash": len}, {"group_key": len}, {"total_order": True}]

@@ -17,6 +17,8 @@ from tests.mapreduce.runners.cluster.test_cluster import INI
 from tests.running import running
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @dataclasses.dataclass
 class Sale:
@@ -80,7 +82,6 @@ def cluster(tmp_path_factory):
         yield cluster
 
 
-@pytest.mark.slow
 def test_on_a_cluster_only_the_output_stays(cluster):
     check_sales(output="/sales", runner="cluster", cluster=cluster.config.path)
     wait_until(
@@ -88,7 +89,6 @@ def test_on_a_cluster_only_the_output_stays(cluster):
     )
 
 
-@pytest.mark.slow
 def test_a_task_over_items_is_replayed(cluster):
     handle = cluster.submit(Job("again", reducer=sum, reducers="auto"), [5, 6])
     handle.wait()
@@ -98,7 +98,6 @@ def test_a_task_over_items_is_replayed(cluster):
     assert not list(cluster.store.list("/_jobs/"))
 
 
-@pytest.mark.slow
 def test_pairs_are_served_by_get(cluster):
     cluster.store.multi_put({"square:2": b"old", "square:other": b"stays"})
     job = Job("squares", mapper=lambda number: [(number, {"is": number**2})])

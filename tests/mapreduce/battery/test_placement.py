@@ -9,6 +9,8 @@ import pytest
 from dynamo import files
 from mapreduce import Job, LocalCluster, Mapper, Step
 
+pytestmark = pytest.mark.slow
+
 DICE = random.Random(7)
 
 
@@ -87,7 +89,6 @@ def test_a_new_file_leaves_the_other_tasks_their_random_numbers(tmp_path):
     assert len(before - after) <= 1
 
 
-@pytest.mark.slow
 def test_nor_do_replicas_and_chunks(tmp_path):
     books = write_books(tmp_path / "books", "abcdef")
     (books / "long").write_text("".join(f"{number:012} {'x' * 777}\n" for number in range(4000)))

@@ -167,6 +167,7 @@ def test_inline_is_sequential(
     assert {name: result.counters[name] for name in expected.counters} == expected.counters
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(
     content=st.lists(

@@ -10,6 +10,8 @@ from mapreduce.errors import JobFailed
 from tests.mapreduce.battery.jobs.common import SPILLING, Sum, Words
 from tests.mapreduce.hadoop import jobs as hadoop
 
+pytestmark = pytest.mark.slow
+
 
 def mean(values: Any) -> float:
     count = sum(1 for _ in values)

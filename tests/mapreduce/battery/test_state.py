@@ -19,12 +19,14 @@ from mapreduce.runners.local import runner as local
 from tests.mapreduce.battery import traces
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_each_task_finds_what_the_first_has_found(runner: Runner, tmp_path: Path) -> None:
     (tmp_path / "in").write_bytes(traces.TEXT)
     traces.check(traces.job.run(tmp_path / "in", runner=runner, processes=1))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", [inline.run, local.run])
 def test_so_it_does_in_a_source_file(run: Any, tmp_path: Path) -> None:
     (tmp_path / "in").write_bytes(traces.TEXT)

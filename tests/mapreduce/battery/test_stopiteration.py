@@ -129,6 +129,7 @@ STEPS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("given", "named", "at"), STEPS.values(), ids=STEPS.keys())
 def test_it_fails_the_task_and_names_function_and_key(
     given: dict[str, Any], named: str, at: str, tmp_path: Path
@@ -140,6 +141,7 @@ def test_it_fails_the_task_and_names_function_and_key(
 OF_CLASSES = [(kind, name) for kind, names in METHODS.items() for name in names]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "name"), OF_CLASSES, ids=str)
 def test_so_does_each_method(kind: type, name: str, tmp_path: Path) -> None:
     base = CountedPieces if kind is PartitionReducer else kind

@@ -261,6 +261,7 @@ class Interrupted(MemoryStore):
         return super().__getattribute__(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("interrupted", ["look-up", "eviction"])
 def test_what_a_look_up_returns_is_never_evicted(interrupted: str) -> None:
     outcomes = set()

@@ -170,6 +170,7 @@ class TestJobs:
         assert record["state"] == "failed"
         wait_until(lambda: not (tmp_path / "out").exists(), "the output to be removed")
 
+    @pytest.mark.slow
     def test_a_task_that_raises_is_tried_again(self, cluster, tmp_path):
         first = tmp_path / "first"
         code = WORDCOUNT.replace(
@@ -238,6 +239,7 @@ class TestJobs:
         go_on.touch()
         assert ended(cluster, "talks")["state"] == "succeeded"
 
+    @pytest.mark.slow
     def test_a_failing_job_shows_the_users_traceback_and_may_run_again(self, cluster):
         code = WORDCOUNT.replace(b"yield key, sum(values)", b'raise ValueError("my own mistake")')
         record = run(cluster, "failing", code, max_attempts=2)
@@ -250,6 +252,7 @@ class TestJobs:
         assert again["state"] == "failed"
         assert again["run"] != record["run"]
 
+    @pytest.mark.slow
     def test_killing_a_job_ends_its_endless_processes(self, cluster, tmp_path):
         marker = tmp_path / "pids"
         cluster.connection.new_job(spec("endless"), endless(marker))
@@ -259,6 +262,7 @@ class TestJobs:
         wait_until(lambda: not processes_with(marker), "the end of its processes")
         assert cluster.connection.job_status("endless")["state"] == "killed"
 
+    @pytest.mark.slow
     def test_killing_a_worker_changes_nothing_in_the_output(self, cluster):
         cluster.start_worker("w3")
         cluster.wait_for_workers(3)
@@ -311,6 +315,7 @@ class TestServers:
         cluster.wait_for_workers(3)
         cluster.end("w5", signal.SIGTERM)
 
+    @pytest.mark.slow
     def test_a_second_worker_of_the_same_name_is_refused(self, cluster):
         original = cluster.processes.pop("w1")
         try:
@@ -367,6 +372,7 @@ class TestBadInput:
         """All files, and the keys of `job`. The servers write other keys at any time."""
         return {*cluster.store.list("/"), *cluster.store.list(store_keys.JOBS + job)}
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("changes", "code", "says"),
         [
@@ -455,6 +461,7 @@ class TestBadInput:
         with pytest.raises(JobError, match="no job 'nobody'"):
             cluster.connection.await_job("nobody")
 
+    @pytest.mark.slow
     def test_no_worker_alive(self, tmp_path):
         with with_books(tmp_path / "store", workers=0) as lonely:
             lonely.connection.new_job(spec("wc"), WORDCOUNT)

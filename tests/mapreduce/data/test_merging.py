@@ -60,6 +60,7 @@ KEYS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("descending", [False, True])
 @pytest.mark.parametrize(("output_format", "keys"), KEYS.values(), ids=KEYS.keys())
 @settings(max_examples=15, deadline=None, database=None)

@@ -106,6 +106,7 @@ orderings = st.builds(
 memories = st.sampled_from([1, 3000, 1 << 20])
 
 
+@pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(maps, orderings, memories, memories)
 def test_every_choice_gives_what_a_sequential_evaluation_gives(

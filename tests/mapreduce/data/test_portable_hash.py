@@ -76,6 +76,7 @@ keys = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(keys, keys)
 def test_equal_keys_hash_equal_and_sort_equal(one: object, other: object) -> None:
     if one == other:
@@ -83,6 +84,7 @@ def test_equal_keys_hash_equal_and_sort_equal(one: object, other: object) -> Non
     assert (order(one) == order(other)) == (one == other)
 
 
+@pytest.mark.slow
 @given(st.frozensets(keys, max_size=6))
 def test_the_order_is_total(some: frozenset[object]) -> None:
     assert PLAIN.sorted(list(some)) == PLAIN.sorted(list(some)[::-1])
@@ -111,6 +113,7 @@ def test_keys_that_are_equal_go_to_one_partition(equal: tuple[object, ...]) -> N
     assert len({portable_hash(key) for key in equal}) == 1
 
 
+@pytest.mark.slow
 def test_the_hash_does_not_depend_on_the_process() -> None:
     code = (
         "from tests.mapreduce.data.test_portable_hash import EVERY_KIND\n"

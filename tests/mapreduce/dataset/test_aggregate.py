@@ -13,6 +13,8 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.dataset import aggregation
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 draw = random.Random(1)
 ORDERS = [

@@ -193,6 +193,7 @@ class OwnKey:
         return hash(self.name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [AttrsKey, StructKey, ModelKey, OwnKey])
 @pytest.mark.parametrize("per_task", [1, 99])
 def test_keys_need_no_order(kind, per_task):

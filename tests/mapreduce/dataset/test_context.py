@@ -10,6 +10,8 @@ import mapreduce
 from mapreduce import Dataset, Job
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 
 

@@ -9,6 +9,8 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.errors import JobError, JobFailed
 
+pytestmark = pytest.mark.slow
+
 NUMBERS = Dataset.range(3)
 PAIRS = NUMBERS.map(lambda n: (n, n))
 

@@ -17,6 +17,7 @@ def read(tmp_path, text, types, **options):
     return Dataset.read(tmp_path / "in.csv", types=types, **options)
 
 
+@pytest.mark.slow
 def test_the_values_are_those_that_pyarrow_reads(tmp_path):
     text = (
         "id,price,paid,day,at,note\n"
@@ -37,6 +38,7 @@ def test_a_function_reads_other_texts_and_an_index_names_a_field_without_a_heade
     assert rows.collect(**INLINE) == [[Decimal("0.10"), 1.5, "007"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "text"), [(int, "1.5"), (bool, "maybe"), (Decimal, "NA")])
 def test_an_error_names_the_field_the_text_and_the_file(tmp_path, kind, text):
     rows = read(tmp_path, f"id,n\na,1\nb,{text}\n", {"n": kind})

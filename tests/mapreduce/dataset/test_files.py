@@ -45,6 +45,7 @@ def test_large_files_are_split_as_their_formats_allow(tmp_path: Path) -> None:
     assert Dataset.read(tmp_path).collect(split_bytes=1000, **INLINE) == rows * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "items"),
     [
@@ -67,6 +68,7 @@ def test_a_union_of_a_file_with_itself_has_its_lines_twice(tmp_path: Path) -> No
     assert lines.union(lines, Dataset.read(tmp_path)).collect(**INLINE) == ["x"] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["o.csv", "o.tsv", "o.jsonl", "o.parquet", "o.csv.gz", "o.json.xz"]
 )
@@ -88,6 +90,7 @@ class Town:
     name: str
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("items", "name", "content"),
     [
@@ -129,6 +132,7 @@ def test_a_row_with_a_new_field_is_not_cut(tmp_path: Path) -> None:
         Dataset.from_items([{"a": 1}, {"b": 2}], per_task=2).write(tmp_path / "o.csv", **INLINE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("items", "name", "rows"),
     [
@@ -144,6 +148,7 @@ def test_the_columns_of_parquet(items: Any, name: str, rows: Any, tmp_path: Path
     assert pyarrow.parquet.read_table(tmp_path / "out").to_pylist() == rows
 
 
+@pytest.mark.slow
 def test_pickles_keep_any_items_and_jobs_read_the_pairs(tmp_path: Path) -> None:
     items = [("a", 1), (None, 2), Point(1, 2), [1, 2], None, Town("Rome"), (1, 2, 3)]
     Dataset.from_items(items).write(tmp_path / "out", format="pickle", **INLINE)
@@ -153,6 +158,7 @@ def test_pickles_keep_any_items_and_jobs_read_the_pairs(tmp_path: Path) -> None:
     assert result[:2] == items[:2] == Dataset.read(result).take(2, **INLINE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [None, "jsonlines", "csv"])
 def test_partition_columns_move_to_folders_and_come_back(name: Any, tmp_path: Path) -> None:
     rows = [{"town": "Oslo", "year": 2023}, {"town": "Rome", "year": 2024}]

@@ -26,6 +26,7 @@ def test_a_loop_gets_the_items(monkeypatch):
     assert list(persisted.iter_batches(1)) == [[("a", 1)], [2]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "arrow", "numpy", "pandas"])
 def test_batches_are_full_across_tasks(batch_format):
     batches = Dataset.range(23, per_task=7).iter_batches(5, format=batch_format, **INLINE)
@@ -35,6 +36,7 @@ def test_batches_are_full_across_tasks(batch_format):
     assert not list(Dataset.range(0).iter_batches(5, format=batch_format, **INLINE))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "numpy"])
 @pytest.mark.parametrize("seed", [None, 0])
 def test_each_item_is_in_one_shard(batch_format, seed, monkeypatch):
@@ -59,6 +61,7 @@ def test_a_loop_that_ends_early_leaves_no_thread():
     assert not [thread for thread in threading.enumerate() if thread.name.startswith("batches")]
 
 
+@pytest.mark.slow
 def test_vectors_come_as_matrices_of_their_type(tmp_path):
     def embed(batch):
         vectors = numpy.outer(batch["value"], [1, 0.1]).astype("float32")
@@ -95,6 +98,7 @@ def test_a_function_may_change_its_data_frame():
     assert dataset.collect(**INLINE) == [{"value": 0}, {"value": 2}, {"value": 4}]
 
 
+@pytest.mark.slow
 def test_the_parts_of_a_split_share_no_value_whatever_the_tasks():
     items = [number // 2 for number in range(2000)]
     train = Dataset.from_items(items, per_task=333).split([0.8, 0.2])[0].collect(**INLINE)

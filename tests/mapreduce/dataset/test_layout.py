@@ -11,6 +11,8 @@ from mapreduce import Dataset
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError, JobFailed, OutputExists
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 
 

@@ -14,6 +14,8 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.errors import JobError
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 TABLE = pyarrow.table(
     {

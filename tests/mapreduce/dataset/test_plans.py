@@ -14,6 +14,8 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.dataset import joins, sizes
 
+pytestmark = pytest.mark.slow
+
 INLINE: Any = {"runner": "inline"}
 
 
@@ -196,7 +198,6 @@ def test_keys_with_more_values_than_a_block(how: Any, monkeypatch: pytest.Monkey
     assert Counter(joined.collect(**INLINE)) == expected
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("hot_side", [0, 1])
 def test_a_hot_key_need_not_fit_into_memory(hot_side: int) -> None:
     """400 MB of one key, in a task that may use 150."""

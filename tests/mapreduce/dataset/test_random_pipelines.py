@@ -209,7 +209,7 @@ def pipeline(draw: random.Random, folder: Path, operations: Operations) -> Both:
     return made[-1]
 
 
-@pytest.mark.parametrize("seed", lengths.first(range(90), quick=4, in_ci=45))
+@pytest.mark.parametrize("seed", lengths.first(range(90), quick=2, in_ci=45))
 def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
     dataset, numbers, is_ordered = pipeline(draw, tmp_path, OPERATIONS)

@@ -10,6 +10,8 @@ import pytest
 
 from mapreduce import Dataset
 
+pytestmark = pytest.mark.slow
+
 INLINE = {"runner": "inline"}
 ROWS = [{"word": "be", "count": "2"}, {"word": "or", "count": "1"}]
 

@@ -17,6 +17,8 @@ from mapreduce import Dataset
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, split_sizes
 
+pytestmark = pytest.mark.slow
+
 INLINE: Any = {"runner": "inline"}
 LINES = 10_000
 Texts = Dataset[str]

@@ -18,6 +18,8 @@ from mapreduce.data.formats.parquet import reading
 from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.parquet.test_parquet_values import counts
 
+pytestmark = pytest.mark.slow
+
 INLINE: Any = {"runner": "inline"}
 BLOCK_BYTES = 16 << 10
 

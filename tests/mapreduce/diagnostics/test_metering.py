@@ -18,6 +18,8 @@ from mapreduce.diagnostics import stragglers
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.outcomes import FullResult
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 RUNNERS = ["inline", "local"]
 

@@ -20,6 +20,8 @@ from mapreduce.environments.masking import masked
 from mapreduce.errors import JobFailed
 from mapreduce.outcomes import FullResult
 
+pytestmark = pytest.mark.slow
+
 SECRET = "sk-" + "".join(f"{number:02x}" for number in range(100, 140))
 ENV = {"TOKEN": SECRET}
 
@@ -217,7 +219,6 @@ job = mapreduce.Job("prints", mapper=says)
 """
 
 
-@pytest.mark.slow
 def test_inline_masks_all_that_goes_to_a_log():
     Path("job.py").write_text(PRINTS)
     words = f"run job.py range:1 -o out --runner inline --env TOKEN={SECRET} --env PIN=12"

@@ -70,6 +70,7 @@ def test_an_error_of_a_generator_has_no_frame_of_ours(bench: Bench) -> None:
     assert error.splitlines()[1].strip() == 'File "job.py", line 4, in map'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement", ["sys.exit(3)", "raise KeyboardInterrupt", "raise SystemExit"]
 )
@@ -91,6 +92,7 @@ def test_a_missing_input_of_a_task_is_one_line(bench: Bench) -> None:
     assert "gone" in bench.done.get(timeout=DEADLINE_S).error.splitlines()[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "manner"),
     [
@@ -142,6 +144,7 @@ def test_of_much_output_the_end_is_kept(bench: Bench) -> None:
     assert outcome.output.endswith("line 99999\n")
 
 
+@pytest.mark.slow
 def test_kill_ends_an_endless_loop_and_nothing_more_is_heard_of_it(bench: Bench) -> None:
     phase, order = bench.order(f"{bench.tell('pid', 'os.getpid()')}\nwhile True: pass")
     bench.executor.start(phase, order)
@@ -170,6 +173,7 @@ def test_kill_ends_grandchildren_too(bench: Bench) -> None:
     wait_until(lambda: not any(map(alive, pids)), "the end of the grandchildren")
 
 
+@pytest.mark.slow
 def test_an_attempt_that_waits_for_a_slot_can_be_killed(bench: Bench) -> None:
     busy = bench.order(f"{bench.tell('busy', '1')}\ntime.sleep(600)")
     waiting = bench.order("print('never')", job="waiting")
@@ -202,6 +206,7 @@ def test_slots_run_at_the_same_time(tmp_path: Path) -> None:
         assert [bench.done.get(timeout=DEADLINE_S).error for _ in range(2)] == ["", ""]
 
 
+@pytest.mark.slow
 def test_close_ends_what_runs(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     with bench.executor:
@@ -227,6 +232,7 @@ time.sleep(600)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("are_stopped", [False, True], ids=["running", "being ended"])
 def test_children_grandchildren_and_their_folders_go_with_their_parent(
     tmp_path: Path, are_stopped: bool

@@ -1,8 +1,12 @@
 """A process with results of `per_process` is kept for its run, and ended with it."""
 
+import pytest
+
 from mapreduce.executor.slots import PARKED
 from tests.mapreduce.bench import Bench, alive
 from tests.waiting import wait_until
+
+pytestmark = pytest.mark.slow
 
 PLAIN = "print(os.getpid(), '')"
 WITH_MODEL = (

@@ -16,6 +16,8 @@ from mapreduce.processes.worker_limits import WorkerLimits
 from tests.mapreduce.bench import Bench, alive
 from tests.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 GIB = 1 << 30
 LARGE = WorkerLimits(cpus=12, memory_bytes=8 * GIB, gpu_devices=("4", "7"))
 SHOW = "import json\nprint(json.dumps({'pid': os.getpid(), **os.environ}))"
@@ -142,7 +144,6 @@ def test_the_time_limit_does_not_cover_the_wait_for_requirements(bench, tmp_path
     assert limits == [7.0, 0.0, 7.0]
 
 
-@pytest.mark.slow
 def test_a_task_that_takes_several_slots_may_use_their_memory(tmp_path):
     bench = Bench(tmp_path, slots=2, allowance=WorkerLimits(sandbox="limits", memory_mb=400))
     with bench.executor:

@@ -37,6 +37,7 @@ from tests.mapreduce.hadoop.jobs import COUNTS, LINES, Sum, Words, counting, out
 from tests.waiting import wait_until
 
 
+@pytest.mark.slow
 def test_the_word_count_of_the_tutorial(book: Path) -> None:
     job = hadoop_wordcount.word_count(runner="inline")
     job.set_num_reduce_tasks(3)
@@ -126,6 +127,7 @@ def test_keys_that_compare_as_one_are_one_group_in_one_partition(book: Path) -> 
     ]
 
 
+@pytest.mark.slow
 def test_partitioner_and_sort_comparator(book: Path) -> None:
     job = counting(book)
     job.set_partitioner_class(Lengths)
@@ -156,6 +158,7 @@ class AsTheyCome(Reducer):
             context.write(key, value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backwards", [False, True])
 @pytest.mark.parametrize("combiner", [None, AsTheyCome])
 def test_a_partitioner_sees_the_value_of_each_pair(
@@ -180,6 +183,7 @@ def test_a_partitioner_sees_the_value_of_each_pair(
     ]
 
 
+@pytest.mark.slow
 def test_where_there_is_one_partition_no_partitioner_is_called(book: Path) -> None:
     job = counting(book)
     job.set_partitioner_class(LongAndRare)
@@ -302,6 +306,7 @@ class FailingSum(Noting, Sum):
             raise ValueError("no or")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["", "no connection"], ids=["it goes well", "it fails too"])
 @pytest.mark.parametrize(("mapper", "reducer"), [(FailingWords, Sum), (Words, FailingSum)])
 def test_cleanup_runs_when_map_or_reduce_fails_and_the_first_error_is_told(
@@ -377,6 +382,7 @@ WRONG_WRITES: dict[str, tuple[Callable[[Any], None], str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("write", "message"), WRONG_WRITES.values(), ids=WRONG_WRITES.keys())
 def test_a_wrong_class_is_told_with_mapper_and_record(
     book: Path, write: Callable[[Any], None], message: str
@@ -544,6 +550,7 @@ class Waits(Mapper):
         super().map(key, value, context)
 
 
+@pytest.mark.slow
 def test_progress_is_that_of_the_task_which_runs(book: Path) -> None:
     go = book.parent / "go"
     job = counting(book, mapper=Waits, runner="local", processes=1, configuration={"go": go})
@@ -577,6 +584,7 @@ def test_a_job_of_processes_is_killed_and_leaves_no_output(book: Path) -> None:
     assert not (book.parent / "out").exists()
 
 
+@pytest.mark.slow
 def test_a_job_of_processes_fails_with_the_users_own_error(book: Path) -> None:
     configuration = {"mapreduce.map.maxattempts": "1"}
     job = counting(book, mapper=Divides, configuration=configuration, runner="local", processes=1)

@@ -122,6 +122,7 @@ class CountedWords(Words):
         context.get_counter("tasks", "run").increment()
 
 
+@pytest.mark.slow
 def test_splits_of_a_least_size_above_a_block(tmp_path: Path) -> None:
     for name in "ab":
         (tmp_path / name).write_text("to be\n" * 100)

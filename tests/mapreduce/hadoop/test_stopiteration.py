@@ -102,6 +102,7 @@ def test_these_are_all_that_a_job_can_be_given() -> None:
     assert {found[1] for found in setters if found} == set(GIVEN) | WITHOUT_CODE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", GIVEN)
 def test_it_fails_the_job(part: str, book: Path) -> None:
     job = counting(book)

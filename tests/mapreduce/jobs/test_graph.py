@@ -39,6 +39,7 @@ def run(steps, *inputs, **options):
     return list(Job("graph", steps=steps, **options).run(*inputs, runner="inline"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_a_random_graph_equals_the_same_operations_on_lists(seed):
     chosen = random.Random(seed)
@@ -67,12 +68,14 @@ def test_a_random_graph_equals_the_same_operations_on_lists(seed):
     assert run(steps, "range:4") == pairs[steps[-1]]
 
 
+@pytest.mark.slow
 def test_a_repeated_step_is_the_nearest_one_before_its_reader():
     same, doubled = Step(), Step(mapper=Doubled)
     tripled = Step(reducer="sum", inputs=[same, doubled])
     assert run([same, doubled, tripled] * 3, "range:3") == [(0, 0), (1, 27), (2, 54)]
 
 
+@pytest.mark.slow
 def test_a_job_of_the_most_steps_can_be_described_compared_and_shown():
     steps = [Step(), Step()]
     while len(steps) < checks.STEPS_LIMIT:
@@ -105,6 +108,7 @@ def test_an_executable_gets_keys_from_steps_but_not_from_files(tmp_path):
     assert [key for key, _ in run([words, both], tmp_path / "book")] == [b"to=1", b"to"]
 
 
+@pytest.mark.slow
 def test_a_result_is_an_input_with_a_mapper_and_is_kept_by_the_job_that_reads_it():
     def numbers():
         return Job("numbers").run("range:3", runner="inline")

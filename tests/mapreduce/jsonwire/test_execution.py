@@ -218,6 +218,7 @@ class TestSorting:
         assert sorted_lines == b"a\nb\n"
         assert "in/nowhere does not exist" in told
 
+    @pytest.mark.slow
     def test_more_names_than_a_command_line_holds(self) -> None:
         long = Path("in") / ("x" * 200)
         long.write_text("a\n")

@@ -470,6 +470,7 @@ class TestReports:
         ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_whatever_dies_every_job_ends_and_no_task_is_with_two_living_workers(seed: int) -> None:
     """Workers come, fall silent, wake up and answer late, by chance."""

@@ -46,6 +46,7 @@ def hire(site: Site) -> Iterator[Hire]:
         yield call
 
 
+@pytest.mark.slow
 def test_a_whole_job_in_exactly_the_messages_of_the_text(site: Site, hire: Hire) -> None:
     workers = [hire(), hire()]
     site.job()

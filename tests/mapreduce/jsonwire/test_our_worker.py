@@ -8,6 +8,8 @@ import pytest
 from tests.mapreduce.jsonwire.site import ScriptedMaster, Site, end, site_in, tell
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
@@ -72,7 +74,6 @@ def test_several_tasks_are_done_in_order_with_an_answer_each_of_exactly_the_text
     assert (site.folder / "out/all").read_bytes() == truth
 
 
-@pytest.mark.slow
 def test_heartbeats_begin_with_the_ack_and_go_on_while_a_task_runs(
     site: Site, master: ScriptedMaster
 ) -> None:

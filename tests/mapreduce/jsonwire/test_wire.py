@@ -216,6 +216,7 @@ def test_who_listens_and_is_busy_gets_its_message_however_long_that_takes(
     on_a_site(play, listening=False)
 
 
+@pytest.mark.slow
 def test_who_accepts_and_reads_later_gets_a_large_message_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

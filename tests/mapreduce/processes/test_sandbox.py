@@ -51,6 +51,7 @@ def boxed(tmp_path_factory: pytest.TempPathFactory, no_process_is_left: None) ->
             yield bench
 
 
+@pytest.mark.slow
 def test_what_is_no_escape_works(boxed: Bench) -> None:
     outcome = boxed.run(
         "import tempfile, multiprocessing\n"
@@ -70,6 +71,7 @@ def test_what_is_no_escape_works(boxed: Bench) -> None:
 # Network -----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("family", ["tcp", "tcp6", "abstract"])
 def test_no_socket_of_this_machine_can_be_reached(boxed: Bench, family: str) -> None:
     kinds = {
@@ -99,6 +101,7 @@ def test_no_socket_of_this_machine_can_be_reached(boxed: Bench, family: str) -> 
     assert CLOSED in outcome.error
 
 
+@pytest.mark.slow
 def test_no_name_can_be_resolved(boxed: Bench) -> None:
     assert "gaierror" in (
         error := boxed.run("import socket; socket.getaddrinfo('a.org', 80)").error
@@ -106,6 +109,7 @@ def test_no_name_can_be_resolved(boxed: Bench) -> None:
     assert CLOSED in error
 
 
+@pytest.mark.slow
 def test_the_only_interface_is_its_own_loopback(boxed: Bench) -> None:
     assert boxed.run("import socket; print(socket.if_nameindex())").output == "[(1, 'lo')]\n"
 
@@ -124,6 +128,7 @@ def errors_of(boxed: Bench, statement: str, paths: Iterable[object]) -> dict[str
     return dict(line.rsplit(" ", 1) for line in outcome.output.splitlines())
 
 
+@pytest.mark.slow
 def test_files_of_this_machine_are_not_there(boxed: Bench, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(SECRET)
     paths = (tmp_path / "secret", Path.home(), "/etc/shadow", "/etc/passwd", "/home", "/var")
@@ -135,6 +140,7 @@ def test_files_of_this_machine_are_not_there(boxed: Bench, tmp_path: Path) -> No
     assert "No such file" in error and CLOSED in error
 
 
+@pytest.mark.slow
 def test_of_the_home_there_is_only_the_way_to_python_and_the_project(boxed: Bench) -> None:
     home, needed = Path.home(), map(Path, (sys.base_prefix, sys.prefix, PROJECT))
     ways = {path.relative_to(home).parts[0] for path in needed if home in path.parents}
@@ -144,6 +150,7 @@ def test_of_the_home_there_is_only_the_way_to_python_and_the_project(boxed: Benc
     assert shown.output == f"{sorted(ways)}\n"
 
 
+@pytest.mark.slow
 def test_no_way_leads_around_that(boxed: Bench, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(SECRET)
     ways = ("/proc/1/root", "/proc/self/root", "/proc/self/cwd/../..", "/tmp/link", "/dev/..")
@@ -152,6 +159,7 @@ def test_no_way_leads_around_that(boxed: Bench, tmp_path: Path) -> None:
     assert errors_of(boxed, f"{link}; open(path)", paths) == dict.fromkeys(paths, "ENOENT")
 
 
+@pytest.mark.slow
 def test_of_the_project_there_are_its_packages_only(boxed: Bench) -> None:
     seen = boxed.run(f"print(sorted(os.listdir({str(PROJECT.parent)!r})))").output
     assert seen in (
@@ -160,6 +168,7 @@ def test_of_the_project_there_are_its_packages_only(boxed: Bench) -> None:
     ) or PROJECT.is_relative_to(sys.prefix)
 
 
+@pytest.mark.slow
 def test_nothing_but_its_scratch_folder_can_be_written_to(boxed: Bench) -> None:
     folders = ("", "/etc", "/usr", "/dev", "/run", PROJECT, sys.prefix, sys.base_prefix)
     new = [f"{folder}/new" for folder in folders]
@@ -171,6 +180,7 @@ def test_nothing_but_its_scratch_folder_can_be_written_to(boxed: Bench) -> None:
     assert set(made.values()) == {"EROFS"}
 
 
+@pytest.mark.slow
 def test_what_is_mounted_stays_as_it_is(boxed: Bench) -> None:
     mount = "import ctypes; libc = ctypes.CDLL(None, use_errno=True); print(libc.{}, end=' ')"
     calls = [
@@ -187,6 +197,7 @@ def test_what_is_mounted_stays_as_it_is(boxed: Bench) -> None:
 # Processes ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_no_other_process_can_be_seen_signalled_or_traced(boxed: Bench) -> None:
     outcome = boxed.run(
         f"other = {os.getpid()}\n"
@@ -200,6 +211,7 @@ def test_no_other_process_can_be_seen_signalled_or_traced(boxed: Bench) -> None:
     assert "ProcessLookupError" in outcome.error
 
 
+@pytest.mark.slow
 def test_the_worker_s_environment_is_nowhere(boxed: Bench) -> None:
     assert os.environ["DONOR_SECRET"] == SECRET
     outcome = boxed.run(
@@ -218,6 +230,7 @@ def living() -> set[int]:
     return {pid for pid in killing.descendants(os.getpid()) if alive(pid)}
 
 
+@pytest.mark.slow
 def test_a_daemon_ends_with_its_task(boxed: Bench) -> None:
     outcome = boxed.run(
         "if os.fork() == 0:\n    os.setsid()\n    if os.fork() == 0:\n"
@@ -229,6 +242,7 @@ def test_a_daemon_ends_with_its_task(boxed: Bench) -> None:
     assert len(living()) == IDLE
 
 
+@pytest.mark.slow
 def test_kill_leaves_no_process(boxed: Bench) -> None:
     path = boxed.folder / "store" / "pid"
     daemons = forks_from_daemon_to_daemon(boxed).replace(str(path.parents[1] / "pid"), str(path))
@@ -256,6 +270,7 @@ def test_what_forks_faster_than_anybody_can_look_is_killed_too(boxed: Bench) -> 
     wait_until(lambda: len(living()) <= IDLE, "the end of all but an idle sandbox")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "manner"),
     [
@@ -270,6 +285,7 @@ def test_a_crash_is_told_as_without_a_sandbox(boxed: Bench, statement: str, mann
 # The worker's side -------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_urls_are_refused_with_the_reason(boxed: Bench) -> None:
     source = "from mapreduce import Mapper\nclass MyMapper(Mapper): ...\n"
     order = map_order(boxed.store, source, reducers=0, output="https://127.0.0.1:9/out")
@@ -293,6 +309,7 @@ def test_there_is_never_none_instead(monkeypatch: pytest.MonkeyPatch, tmp_path: 
         sandbox.check(WorkerLimits(worker="w1", sandbox="bwrap"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [signal.SIGKILL, None])
 def test_the_folder_of_tasks_goes_however_the_worker_ends(end: int | None) -> None:
     script = (
@@ -313,6 +330,7 @@ def test_the_folder_of_tasks_goes_however_the_worker_ends(end: int | None) -> No
     wait_until(lambda: not home.exists(), "the end of the folder")
 
 
+@pytest.mark.slow
 @needs_filter
 def test_there_are_no_sockets_but_the_usual(boxed: Bench) -> None:
     """Those to the host of a virtual machine, of which no namespace is empty, are not."""
@@ -324,6 +342,7 @@ def test_there_are_no_sockets_but_the_usual(boxed: Bench) -> None:
     assert outcome.output == "Address family not supported by protocol\n" * 2
 
 
+@pytest.mark.slow
 @needs_filter
 def test_keys_of_the_kernel_are_out_of_reach_for_programs_too(boxed: Bench) -> None:
     """No namespace parts them: one that was started in a session finds its keys."""
@@ -343,6 +362,7 @@ def test_keys_of_the_kernel_are_out_of_reach_for_programs_too(boxed: Bench) -> N
 # What is left, and what is said ------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_nothing_is_left_of_a_run_for_the_next(boxed: Bench) -> None:
     look = (
         "import json; print(hasattr(json, 'mine'), os.path.exists('/tmp/left'))\n"

@@ -47,6 +47,7 @@ def test_a_full_disk_is_told_with_its_machine_folder_and_room(bench: Bench) -> N
     assert "bytes are free in" in outcome.error
 
 
+@pytest.mark.slow
 def test_a_disk_with_no_room_for_a_process_fails_the_attempt_and_not_the_slot(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -155,6 +155,7 @@ def test_what_has_no_size_takes_room_all_the_same(tmp_path: Path) -> None:
     assert process_tree.disk_bytes(str(tmp_path), []) == 100 * 4096
 
 
+@pytest.mark.slow
 def test_a_folder_too_deep_or_closed_counts_as_too_much_and_nothing_is_left_of_it(
     tmp_path: Path,
 ) -> None:

@@ -32,6 +32,7 @@ def from_sqlite(_):
         return database.execute("select rate from rates").fetchone()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rate", [by_variable, by_query_file, by_settings, from_sqlite])
 def test_a_changed_table_is_seen(rate, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -8,6 +8,8 @@ import pytest
 from mapreduce import Dataset
 from tests.mapreduce.reuse.test_same_as_fresh import NAMED, Runs
 
+pytestmark = pytest.mark.slow
+
 
 def test_a_new_file_may_change_the_number_of_automatic_reducers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch

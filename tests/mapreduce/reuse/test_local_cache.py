@@ -34,6 +34,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_damaged_entries_run_again_and_are_replaced(
     project: Project, cache: Path, damage: str
@@ -48,6 +49,7 @@ def test_damaged_entries_run_again_and_are_replaced(
     assert project.run().tasks == NONE
 
 
+@pytest.mark.slow
 def test_an_unchanged_job_needs_only_the_entries_of_its_output(
     project: Project, cache: Path, tmp_path: Path
 ) -> None:
@@ -107,6 +109,7 @@ def test_a_run_succeeds_and_warns_if_the_cache_has_no_room(
     assert "the cache has no room" in project.run().notes
 
 
+@pytest.mark.slow
 def test_a_run_succeeds_and_warns_if_the_disk_is_full(
     project: Project, cache: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -144,6 +147,7 @@ def test_runs_at_the_same_time_share_the_cache_while_it_is_cleared(project: Proj
             CacheFolder.default().clear()
 
 
+@pytest.mark.slow
 def test_a_dry_run_tells_what_would_run_and_changes_nothing(tmp_path: Path, cache: Path) -> None:
     project = Project(tmp_path, Here("--processes", "1"), CLASSES)
 

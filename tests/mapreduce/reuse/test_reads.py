@@ -67,6 +67,7 @@ def test_a_file_of_the_reducer_leaves_the_maps() -> None:
     assert run(code).tasks == [0, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", [0, watching.SHARED])
 def test_a_file_counts_for_all_tasks_that_share_a_result_of_per_process(
     monkeypatch: pytest.MonkeyPatch, shared: int
@@ -167,6 +168,7 @@ def test_a_named_variable_counts_and_others_do_not(monkeypatch: pytest.MonkeyPat
     assert "the variable SHOP_FEE is new" in ran.notes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "read", ["'{0.ru'.__add__('n}').format(context)", "pickle.loads(pickle.dumps(context)).run"]
 )

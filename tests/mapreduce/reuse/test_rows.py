@@ -5,6 +5,8 @@ import pytest
 from tests.mapreduce.reuse.here import Here
 from tests.mapreduce.reuse.rows import PIPELINE, Project, Rows
 
+pytestmark = pytest.mark.slow
+
 
 class TestInline(Rows):
     @pytest.fixture
@@ -12,7 +14,6 @@ class TestInline(Rows):
         return Here("--runner", "inline")
 
 
-@pytest.mark.slow
 class TestInProcesses(Rows):
     @pytest.fixture
     def place(self) -> Here:

@@ -90,6 +90,7 @@ ROWS = {**ONLY_MAPS, "mapper": Sized, "output_format": "jsonlines:keys=no"}
 TWO_STEPS = [Step(mapper=Telling, reducer=InOrder, reducers=2), Step(reducer=InOrder)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after"),
     [
@@ -138,6 +139,7 @@ def test_only_fields_that_exist_are_left_out_of_fingerprints() -> None:
     assert fields >= ingredients.HARMLESS | ingredients.IN_CODE | ingredients.OF_SPLITS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "tasks"),
     [
@@ -198,6 +200,7 @@ def test_a_step_sees_a_change_of_what_is_broadcast_to_it(runs: Runs, tmp_path: P
     assert runs.run(steps=steps).files != before.files
 
 
+@pytest.mark.slow
 def test_parquet_parts_with_different_schemas_get_one(runs: Runs) -> None:
     pytest.importorskip("pyarrow")
 
@@ -255,6 +258,7 @@ class InStep(Mapper):
         yield line, self.context.step
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mapper", [Telling, InStep])
 def test_a_step_in_another_place_has_another_number_and_other_random_numbers(
     runs: Runs, mapper: type[Mapper]
@@ -314,6 +318,7 @@ def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs, rea
     runs.run(f"{runs.books}/*.parquet", **options, **ONLY_MAPS)
 
 
+@pytest.mark.slow
 def test_a_pipeline_with_a_join_and_a_sort_in_a_program(runs: Runs, tmp_path: Path) -> None:
     def written(name: str, reuse: bool, **prices: int) -> Ran:
         counts = Dataset.read(runs.books).flat_map(str.split).count_by()
@@ -327,6 +332,7 @@ def test_a_pipeline_with_a_join_and_a_sort_in_a_program(runs: Runs, tmp_path: Pa
     assert first.files != changed.files == written("fresh", False, to=1, be=3).files
 
 
+@pytest.mark.slow
 def test_numbers_and_lists_are_inputs_like_files(runs: Runs) -> None:
     options: dict[str, Any] = {"mapper": None, "reducer": "sum"}
     for first, second in (("range:4", "range:5"), ([1, 2], [1, 3])):
@@ -366,6 +372,7 @@ def in_memory() -> Iterator[Callable[[bytes], str]]:
     fsspec.filesystem("memory").rm("/reused.txt")
 
 
+@pytest.mark.slow
 def test_a_file_at_a_url_counts_by_the_version_that_its_server_tells(
     runs: Runs, in_memory: Callable[[bytes], str]
 ) -> None:

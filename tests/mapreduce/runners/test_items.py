@@ -108,6 +108,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.slow
 def test_items_may_be_objects_of_a_script_or_a_job_file(tmp_path: Path) -> None:
     (tmp_path / "points.py").write_text(POINTS)
     run = functools.partial(subprocess.check_output, cwd=tmp_path, text=True)
@@ -127,6 +128,7 @@ class Words(Mapper):
         return [(word, self.weight) for word in value.split()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "mapper",
     [
@@ -155,6 +157,7 @@ async def yielded(number: int) -> AsyncIterator[Pair]:
     yield number, -number
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mapper", [awaited, yielded])
 def test_a_task_of_an_async_function_gets_items_for_all_its_calls(mapper: Any) -> None:
     result = Job("calls", mapper=mapper, concurrency=50).run(list(range(170)), runner="inline")
@@ -187,6 +190,7 @@ def test_an_error_names_the_function_and_the_item() -> None:
     assert "at the record (1, 0)" in note
 
 
+@pytest.mark.slow
 def test_a_job_file_may_have_functions(tmp_path: Path) -> None:
     (tmp_path / "wc.py").write_text(
         "def mapper(line):\n    return [(word, 1) for word in line.split()]\n"
@@ -201,6 +205,7 @@ def test_a_job_file_may_have_functions(tmp_path: Path) -> None:
 # reducers="auto" ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"total_order": True}, {"do_hash": int}])
 @pytest.mark.parametrize(("lines", "reducers"), [(0, 1), (5, 1), (250, 4)])
 def test_auto_follows_the_size_of_the_input(

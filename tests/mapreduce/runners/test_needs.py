@@ -55,6 +55,7 @@ def installations() -> list[str]:
 # Resources ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_the_local_runner_has_the_visible_gpus(monkeypatch):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-5,GPU-6")
     job = Job("gpu", mapper=reading("CUDA_VISIBLE_DEVICES"), gpus=2, cpus=1, memory="10MB")
@@ -86,6 +87,7 @@ def test_python_tasks_get_variables_and_this_program_keeps_its_own(runner):
     assert "TOKEN" not in os.environ
 
 
+@pytest.mark.slow
 def test_programs_get_variables_and_no_message_has_the_values():
     program = """sh -c 'read line; echo "$A/$B"; echo "is $A" >&2'"""
     result = run("--mapper", program, "--env", f"A={SECRET}", "--env", "B", B="from here")

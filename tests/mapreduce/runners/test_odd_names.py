@@ -7,6 +7,7 @@ import pytest
 from mapreduce import Job
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["std::out", "keys:out", "out [1]", "100%25 *", "-", "out#1?"])
 @pytest.mark.parametrize("before", ["", "file://{}/"])
 def test_another_job_reads_what_was_written(

@@ -7,6 +7,7 @@ from tests.mapreduce.battery.jobs.common import Sum, Words
 from tests.mapreduce.data.shuffle.paths import compiled_core
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("core", ["compiled", "python"])
 def test_the_summary_counts_tasks_by_their_shuffle(core, tmp_path, monkeypatch):
     if core == "compiled":

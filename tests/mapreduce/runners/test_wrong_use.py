@@ -323,6 +323,7 @@ def text(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("job", "said"), WRONG.values(), ids=WRONG.keys())
 def test_inline_says_what_is_wrong_and_leaves_nothing(
     job: dict[str, Any], said: list[str], text: Path, tmp_path: Path
@@ -552,6 +553,7 @@ def pieces_with(**options: Any) -> Job:
     return Job("wrong", **{"mapper": Words, "reducer": TakesPieces, **options})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_bytes_that_are_not_utf8_are_named_with_file_and_position(
     runner: Runner, text: Path, tmp_path: Path

@@ -31,6 +31,7 @@ def one_table(folder, pattern="part-*"):
     return pa.concat_tables(map(pq.read_table, sorted(folder.glob(pattern))))  # of one schema
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("values", "kind"),
     [
@@ -47,6 +48,7 @@ def test_parts_get_the_type_that_holds_all_values(values, kind, tmp_path):
     assert (column.type, column.to_pylist()) == (kind, values)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("values", [[1, "1"], [0.5, True], [0.5, 2**53 + 1], [2**63, -1]])
 def test_without_such_a_type_nothing_is_committed(values, tmp_path):
     with pytest.raises(JobFailed, match=r"part-00002.*types="):

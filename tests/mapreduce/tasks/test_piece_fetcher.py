@@ -98,6 +98,7 @@ class TestTheExecutor:
         )
         assert bench.executor.early == ()
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("reducer", "expected"),
         [(KEY_BY_KEY, "word\t[0, 1, 2]\n"), (PIECE_BY_PIECE, "word\t0\nword\t1\nword\t2\n")],

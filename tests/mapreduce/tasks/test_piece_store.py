@@ -45,6 +45,7 @@ def reduced(store: MemoryStore, pieces: Iterable[Piece], tmp_path: Path) -> dict
     return {key: list(values) for key, values in groups}
 
 
+@pytest.mark.slow
 def test_small_pieces_take_about_one_call_for_each_map_task(tmp_path: Path) -> None:
     store = Counting()
     maps, partitions = 300, 20

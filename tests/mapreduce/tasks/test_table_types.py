@@ -42,6 +42,7 @@ def written(tmp_path, kind, value_of, reducer, output_format="parquet"):
     return pyarrow.concat_tables(map(pyarrow.parquet.read_table, parts))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reducer", "key", "value"),
     [
@@ -61,6 +62,7 @@ def test_floats_stay_narrow_unless_the_reducer_computes_new_ones(tmp_path, reduc
     assert table.schema.types == pyarrow.schema({"key": key, "value": value}).types
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reducer", [Reducer, Unchanged])
 def test_vectors_keep_their_type_and_values(tmp_path, reducer):
     table = written(tmp_path, VECTOR, lambda number: [number, 0.1], reducer)

@@ -11,6 +11,8 @@ import pytest
 from mapreduce import Job, Mapper, Reducer, Step
 from mapreduce.job import Runner
 
+pytestmark = pytest.mark.slow
+
 
 class Lines(Mapper):
     def map(self, key, value):
@@ -88,7 +90,6 @@ def shuffled(count: int = 20_000) -> Iterator[str]:
     return iter(random.Random(1).sample(list(numbers(count)), count))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("make", [numbers, shuffled])
 @pytest.mark.parametrize("reducers", [2, 7, 200])
 def test_partitions_of_a_file_are_even(
@@ -97,7 +98,6 @@ def test_partitions_of_a_file_are_even(
     assert largest(write(tmp_path / "lines", make()), reducers=reducers) < 1.3
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("make", [numbers, shuffled])
 def test_they_are_if_only_some_places_are_read(
     tmp_path: Path, make: Callable[[int], Iterator[str]]
@@ -156,7 +156,6 @@ def test_a_key_that_makes_partitions_uneven_is_told(tmp_path: Path) -> None:
     assert "heavy_keys" not in even.summary["steps"][0]["sample"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_the_same_job_has_the_same_borders(tmp_path: Path, runner: Runner) -> None:
     path = write(tmp_path / "lines", shuffled(5000))

@@ -34,6 +34,8 @@ from tests.mapreduce.usercode.service import (
 )
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def words(tmp_path):

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests import lengths
 from tests.simulation.files.broken import BROKEN, Hasty, broken_run
 from tests.simulation.files.run import Run
 
@@ -17,7 +18,7 @@ CAUGHT_BY = {
 """Where the search for a seed begins, for the faults that few runs show."""
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", lengths.first(range(3), quick=1, in_ci=3))
 def test_nothing_is_lost_and_nothing_is_left(seed):
     assert Run(seed).run() == []
 

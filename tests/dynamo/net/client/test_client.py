@@ -95,6 +95,7 @@ def test_batches_of_thousands_and_pages_of_a_listing(client: Client) -> None:
     assert list(client.list("page/")) == []
 
 
+@pytest.mark.slow
 def test_large_values_travel_in_several_frames(client: Client) -> None:
     items = {f"large {number}": os.urandom(2 << 20) for number in range(12)}
     client.multi_put(items)
@@ -128,6 +129,7 @@ def test_bad_input_is_refused_with_its_reason(client, call, error, complaint) ->
         call(client)
 
 
+@pytest.mark.slow
 def test_siblings_that_would_be_too_large_are_refused_with_what_to_do(
     cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -343,6 +345,7 @@ def test_one_dead_node_is_survived_and_two_are_reported(own_cluster: ClusterConf
         assert client.get("k1", r=1).value == b"after"
 
 
+@pytest.mark.slow
 def test_acknowledged_puts_survive_kill_9_of_all_nodes(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster)) as client:
         client.multi_put({f"k{number}": b"%d" % number for number in range(500)})
@@ -393,6 +396,7 @@ def test_puts_go_on_from_many_threads_while_a_node_dies(own_cluster: ClusterConf
     assert {key: reading.value for key, reading in readings.items()} == acknowledged
 
 
+@pytest.mark.slow
 def test_two_nodes_cannot_share_a_disk(own_cluster: ClusterConfig, tmp_path: Path) -> None:
     from dynamo.disk.engines import default_engine, disk_class
     from dynamo.errors import NodeFailed

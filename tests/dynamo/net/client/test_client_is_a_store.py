@@ -5,6 +5,8 @@ import pytest
 from dynamo.net.client import Client
 from tests.dynamo.store_battery import StoreBattery
 
+pytestmark = pytest.mark.slow
+
 
 class TestClient(StoreBattery):
     @pytest.fixture

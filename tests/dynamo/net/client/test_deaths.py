@@ -17,6 +17,8 @@ from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
 from tests.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 def log_of(config: ClusterConfig, name: str) -> str:
     (server,) = (server for server in servers(config) if server.name == name)
@@ -51,7 +53,6 @@ def test_the_other_nodes_know_at_once_that_one_has_been_killed(
     assert "considers n3 down: connection closed" in log_of(own_cluster, "n1")
 
 
-@pytest.mark.slow
 def test_a_stopped_node_is_suspected_and_not_taken_for_gone(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster), prefer="n1") as client:
         client.put("before", b"", w=3)

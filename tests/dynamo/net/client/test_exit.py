@@ -40,6 +40,7 @@ def run(program, *arguments):
     return ran.returncode, ran.stdout, ran.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["", "from gevent import monkey; monkey.patch_all()"])
 def test_busy_clients_are_closed_and_the_exit_code_is_the_programs(first):
     assert run(first + BUSY_CLIENTS, *free_ports(6)) == (7, CLOSED, "")

@@ -26,6 +26,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from tests.running import running
 from tests.waiting import DEADLINE_S
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
@@ -46,7 +48,7 @@ class InMemory(DynamoFileSystem):
 
 
 class Fixtures(abstract.AbstractFixtures):  # type: ignore[misc]
-    @pytest.fixture(params=["memory", pytest.param("cluster", marks=pytest.mark.slow)])
+    @pytest.fixture(params=["memory", "cluster"])
     def fs(self, request: pytest.FixtureRequest, cluster: ClusterConfig) -> DynamoFileSystem:
         if request.param == "memory":
             return InMemory()
@@ -234,7 +236,6 @@ def test_pandas(default: None) -> None:
     assert pandas.read_parquet("dynamo:///pandas/words.parquet").equals(frame)
 
 
-@pytest.mark.slow
 def test_dask(default: None) -> None:
     dataframe = pytest.importorskip("dask.dataframe")
     fsspec.filesystem("dynamo").pipe({"/dask/in/a": b"to\t2\nbe\t1\n", "/dask/in/b": b"to\t3\n"})
@@ -337,7 +338,6 @@ with fsspec.open("dynamo:///ending/block", "w") as file:
 """
 
 
-@pytest.mark.slow
 def test_files_that_are_closed_while_a_program_ends_are_written(default):
     command = [sys.executable, "-c", ENDING_PROGRAM]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=True)

@@ -21,6 +21,7 @@ from tests.dynamo.net.conftest import addresses
 from tests.waiting import DEADLINE_S, wait_until
 
 
+@pytest.mark.slow
 def test_the_figures_are_of_what_was_done(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster)) as client:
         client.multi_put({f"k{number}": bytes(1000) for number in range(300)}, w=3)
@@ -67,6 +68,7 @@ def test_status_and_stats_of_real_nodes(cluster: ClusterConfig, client: Client) 
         assert set(json.loads(told.stdout)["nodes"]) == {"n1", "n2", "n3"}
 
 
+@pytest.mark.slow
 def test_stats_are_watched_until_ctrl_c(cluster: ClusterConfig) -> None:
     for arguments in (["--json"], []):
         command = [sys.executable, "-m", "dynamo.cli.dynamo", "stats", "--watch", *arguments]

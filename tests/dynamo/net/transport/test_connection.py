@@ -24,6 +24,7 @@ class Hasty(SocketContext):
         return made
 
 
+@pytest.mark.slow
 def test_an_idle_connection_that_was_lost_long_ago_does_not_block_zeromq():
     [port] = free_ports(1)
     with socket.create_server(("127.0.0.1", port)) as server, Hasty(None) as context:

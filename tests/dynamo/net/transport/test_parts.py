@@ -43,6 +43,7 @@ def test_the_parts_of_a_message_are_few_and_make_it_whole(size_bytes, part_bytes
     assert not any(unfinished) and len(unfinished) < parts.MOST_PARTS
 
 
+@pytest.mark.slow
 def test_a_call_outlasts_its_timeout_in_both_directions(server):
     with Tunnel(server.address, len(LARGE) / 1.5) as tunnel, connect(tunnel.address) as call:
         assert call("echo", LARGE, timeout_s=1.0) == LARGE

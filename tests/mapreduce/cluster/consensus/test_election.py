@@ -216,6 +216,7 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_until_there_is_room(
     assert "m3 can write its log again" in said[1]
 
 
+@pytest.mark.slow
 def test_a_master_knows_whom_it_does_not_hear(masters):
     three = masters(3)
     three.start("m1", "m2")

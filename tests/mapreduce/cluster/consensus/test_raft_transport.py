@@ -80,6 +80,7 @@ def state(masters: Masters) -> list[tuple[object, ...]]:
     return [(one.leader_info, one._raft.raftCurrentTerm) for one in masters.alive.values()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("who", VISITORS)
 def test_only_who_has_the_servers_key_is_heard(
     three: Masters, visitor: zmq.Socket[bytes], tmp_path: Path, who: str

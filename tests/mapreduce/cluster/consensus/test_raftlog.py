@@ -60,6 +60,7 @@ def test_space_is_reserved_without_posix_fallocate_as_on_macos(tmp_path, monkeyp
     assert opened(tmp_path)[0] == entries
 
 
+@pytest.mark.slow
 def test_a_file_is_written_anew_when_it_has_grown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -30,6 +30,8 @@ from tests.mapreduce.cluster.master.succession import (
 from tests.mapreduce.specs import job_spec
 from tests.waiting import yield_until
 
+pytestmark = pytest.mark.slow
+
 SPEC = job_spec(reducers=0, split_bytes=6)
 NEW, NEW_SOURCE = msgspec.structs.replace(SPEC, params={"new": "yes"}), SOURCE + b"\nclass New: ..."
 
@@ -195,7 +197,6 @@ def complete(term: Term, store: MemoryStore, worker: TaskServer) -> None:
     yield_until(lambda: has_closed(term), "the record")
 
 
-@pytest.mark.slow
 def test_a_job_can_be_removed_again(masters: Succession) -> None:
     def remove(term: Term) -> None:
         term.requests.remove_job("wc", True)

@@ -166,6 +166,7 @@ def test_a_pair_that_is_no_key_fails_its_task(pair):
         keys.encoder(OUTPUT).add([pair])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prefix", [*permissions.RESERVED, "", "j", "job:x", "/out/", "file:"])
 def test_a_master_refuses_prefixes_of_reserved_keys(prefix, store, tmp_path):
     with succession(store, tmp_path) as masters, pytest.raises(JobError, match="cluster itself"):

@@ -71,6 +71,7 @@ class Failing(MemoryStore):
         return super()._write(key, value, options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("refusals", [1, 2, 1000])
 def test_it_comes_back_after_a_commit_that_fails(masters, refusals):
     store, worker = with_texts(Failing()), TaskServer()

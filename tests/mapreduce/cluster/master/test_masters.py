@@ -167,6 +167,7 @@ class GatedJob:
         return {part.name: part.read_bytes() for part in folder.glob("out/part-*")}
 
 
+@pytest.mark.slow
 def test_who_stands_by_says_who_leads_and_where(cluster):
     leader = cluster.wait_for_leader()
     other = next(name for name in cluster.places if name != leader)

@@ -18,6 +18,8 @@ from tests.mapreduce.cluster.test_cluster import (
 )
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 NOTES_ITSELF = b"""\
         import os, pathlib, time
         with open("%s", "a") as f: print(os.getpid(), file=f)

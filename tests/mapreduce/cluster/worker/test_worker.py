@@ -86,6 +86,7 @@ class Played:
         return messages.encode(self.orders)
 
 
+@pytest.mark.slow
 def test_orders_of_an_older_term_are_not_obeyed(tmp_path):
     new, old = Played(ReportReply(term=5)), Played(ReportReply(term=4, drain=True))
     with served(new) as first, served(old) as second, working(tmp_path, first, second):

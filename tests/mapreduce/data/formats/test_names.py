@@ -110,6 +110,7 @@ def test_every_batch_says_which_record_was_taken_last(name: str, content: bytes)
     assert batch.current() == pair
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["text", "csv", "tsv", "jsonlines", "pickle", "raw", "parquet"])
 def test_large_pairs_are_encoded_few_at_a_time(name: str) -> None:
     encoder = formats.writing(name).encoder()

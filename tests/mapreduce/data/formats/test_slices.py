@@ -64,6 +64,7 @@ def table(rows: Sequence[Sequence[str]], delimiter: str, end: str, finished: boo
     return (end.join(lines) + (end if finished else "")).encode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "delimiter"),
     [

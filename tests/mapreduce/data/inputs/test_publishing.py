@@ -41,6 +41,7 @@ def whole_or_refused(read):
         return "refused" if REFUSAL in str(error) else error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_replacing", [False, True])
 @pytest.mark.parametrize("kind", QUICK_KINDS)
 def test_a_commit_that_dies_at_any_write_shows_no_half(kind, is_replacing, tmp_path):

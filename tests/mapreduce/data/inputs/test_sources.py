@@ -11,6 +11,8 @@ from mapreduce.data.inputs import InputSpec, Split
 from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce.data.inputs.places import KINDS, StorePlace, place_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=KINDS)
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[StorePlace]:
@@ -57,7 +59,6 @@ CONTENTS = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("split_bytes", [1 << 20, 7001, 1500])
 def test_every_line_is_read_once_whatever_the_size_of_splits(
     place: StorePlace, split_bytes: int

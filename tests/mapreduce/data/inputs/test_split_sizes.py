@@ -85,6 +85,7 @@ OPTIONS = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @lengths.fewer_examples
 @given(FILES, OPTIONS, st.sampled_from([3, 6, 40]))
 def test_splits_batches_and_samples_are_the_same_wherever_the_files_are(contents, options, nodes):
@@ -122,6 +123,7 @@ SIZES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("split_bytes", [None, 2 * MIB])
 @pytest.mark.parametrize("kind", SIZES)
 def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, split_bytes):
@@ -140,6 +142,7 @@ def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, spl
     assert sum(lost) / len(lost) <= 2
 
 
+@pytest.mark.slow
 def test_one_of_100_files_that_is_added_changed_or_removed_changes_a_tenth_at_most(tmp_path):
     """In bytes, with files like those of benchmarks/reuse.py."""
     folder, dice = tmp_path / "in", random.Random(0)
@@ -197,6 +200,7 @@ def test_files_of_one_name_in_several_inputs_give_splits_of_different_names(tmp_
     assert [split.name for split in splits[1:]] == [split.name for split in fewer]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sizes", "least", "most"),
     [

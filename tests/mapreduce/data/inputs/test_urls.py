@@ -127,6 +127,7 @@ def test_a_slice_asks_for_its_own_bytes_only(tmp_path: Path) -> None:
     assert asked == ["bytes=400-799"]
 
 
+@pytest.mark.slow
 def test_a_query_does_not_hide_the_codec_nor_is_it_a_glob(tmp_path: Path) -> None:
     (tmp_path / "a.gz").write_bytes(b"\x1f\x8b" + b"x" * 1000)
     with served(WithRanges, tmp_path) as address:

@@ -11,6 +11,8 @@ from dynamo.manifest import SMALL_BYTES
 from mapreduce.data.outputs import Part
 from tests.mapreduce.data.outputs.places import QUICK_KINDS, Place, StorePlace, place_of
 
+pytestmark = pytest.mark.slow
+
 FAILURES = (OSError, DynamoError)
 CONTENTS = {
     "part-00000.tsv": b"a\t1\n",

@@ -18,6 +18,8 @@ from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
 from tests.mapreduce.data.outputs.places import KINDS, Place, StorePlace, place_of, served_place
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=KINDS)
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Place]:

@@ -42,6 +42,7 @@ class Rows(Mapper):
         return enumerate(table.to_pylist())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", FORMATS)
 def test_all_readers_get_the_rows_back(
     form: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -79,6 +80,7 @@ def test_no_rows_are_a_complete_output(tmp_path: Path) -> None:
     assert [path.name for path in (tmp_path / "out").iterdir()] == ["_SUCCESS"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("row", "message"),
     [

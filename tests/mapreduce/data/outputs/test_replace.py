@@ -50,6 +50,7 @@ def is_cut(place, number, forever, method, *arguments):
     return faults.seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("then", ["repeat", "recover"])
 @pytest.mark.parametrize("forever", [False, True])
 @pytest.mark.parametrize("merged", EXPECTED)
@@ -87,6 +88,7 @@ def place(request, tmp_path):
         yield place
 
 
+@pytest.mark.slow
 def test_other_files_stay_and_the_output_of_another_job_is_refused(place):
     parts = prepared(place)
     place.occupy()

@@ -16,6 +16,7 @@ def read(url, format="text"):
     return [value for _, value in Job("read", reducers=0).run(Input(url, format), runner="inline")]
 
 
+@pytest.mark.slow
 def test_an_empty_object_with_the_name_of_a_folder_only_marks_it():
     folder = s3.new_folder()
     files = {"logs": b"", "logs/a": b"a", "logs/may": b"", "logs/may/b": b"b", "logs/none": b""}
@@ -26,6 +27,7 @@ def test_an_empty_object_with_the_name_of_a_folder_only_marks_it():
     assert read(f"{folder}/logs/none", "whole") == [""]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a.txt", "a.txt.gz"])
 @pytest.mark.parametrize("is_decoded", [True, False])
 @pytest.mark.parametrize(

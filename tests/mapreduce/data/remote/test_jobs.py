@@ -62,6 +62,7 @@ def test_tasks_in_several_processes_write_one_output(kind, tmp_path):
     assert not (tmp_path / "out/_temporary").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [*WRITTEN, *SERVERS])
 def test_cut_compressed_and_empty_files_give_all_their_rows(kind, tmp_path):
     lines = [b'{"sold": %d}\n' % number for number in range(600)]

@@ -26,6 +26,7 @@ def read(url):
     return [line for _, line in Job("read", reducers=0, max_attempts=1).run(url, runner="inline")]
 
 
+@pytest.mark.slow
 def test_threads_get_their_own_replies(server, tmp_path):
     fs, folder = remote.opened(f"{server.address}{tmp_path}")
 
@@ -39,6 +40,7 @@ def test_threads_get_their_own_replies(server, tmp_path):
     assert contents == [b"%d" % number * 10_000 for number in range(32)]
 
 
+@pytest.mark.slow
 def test_an_output_outlives_its_connections(server, tmp_path):
     content = random.Random(1).randbytes(9 << 20)
     output = open_output("local", f"{server.address}{tmp_path}/out", MemoryStore())

@@ -29,6 +29,7 @@ def read(url):
     return [line for _, line in job.run(url, runner="inline")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reported", [0, 1, 10, 2500, len(TEXT) - 1])
 def test_a_file_is_read_whole_if_head_says_less(reported, tmp_path):
     class Wrong(WrongHead):
@@ -146,6 +147,7 @@ def test_a_new_file_is_resumed_when_it_is_no_longer_recent(tmp_path):
         assert content(f"{address}/a.txt") == TEXT
 
 
+@pytest.mark.slow
 def test_a_new_file_that_is_replaced_later_has_changed(tmp_path):
     def replaces(line):
         os.utime(tmp_path / "a.txt", (time.time() - 100,) * 2)
@@ -158,6 +160,7 @@ def test_a_new_file_that_is_replaced_later_has_changed(tmp_path):
         job.run(f"{address}/", runner="inline")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["?type=text%2Fplain&at=00%3a00&x=%7E", "?key=*[a/b]/"])
 @pytest.mark.parametrize("form", ["{}", "zip://a.txt::{}"])
 def test_a_signed_url_is_sent_as_it_is_also_after_a_redirect(query, form, tmp_path):

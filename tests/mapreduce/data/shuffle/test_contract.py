@@ -18,6 +18,8 @@ from mapreduce.data.shuffle.tables.collector import TableCollector
 from mapreduce.errors import PieceLost
 from tests.mapreduce.data.shuffle.paths import on_path
 
+pytestmark = pytest.mark.slow
+
 KINDS = ("bytes", "objects", "lines", "tables")
 SMALL, LARGE = 1 << 14, 1 << 26
 

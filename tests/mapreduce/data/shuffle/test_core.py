@@ -37,6 +37,8 @@ from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadPair
 from tests.mapreduce.data.shuffle.paths import compiled_core, on_path
 
+pytestmark = pytest.mark.slow
+
 _core = compiled_core()
 LARGE = 1 << 30
 Point = namedtuple("Point", "x y")

@@ -111,6 +111,7 @@ keys = st.sampled_from(["a", "b", "é", 1, 1.0, True, 2, None, b"a", ("a", 1), (
 maps = st.lists(st.lists(st.tuples(keys, st.integers()), max_size=30), max_size=4)
 
 
+@pytest.mark.slow
 @given(maps, st.integers(1, 3), st.sampled_from([0, 1 << 20]), st.sampled_from([1, 300, 1 << 20]))
 def test_values_come_grouped_sorted_and_in_order_of_map_and_emission(
     given_maps: list[list[Pair]], partitions: int, reduce_memory: int, map_memory: int
@@ -119,6 +120,7 @@ def test_values_come_grouped_sorted_and_in_order_of_map_and_emission(
     assert found == expected(given_maps, partitions)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("memory_bytes", [1 << 16, 1 << 30])
 @pytest.mark.parametrize("distinct", [1, 100, 5_000, 9_900, 10_000])
 def test_no_pair_of_many_is_lost_however_rarely_keys_repeat(
@@ -130,6 +132,7 @@ def test_no_pair_of_many_is_lost_however_rarely_keys_repeat(
     assert shuffled([pairs], 2, 1 << 20, memory_bytes=memory_bytes) == expected([pairs], 2)
 
 
+@pytest.mark.slow
 @given(maps, st.integers(1, 3), st.sampled_from([0, 1 << 20]), st.sampled_from([1, 300, 1 << 20]))
 def test_by_map_each_task_comes_with_its_own_pairs_in_the_same_order(
     given_maps: list[list[Pair]], partitions: int, reduce_memory: int, map_memory: int
@@ -176,6 +179,7 @@ def total(key: Any, values: Iterator[int]) -> Iterator[Pair]:
     yield key, sum(values)
 
 
+@pytest.mark.slow
 @given(maps, st.sampled_from([0, 1 << 20]), st.sampled_from([1, 300, 1 << 20]))
 def test_a_combiner_changes_no_total(
     given_maps: list[list[Pair]], reduce_memory: int, map_memory: int
@@ -232,6 +236,7 @@ def test_folded_pairs_are_counted_to_the_last(fold: Callable[[int, int], int], p
     assert counters["combine_output_records"] == min(pairs, 3) + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reduce_memory", [0, 1 << 30])
 def test_large_runs_are_cut_into_blocks_of_bounded_size(reduce_memory: int) -> None:
     noise = random.Random(2)

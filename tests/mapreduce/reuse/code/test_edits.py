@@ -238,6 +238,7 @@ SEEN: Mapping[str, tuple[str, Case]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SEEN)
 def test_an_edit_is_seen_and_named_but_another_folder_and_run_is_not(
     tmp_path: Path, name: str
@@ -277,6 +278,7 @@ UNSEEN: Mapping[str, Case] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", UNSEEN)
 def test_an_edit_that_maps_cannot_reach_changes_nothing(tmp_path: Path, name: str) -> None:
     old, new = before_and_after(tmp_path, UNSEEN[name])

@@ -90,6 +90,7 @@ job = Job("job", steps=[first, Step(inputs=inputs, reducer=Last, do_hash=lambda 
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "changed"),
     [
@@ -110,6 +111,7 @@ def test_an_edit_changes_only_the_sides_that_run_it(
     assert [index for index, side in enumerate(found) if side] == changed
 
 
+@pytest.mark.slow
 def test_the_mapper_and_the_reducer_of_hadoop_are_apart(tmp_path: Path) -> None:
     example = (Path(__file__).parents[4] / "examples/hadoop_wordcount.py").read_text()
     maps, reduce = changes(tmp_path, {"job.py": example}, "sum(", "max(")
@@ -128,6 +130,7 @@ def test_a_side_file_counts_by_its_content(tmp_path: Path) -> None:
     assert found == [["the side file stop.txt changed"]] * 2
 
 
+@pytest.mark.slow
 def test_classes_count_that_only_a_pickled_input_has(tmp_path: Path) -> None:
     reducer = "class MyReducer(MyReducer): kind = Point"
     files = {"job.py": f"{PLAIN}class Point:\n def size(self): return 77\n{reducer}"}
@@ -136,6 +139,7 @@ def test_classes_count_that_only_a_pickled_input_has(tmp_path: Path) -> None:
     assert "`Point.size` in job.py changed" in maps
 
 
+@pytest.mark.slow
 def test_functions_among_the_items_count_and_other_items_do_not(tmp_path: Path) -> None:
     source = """
         from mapreduce import Items, Job, Mapper, Reducer
@@ -155,6 +159,7 @@ SCRIPTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "maps", "reduce"),
     [
@@ -253,6 +258,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "counts"), [("stemming", 1), ("suffixes", 1), ("plots", 0)])
 def test_a_library_counts_with_those_that_it_needs(site: Path, name: str, counts: int) -> None:
     [old] = of_source(site.parent / "job", USES_A_LIBRARY)
@@ -263,6 +269,7 @@ def test_a_library_counts_with_those_that_it_needs(site: Path, name: str, counts
     assert new.reduce == old.reduce
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "options"),
     [

@@ -30,6 +30,8 @@ from mapreduce.usercode.shipping import loading
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 INI = """
 [cluster]
 name = runner
@@ -391,7 +393,6 @@ def test_a_replay_names_the_record_of_what_is_seen_late(cluster):
             list(replay(cluster.store, job.record(), parse_task(task)))
 
 
-@pytest.mark.slow
 def test_what_can_not_be_replayed_is_named(cluster):
     job = submit(cluster, "once", Words)
     job.wait(DEADLINE_S)
@@ -431,7 +432,6 @@ print(left_open.store.get("nothing").value)
 """
 
 
-@pytest.mark.slow
 def test_a_program_that_has_patched_itself_for_gevent_closes_what_it_opens_and_goes_on(ini):
     command = [sys.executable, "-c", PATCHED, str(ini)]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)

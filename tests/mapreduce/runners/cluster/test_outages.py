@@ -21,6 +21,8 @@ from tests.mapreduce.runners.cluster.test_cluster import INI
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
+pytestmark = pytest.mark.slow
+
 SOURCE = """
 import os, time
 from mapreduce import Mapper
@@ -168,7 +170,6 @@ def test_a_wait_with_a_timeout_ends_in_an_outage_too(link, far, monkeypatch):
         job.wait(timeout_s=0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("call", ["new_job", "replace_job"])
 def test_a_command_repeats_the_creation_of_a_job(near, link, call):
     link.fails_after = call.encode()
@@ -183,7 +184,6 @@ def test_a_command_repeats_the_creation_of_a_job(near, link, call):
     assert list(near.job(call).results()) == EXPECTED
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("call", ["submit_job", "await_job"])
 def test_ctrl_c_ends_a_command_in_an_outage_and_the_job_goes_on(near, link, call):
     link.fails_after = call.encode()

@@ -91,6 +91,7 @@ JOBS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("output_format", ["text", "pickle"])
 @pytest.mark.parametrize("reducers", [1, 3])
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS.keys())
@@ -125,6 +126,7 @@ def test_an_inline_run_gives_what_a_sequential_evaluation_gives(
         assert pairs == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_small_splits_cut_no_line(runner: Runner, tmp_path: Path) -> None:
     text = "".join(f"word{n % 11} é{n}\n" for n in range(300))
@@ -162,6 +164,7 @@ class Remarks(Mapper):
         yield value, 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("merged", [False, True])
 @pytest.mark.parametrize("reducers", [1, 2])
 @pytest.mark.parametrize("folder", ["out", "out [*]"])
@@ -238,6 +241,7 @@ class DiesOnce(Mapper):
     map = Words.map
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_an_interrupted_job_takes_back_output_that_was_just_made_visible(
     runner: Runner, tmp_path: Path
@@ -258,6 +262,7 @@ def test_an_interrupted_job_takes_back_output_that_was_just_made_visible(
     assert not any(tmp_path.glob("out/*"))
 
 
+@pytest.mark.slow
 def test_local_tries_again_when_a_process_dies(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.setenv("DIES_ONCE", str(tmp_path / "mark"))
     (tmp_path / "in.txt").write_text("a b a\n")
@@ -349,6 +354,7 @@ for key, seen in Job("longest", mapper=Lines, reducer=Longest).run(sys.argv[1], 
 """
 
 
+@pytest.mark.slow
 def test_classes_and_values_of_a_script_without_a_guard_work(tmp_path: Path) -> None:
     (tmp_path / "script.py").write_text(SCRIPT)
     (tmp_path / "in.txt").write_text("a\nab\nb\n")

@@ -41,6 +41,7 @@ def pipe(content: bytes) -> Iterator[str]:
         thread.join()
 
 
+@pytest.mark.slow
 def test_what_a_shell_opens_is_read_in_parts_as_a_file_is() -> None:
     content = b"".join(b"%d\n" % number for number in range(100_000))
     with pipe(content) as path:

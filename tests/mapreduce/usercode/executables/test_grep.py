@@ -16,6 +16,7 @@ def run(tmp_path, **programs):
     return [line for line, _ in job.run(book, runner="inline")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "mapper",
     [
@@ -33,6 +34,7 @@ def test_a_reducer_may_find_nothing_at_all(tmp_path):
     assert run(tmp_path, mapper="cat", reducer="grep squid") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mapper", "says"),
     [

@@ -18,6 +18,8 @@ from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 WORDS = r"""awk '{for (i = 1; i <= NF; i++) print $i "\t1"}'"""
 SUM = f"awk -f {EXAMPLES}/streaming/sum.awk"
 LIST = r"""awk -F'\t' '!($1 in last) {if (NR > 1) print ""; printf "%s", $1; split("", last)} """

@@ -20,6 +20,8 @@ from mapreduce.runners.local import runner as local
 from tests.mapreduce.usercode.isolation import model_job
 from tests.waiting import DEADLINE_S, stall
 
+pytestmark = pytest.mark.slow
+
 HEAD = "import enum, uuid\nfrom mapreduce import Mapper, per_process\n"
 UNCOPYABLE = "ROWS = (row for row in ())\n"
 

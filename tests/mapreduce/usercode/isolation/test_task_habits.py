@@ -19,6 +19,8 @@ from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
 from tests.mapreduce.usercode.isolation.test_taskcode import tasks
 
+pytestmark = pytest.mark.slow
+
 one_process = functools.partial(local.run, processes=1)
 
 
@@ -170,7 +172,6 @@ def temporary(monkeypatch):
         yield Path(folder)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("start", STARTS)
 def test_pools_run_functions_and_methods_of_a_job_file(start, capfd, temporary):
     assert run_source(one_process, POOLS.format(start=start), "range:2") == SQUARES
@@ -178,7 +179,6 @@ def test_pools_run_functions_and_methods_of_a_job_file(start, capfd, temporary):
     assert not list(temporary.iterdir())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("start", STARTS)
 def test_pools_run_functions_and_methods_of_a_program(start):
     command = [sys.executable, "-c", POOLS.format(start=start)]  # without a file, as in a notebook

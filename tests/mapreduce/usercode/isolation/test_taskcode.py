@@ -63,6 +63,7 @@ def test_costly_code_is_loaded_once_whatever_tasks_change(tmp_path: Path) -> Non
     assert (tmp_path / "loads").read_text() == "x"
 
 
+@pytest.mark.slow
 def test_what_can_not_be_pickled_is_made_anew_for_each_task(tmp_path: Path) -> None:
     source = LOADED.format(path=str(tmp_path / "loads")) + (
         "lines = (number for number in range(10))\ndef task(): return next(lines)\n"
@@ -104,6 +105,7 @@ def task():
 """
 
 
+@pytest.mark.slow
 def test_objects_that_can_not_be_looked_at_are_no_error() -> None:
     with tasks(PROXY) as run:
         assert [run(), run()] == [True, True]
@@ -162,6 +164,7 @@ lines = (number for number in range(10))
 """
 
 
+@pytest.mark.slow
 def test_code_that_can_not_be_loaded_twice_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.loaded", True, raising=False)
     monkeypatch.delattr("sys.loaded")
@@ -174,6 +177,7 @@ def test_code_that_can_not_be_loaded_twice_says_so(monkeypatch: pytest.MonkeyPat
 # Processes ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_code_that_can_not_be_loaded_twice_gets_a_process_for_each_task(bench: Bench) -> None:
     source = ONCE + (
         "class MyMapper:\n"
@@ -188,6 +192,7 @@ def test_code_that_can_not_be_loaded_twice_gets_a_process_for_each_task(bench: B
         assert (outcome.output, outcome.error) == ("line 0\n", "")
 
 
+@pytest.mark.slow
 def test_a_thread_that_goes_on_ends_with_its_task(bench: Bench) -> None:
     setup = (
         "import threading\n"

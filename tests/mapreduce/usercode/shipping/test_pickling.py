@@ -18,6 +18,8 @@ from mapreduce.usercode.shipping import loading, pickling
 from mapreduce.usercode.shipping.loading import Program
 from tests.mapreduce.specs import job_spec
 
+pytestmark = pytest.mark.slow
+
 NOTEBOOK = """
 import sys
 import traceback

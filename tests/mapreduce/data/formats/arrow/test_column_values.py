@@ -95,6 +95,7 @@ def test_dict_rows_keep_a_late_field_or_are_refused(monkeypatch):
         written(rows, ":keys=no")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_frame", [False, True])
 def test_what_map_table_returns_keeps_its_types(as_frame, tmp_path):
     table = pa.table({"key": pa.array([4, 5], "int32"), "value": pa.array([1, 2], "timestamp[ns]")})
@@ -109,6 +110,7 @@ def test_what_map_table_returns_keeps_its_types(as_frame, tmp_path):
     assert pq.read_table(tmp_path / "out") == table
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["text", "csv", "tsv", "jsonlines"])
 @pytest.mark.parametrize("wrap", [np.copy, lambda a: {"a": [a]}, lambda a: a.reshape(2, 3, -1)])
 def test_text_has_every_item_and_digit_of_an_array(name, wrap):

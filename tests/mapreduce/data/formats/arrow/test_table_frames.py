@@ -127,6 +127,7 @@ def test_map_table_reads_the_result_of_another_job():
     assert list(Job("same", mapper=Same).run(numbers, runner="inline")) == list(numbers)
 
 
+@pytest.mark.slow
 def test_map_is_told_that_a_wide_table_has_no_pairs(line):
     job = Job("tables", steps=[Step(mapper=Makes), Step()])
     with pytest.raises(BadRecord, match=r"only map_table can read it .* columns small, time"):

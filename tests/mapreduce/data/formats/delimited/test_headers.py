@@ -39,6 +39,7 @@ def items(text, name="csv:header=yes", **options):
     return [row for _, row in read(name, content, **options)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("title", TITLES)
 @pytest.mark.parametrize("delimiter", ",;\t|")
 def test_what_the_csv_module_writes_is_read(title, delimiter):
@@ -51,6 +52,7 @@ def test_what_the_csv_module_writes_is_read(title, delimiter):
                 assert items(f"sep={delimiter}{end}{text}".encode(encoding)) == ITEMS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "delimiter"), [("csv:header=yes:multiline=no", ";"), ("tsv:header=yes", "\t")]
 )
@@ -71,6 +73,7 @@ def test_records_and_tables_do_not_depend_on_cuts(name, delimiter, end, encoding
         assert [row for one in tables for batch in one for row in batch.table.to_pylist()] == ITEMS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["\n", "\r"])
 @pytest.mark.parametrize("cell", ["é", "é" * 30_000, "two\nlines" * 7], ids=len)
 def test_files_may_be_longer_than_their_head(end, cell):

@@ -15,6 +15,7 @@ from tests.mapreduce.data.formats.reads import decoded, encoded, read
 anything = st.text(alphabet='ab é€😀"\\Nt\t,;\n\r\x0b\u2028', max_size=6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     ["csv", "tsv", "csv:delimiter=tab", "csv:compress=xz", "csv:keys=no", "csv:escapes=yes"],
@@ -36,6 +37,7 @@ def test_a_single_column_comes_back_whatever_is_in_it(name: str, column: list[st
     assert [row for _, row in decoded(f"{name}:keys=no", content)] == [[value] for value in column]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["csv", "tsv"])
 @given(st.lists(st.tuples(st.tuples(anything, anything), anything)))
 def test_keys_that_are_tuples_come_back_as_such(name: str, pairs: list[Any]) -> None:
@@ -206,6 +208,7 @@ def test_only_files_whose_quotes_hold_no_newlines_are_split() -> None:
     assert [formats.reading(name).splittable for name in names] == [False, True, True, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "content", "says"),
     [

@@ -26,6 +26,7 @@ def advised(error):
     return re.search(r"the format (\S+), or with (\S+) if", str(error)).groups()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", CELLS)
 def test_a_table_of_pandas_is_refused_with_the_format_that_reads_it(tmp_path, cell):
     pandas = pytest.importorskip("pandas")
@@ -78,6 +79,7 @@ def test_our_own_files_need_no_option(rows):
     assert values("tsv", content) == rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", ['"5"" wide"', "C:\new"])
 def test_those_that_look_saved_are_read_as_results_or_with_the_option(tmp_path, cell):
     rows = [{"note": cell}]

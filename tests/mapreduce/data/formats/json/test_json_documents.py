@@ -121,6 +121,7 @@ def test_errors_have_the_place(name, text, says):
         items(name, text)
 
 
+@pytest.mark.slow
 def test_datasets_read_arrays_in_any_file_as_items_and_as_tables(tmp_path):
     folder = tmp_path / "year=2024"
     folder.mkdir()

@@ -45,6 +45,7 @@ def test_bytes_that_look_like_newlines_are_none_in_utf16(
         assert [line for _, line in found] == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("encoding", "alphabet"),
     [
