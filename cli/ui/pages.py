@@ -24,6 +24,8 @@ from dynamo.cli.ui.questions import Answer, Questions, together
 from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
+from mapreduce.report.record import shown_state
+from mapreduce.scheduling.events import JobState
 
 HERE = Path(__file__).parent
 FORM_BYTES = 10_000
@@ -100,7 +102,7 @@ class Pages:
         found = [
             record
             for record in answer.value or ()
-            if text in record["name"] and state in ("", job_view.state(record))
+            if text in record.name and state in ("", shown_state(record))
         ]
         jobs = [job_page.describe(record) for record in found[:JOBS_SHOWN]]
         return self._page(
@@ -127,7 +129,7 @@ class Pages:
             lambda: self._ask.spec(record),
             lambda: self._ask.tasks(record),
             lambda: self._ask.logs(record, task),
-            lambda: self._ask.result(record) if record["state"] == "succeeded" else Answer([]),
+            lambda: self._ask.result(record) if record.state is JobState.SUCCEEDED else Answer([]),
         )
         return self._page(
             request,
@@ -135,10 +137,10 @@ class Pages:
             answer=answer,
             record=record,
             job=job_page.describe(record),
-            counters=job_page.counters(record),
+            counters=job_page.counters(record.counters),
             graph=spec.value and step_graph.of_job(record, spec.value),
-            usages=job_view.usages(record["told"], record["steps"]),
-            profile=usage_view.profile_rows(record["profile"]),
+            usages=job_view.usages(record),
+            profile=usage_view.profile_rows(record.profile),
             tasks=tasks,
             timeline=timeline.of_run(record, tasks.value or ()),
             logs=logs,

@@ -18,7 +18,6 @@ from dynamo.cli.options import open_master
 from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui import browsing, cluster_page, timeline
 from dynamo.cli.views import node_view
-from dynamo.cli.views.job_view import Record, ended
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
@@ -26,11 +25,11 @@ from dynamo.store import Store
 from mapreduce.cluster import history
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.history import PastTask
-from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.cluster.logs import Log
 
@@ -178,20 +177,22 @@ class Questions:
 
     # Jobs ----------------------------------------------------------------------------------------
 
-    def jobs(self) -> Answer[Sequence[Record]]:
+    def jobs(self) -> Answer[Sequence[JobRecord]]:
         """The records of all jobs, the newest first."""
         return self._answer(
-            "jobs", lambda: self.master.jobs()[::-1], lambda jobs: pause_s(JOB_S * len(jobs))
+            "jobs",
+            lambda: list(map(of_reply, reversed(self.master.jobs()))),
+            lambda jobs: pause_s(JOB_S * len(jobs)),
         )
 
-    def job(self, name: str) -> Answer[Record]:
-        return self._answer(("job", name), lambda: self.master.job_status(name))
+    def job(self, name: str) -> Answer[JobRecord]:
+        return self._answer(("job", name), lambda: of_reply(self.master.job_status(name)))
 
-    def spec(self, record: Record) -> Answer[JobSpec]:
+    def spec(self, record: JobRecord) -> Answer[JobSpec]:
         """What a job is. It changes only with its revision."""
-        key = store_keys.spec(record["name"], record["revision"])
+        key = store_keys.spec(record.name, record.revision)
         return self._answer(
-            ("spec", key, record["created_at"]),
+            ("spec", key, record.created_at),
             lambda: msgspec.msgpack.decode(self.store.get(key).value or b"", type=JobSpec),
             math.inf,
         )
@@ -203,17 +204,17 @@ class Questions:
         for question in filter(None, outdated):
             question.ask_again()
 
-    def tasks(self, record: Record) -> Answer[list[PastTask]]:
+    def tasks(self, record: JobRecord) -> Answer[list[PastTask]]:
         """The last tasks of a job's latest run: those of earlier steps from the history, those of
         the current step from the master."""
-        name, run = record["name"], record["run"]
+        name, run = record.name, record.run
         past = Answer[list[PastTask]]([])
-        if ended(record):
-            past = self.past_tasks(name, run, ended_at=record["ended_at"] or 0.0)
+        if record.state.ended:
+            past = self.past_tasks(name, run, ended_at=record.ended_at or 0.0)
             if past.value:
                 return past
-        elif record["step"] > 1:
-            past = self.past_tasks(name, run, record["step"])
+        elif record.step > 1:
+            past = self.past_tasks(name, run, record.step)
         now = self._answer(
             ("tasks", run),
             lambda: msgspec.convert(self.master.latest_tasks(name), list[PastTask]),
@@ -237,16 +238,16 @@ class Questions:
         """The runs of a job that have ended, the newest first."""
         return self._answer(("runs", name), lambda: history.runs(self.store, name))
 
-    def logs(self, record: Record, task: str) -> Answer[list[Log]]:
+    def logs(self, record: JobRecord, task: str) -> Answer[list[Log]]:
         """What `task`, such as "map-00003" or "2/map-00003.1", has printed; "" for the tasks that
         run and some others."""
 
         def ask() -> list[Log]:
-            found = logs.read_keys(self.store, record["run"], log_keys(self.store, record, task))
+            found = logs.read_keys(self.store, record.run, log_keys(self.store, record, task))
             return [log._replace(text=log_end(log.text)) for log in found if log.text]
 
-        running = tuple(one["attempt"] for one in record["tasks"][:LOGS_LIMIT])
-        return self._answer(("logs", record["run"], task, running), ask)
+        running = tuple(one.attempt for one in record.tasks[:LOGS_LIMIT])
+        return self._answer(("logs", record.run, task, running), ask)
 
     # Data ----------------------------------------------------------------------------------------
 
@@ -258,15 +259,15 @@ class Questions:
         ask = partial(browsing.item, self.store, self.config, key)
         return self._answer(("item", key), ask, SELDOM_S)
 
-    def result(self, record: Record) -> Answer[list[browsing.Item]]:
+    def result(self, record: JobRecord) -> Answer[list[browsing.Item]]:
         """The beginning of a job's output: its first file that is not empty, if there is one."""
 
         def ask() -> list[browsing.Item]:
-            pages = browsing.page(self.store, f"{record['output'].rstrip('/')}/")
+            pages = browsing.page(self.store, f"{record.output.rstrip('/')}/")
             parts = [e for e in pages.entries if e.size_bytes and outputs.holds_output(e.name)]
             return [browsing.item(self.store, self.config, part.key) for part in parts[:1]]
 
-        return self._answer(("result", record["run"]), ask, SELDOM_S)
+        return self._answer(("result", record.run), ask, SELDOM_S)
 
     # The cluster ---------------------------------------------------------------------------------
 
@@ -303,13 +304,13 @@ class Questions:
         return self._answer("ring", partial(ring_commands.look, self.config), self._nodes_seldom_s)
 
 
-def log_keys(store: Store, record: Record, task: str) -> list[str]:
+def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:
     """The keys of at most `LOGS_LIMIT` logs. Lists only keys that can be meant: a run may have very
     many."""
-    run, (step, _, wanted) = record["run"], task.rpartition("/")
-    current = store_keys.subjob(run, record["step"] - 1, record["sampling"])
+    run, (step, _, wanted) = record.run, task.rpartition("/")
+    current = store_keys.subjob(run, record.step - 1, record.sampling)
     prefix = store_keys.logs(f"{run}.{step}" if step else current)
-    running = [] if task else [prefix + one["attempt"] for one in record["tasks"]]
+    running = [] if task else [prefix + one.attempt for one in record.tasks]
     found = (
         key
         for key in store.list(prefix + wanted)

@@ -5,11 +5,10 @@ from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
 from dynamo.cli.ui import graph_layout
-from dynamo.cli.views import job_view, show
-from dynamo.cli.views.job_view import Record
+from dynamo.cli.views import show
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec, StepSpec
-from mapreduce.runners.bars import STAGES
+from mapreduce.report.record import JobRecord, StepRecord, shown_state
 
 STEPS_LIMIT = 100
 """A job with more has no graph."""
@@ -44,7 +43,7 @@ class Graph(NamedTuple):
     height: int
 
 
-def of_job(record: Record, spec: JobSpec) -> Graph | None:
+def of_job(record: JobRecord, spec: JobSpec) -> Graph | None:
     """None for a job of too many steps."""
     if len(spec.steps) > STEPS_LIMIT:
         return None
@@ -71,42 +70,40 @@ def _input(paths: Sequence[str]) -> Box:
     return Box(title, "input", "\n".join([*paths[:10], *["…"] * (len(paths) > 10)]), details=more)
 
 
-def _step(record: Record, number: int, step: StepSpec) -> Box:
-    told = record["told"][number - 1 : number]
-    stages = [one[stage] for one in told for stage in STAGES]
-    done, total, underway = _tasks(record, number, sum(stage["tasks"] for stage in stages))
-    reused = sum(stage.get("reused", 0) for stage in stages)
+def _step(record: JobRecord, number: int, step: StepSpec) -> Box:
+    stages = [one for told in record.told[number - 1 : number] for one in (told.map, told.reduce)]
+    done, total, underway = _tasks(record, number, sum(stage.tasks for stage in stages))
+    reused = sum(stage.reused or 0 for stage in stages)
     state = "reused" if 0 < total == reused else _state(record, number, done, total)
     details = [f"{done:,} of {show.number_of(total, 'task')}"] if total else []
     if reused:
-        saved = show.duration(sum(stage.get("saved_seconds", 0.0) for stage in stages))
+        saved = show.duration(sum(stage.saved_seconds or 0.0 for stage in stages))
         details.append(f"{reused:,} reused, {saved} saved")
     names = [name for name in (step.mapper, step.reducer) if name]
-    notes = [note["text"] for note in record["notes"] if note["step"] == number]
+    notes = [note.text for note in record.notes if note.step == number]
     text = "\n".join([f"step {number}: {state}", *names, *details, *notes])
     percent = 100 * (done + underway) / total if total else 100.0 * (state == "succeeded")
     return Box(f"step {number}", state, text, _lines(names), details, round(percent, 1))
 
 
-def _tasks(record: Record, number: int, told: int) -> tuple[int, int, float]:
+def _tasks(record: JobRecord, number: int, told: int) -> tuple[int, int, float]:
     """How many tasks of a step are done, how many it has, and the progress of the running ones."""
-    begun = {one["step"]: one for one in (record, *record["parallel"])}
-    if number not in begun:
+    begun: list[JobRecord | StepRecord] = [record, *record.parallel]
+    step = next((one for one in begun if one.step == number), None)
+    if step is None:
         return told, told, 0.0
-    done, total, underway = (
-        sum(begun[number][stage][count] for stage in STAGES)
-        for count in ("done", "total", "underway")
-    )
-    # The step's own tasks follow those of its sampling, and are not known yet.
-    return (0, total, 0.0) if begun[number]["sampling"] else (done, total, underway)
+    total = step.map.total + step.reduce.total
+    if step.sampling:  # the step's own tasks follow those of its sampling, and are not known yet
+        return 0, total, 0.0
+    return step.map.done + step.reduce.done, total, step.map.underway + step.reduce.underway
 
 
-def _state(record: Record, number: int, done: int, total: int) -> str:
-    job_state = job_view.state(record)
-    named = re.match(r"(?:the result of )?step (\d+)", record["error"])
+def _state(record: JobRecord, number: int, done: int, total: int) -> str:
+    job_state = shown_state(record)
+    named = re.match(r"(?:the result of )?step (\d+)", record.error)
     if job_state == "failed" and named and int(named[1]) == number:
         return "failed"
-    is_last = number == record["steps"]
+    is_last = number == record.steps
     if job_state == "succeeded" or (0 < total == done and not is_last):
         return "succeeded"
     if not total:

@@ -5,13 +5,10 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from msgspec.structs import asdict
-
 from dynamo.cli.views import show, usage_view
-from dynamo.cli.views.job_view import Record
 from dynamo.cli.views.node_view import in_natural_order
 from mapreduce.cluster.history import PastAttempt, PastTask
-from mapreduce.runners.bars import STAGES
+from mapreduce.report.record import JobRecord
 
 WIDTH = 1000.0
 """The whole time, in the units of `Bar.x` and `Bar.width`."""
@@ -68,17 +65,16 @@ class Timeline(NamedTuple):
     """Says that the first tasks are left out."""
 
 
-def of_run(record: Record, tasks: Sequence[PastTask]) -> Timeline:
+def of_run(record: JobRecord, tasks: Sequence[PastTask]) -> Timeline:
     """The time line of a job's latest run. It begins later if `tasks` has only the last ones."""
-    ended_steps = record["told"][: record["step"] - 1]
-    known = sum(step[stage]["tasks"] for step in ended_steps for stage in STAGES)
-    known += sum(record[stage]["done"] for stage in STAGES)
-    end = record["ended_at"] or time.time()
+    known = sum(step.map.tasks + step.reduce.tasks for step in record.told[: record.step - 1])
+    known += record.map.done + record.reduce.done
+    end = record.ended_at or time.time()
     if len(tasks) >= known:
-        return draw(tasks, record["steps"], record["started_at"] or 0.0, end)
+        return draw(tasks, record.steps, record.started_at or 0.0, end)
     start = min((one.started_at for task in tasks for one in task.attempts), default=end)
     note = f"The last {len(tasks):,} of {known:,} tasks."
-    return draw(tasks, record["steps"], start, end)._replace(note=note)
+    return draw(tasks, record.steps, start, end)._replace(note=note)
 
 
 def draw(tasks: Iterable[PastTask], steps: int, start: float, end: float) -> Timeline:
@@ -124,7 +120,7 @@ def _row(
         taken = show.duration(max(0.0, until - began))
         text = f"{name} on {worker}: {state}, {taken}" + ", a backup" * attempt.backup
         if attempt.usage:
-            text += f"; {usage_view.text(asdict(attempt.usage))}"
+            text += f"; {usage_view.text(attempt.usage)}"
         y = LANE_HEIGHT * lane + 1
         bars.append(Bar(name, kind, state, round(x, 1), y, round(width, 1), text))
     return Row(worker, len(free_at), bars)

@@ -1,168 +1,140 @@
-"""A job's record as text: its row in the list of jobs, its stages, its summary.
+"""A job's record as text: its row in the list of jobs, a few lines at its end, its details."""
 
-A record is the master's reply to `job_status`, as plain dicts: see
-`mapreduce.cluster.records.JobRecord`.
-"""
-
-import time
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from msgspec.structs import asdict
+from msgspec.structs import replace
 
 from dynamo.cli.views import show, usage_view
 from dynamo.keyfiles import Role
-from mapreduce.runners.bars import keys_stage, label, stages, verify_stage
+from mapreduce.jobs.notes import Note
+from mapreduce.report import stages
+from mapreduce.report.record import JobRecord, TaskRecord, seconds, shown_state
+from mapreduce.report.summary import SkippedRecord, StageSummary, StepSummary
+from mapreduce.scheduling.events import JobState
+from mapreduce.scheduling.status import StageStatus
+from mapreduce.scheduling.usage import Usage
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:
     from mapreduce.cluster.history import PastTask
-    from mapreduce.cluster.records import JobRecord
 
-Record = Mapping[str, Any]
-
-ENDED = ("succeeded", "failed", "killed")
 TASKS_SHOWN = 10
 SKIPPED_SHOWN = 10
-_ATTEMPT_ENDS = {
-    "failed_attempts": "failed",
-    "lost_attempts": "lost and repeated",
-    "preempted_attempts": "preempted for another person",
-}
+ENGINE_COUNTER = re.compile(
+    r"(map|combine|reduce)_(input|output)_(records|bytes|groups)|spills|spilled_records"
+    r"|shuffle_bytes|named_output_records|output_bytes"
+    r"|(map|reduce)_tasks_(beside_data|on_host|elsewhere)"
+)
+"""The counters that only the details of a job have."""
 CELLS: show.Cells = {
-    "job": lambda record: record["name"],
-    "state": lambda record: state(record),
-    "map": lambda record: _share(record["map"]),
-    "reduce": lambda record: _share(record["reduce"]),
-    "created": lambda record: show.minute(record["created_at"]),
+    "job": lambda record: record.name,
+    "state": shown_state,
+    "map": lambda record: _share(record.map),
+    "reduce": lambda record: _share(record.reduce),
+    "created": lambda record: show.minute(record.created_at),
     "time": lambda record: show.duration(seconds(record)),
-    "output": lambda record: record["output"],
+    "output": lambda record: record.output,
 }
 """What the list of jobs has of each."""
 
 
-def ended(record: Record) -> bool:
-    return record["state"] in ENDED
-
-
-def table(records: Sequence[Record]) -> show.Table:
+def table(records: Sequence[JobRecord]) -> show.Table:
     """A row for each job, with its owner if any has one."""
     cells = {**CELLS, "owner": owner} if any(map(owner, records)) else CELLS
     return show.table(cells, records)
 
 
-def owner(record: Record) -> str:
+def owner(record: JobRecord) -> str:
     """The person who created a job; "" if nobody had a key, or if it was the servers' own."""
-    name: str = record["owner"]
-    return "" if name == Role.SERVER else name
+    return "" if record.owner == Role.SERVER else record.owner
 
 
-def state(record: Record) -> str:
-    return "paused" if record["paused"] else str(record["state"])
+def at_the_end(record: JobRecord, with_details: bool = False) -> list[str]:
+    """For who has waited for a job. Of one that has succeeded: the time, the user's counters,
+    warnings and advice, and the output."""
+    if with_details or record.state is not JobState.SUCCEEDED:
+        return details(record)
+    lines = [f"job {record.name}: {state_text(record)}"]
+    if failed := sum(stage.failed_attempts for stage in _all_stages(record)):
+        where = f": `mapreduce status {record.name}` shows why" if record.first_error else ""
+        lines.append(f"  retried  {show.number_of(failed, 'attempt')} failed{where}")
+    own = {name: n for name, n in record.counters.items() if not ENGINE_COUNTER.fullmatch(name)}
+    return lines + _findings(record, own, tells_compiled=False)
 
 
-def seconds(record: Record) -> float | None:
-    """Duration of the latest run, until its end or now."""
-    if record["started_at"] is None:
-        return None
-    return float((record["ended_at"] or time.time()) - record["started_at"])
-
-
-def summary(record: Record) -> list[str]:
-    """A job in a few lines: state, time per stage, tasks by locality, counters, output."""
-    lines = [f"job {record['name']}: {state_text(record)}"]
-    lines += [f"  owner    {owner(record)}"] if owner(record) else []
-    lines += [f"  {name:<8} {verify_text(mib)}" for name, mib in verify_stage(record).items()]
-    past = ended_stages(record["told"][: record["step"] - 1], record["steps"])
-    lines += [_line(name, counts) for name, counts in past]
-    no_waiting = {"waiting": 0} if ended(record) else {}
-    lines += [_line(name, {**counts, **no_waiting}) for name, counts in stages(record).items()]
-    lines += [f"  {name:<8} {keys_text(counts)}" for name, counts in keys_stage(record).items()]
-    lines += _usage(record["told"], record["steps"])
-    lines += _running(record["tasks"])
-    lines += _slowest(record["slowest"])
-    if record["backups"]:
+def details(record: JobRecord) -> list[str]:
+    """All about a job: its stages, what they have used, its tasks, counters, notes and errors."""
+    lines = [f"job {record.name}: {state_text(record)}"]
+    lines += _titled("owner", filter(None, [owner(record)]))
+    lines += [f"  {name:<8} {text}" for name, _, text in described_stages(record)]
+    lines += _titled("used", (f"{k}: {usage_view.text(v)}" for k, v in usages(record).items()))
+    lines += _running(record.tasks) + _titled("slowest", map(_slow_task, record.slowest))
+    if record.backups:
         lines.append(
-            f"  backups  {show.number_of(record['backups'], 'slow task')} started a second time"
+            f"  backups  {show.number_of(record.backups, 'slow task')} started a second time"
         )
-    if record["set_aside"]:
-        lines.append(f"  excluded after too many failures: {', '.join(record['set_aside'])}")
-    lines += _shuffle(record["told"])
-    lines += _counters(record["counters"]) + _skipped(record.get("skipped", ()))
-    lines += _uneven(record["told"]) + _notes(record.get("notes", ()), record["steps"])
-    lines += usage_view.profile(record.get("profile", ()))
-    written = f"{record['output_records']:,} records, {show.size(record['output_bytes'])}"
-    if record["state"] == "succeeded":
-        lines.append(f"  output   {safe_name(record['output'])}: {written}")
-    lines += _indented("error", record["error"])
-    if not _is_part_of(record["first_error"], record["error"]):
-        lines += _indented("first error, of a task that was retried", record["first_error"])
+    lines += _findings(record, record.counters, tells_compiled=True)
+    lines += _indented("error", record.error)
+    if not _is_part_of(record.first_error, record.error):
+        lines += _indented("first error, of a task that was retried", record.first_error)
     return lines
 
 
-def local_summary(result: Record, output: str) -> list[str]:
-    """The summary of a run without a cluster, from `RunResult.summary`."""
-    lines = [f"job {result['job']}: {result['state']} in {show.duration(result['seconds'])}"]
-    past = ended_stages(result["steps"], len(result["steps"]))
-    lines += [_line(name, counts) for name, counts in past]
-    lines += _usage(result["steps"], len(result["steps"]))
-    lines += _shuffle(result["steps"])
-    lines += _counters(result["counters"]) + _skipped(result.get("skipped", ()))
-    lines += _uneven(result["steps"]) + _notes(result.get("notes", ()), len(result["steps"]))
-    lines += usage_view.profile(result.get("profile", ()))
-    return [*lines, f"  output   {output}"]
+def _findings(record: JobRecord, counters: Mapping[str, int], tells_compiled: bool) -> list[str]:
+    lines = []
+    if record.set_aside:
+        lines.append(f"  excluded after too many failures: {', '.join(record.set_aside)}")
+    lines += _shuffle(record.told, tells_compiled) + _counters(counters)
+    lines += _skipped(record.skipped) + _uneven(record.told)
+    lines += [f"  {one.topic:<8} {safe_name(note_text(one, record.steps))}" for one in record.notes]
+    lines += usage_view.profile(record.profile)
+    if record.state is JobState.SUCCEEDED:
+        written = f": {record.output_records:,} records, {show.size(record.output_bytes)}"
+        lines.append(f"  output   {safe_name(record.output)}{written if record.run else ''}")
+    return lines
 
 
-def ended_stages(ended_steps: Sequence[Record], steps: int) -> Iterator[tuple[str, Record]]:
-    """The name and the counts of each stage of the steps that have ended, for `stage_text`. `steps`
-    is the number of all steps."""
-    for number, step in enumerate(ended_steps, 1):
-        for stage, counts in step.items():
-            if counts["tasks"]:
-                name = label(stage, {"step": number, "steps": steps})
-                yield name, {**counts, "done": counts["tasks"], "total": counts["tasks"]}
+def described_stages(record: JobRecord) -> Iterator[tuple[str, StageStatus, str]]:
+    """Each stage so far, with its name and in words."""
+    for name, stage in stages.so_far(record).items():
+        counted = f"{stage.done:,} of {stage.total:,}"
+        if name == stages.VERIFY:
+            yield name, stage, f"{counted} MiB of reused output checked"
+        elif name == stages.KEYS:
+            yield name, stage, f"{counted} written"
+        else:
+            yield name, stage, _tasks(replace(stage, waiting=0) if record.state.ended else stage)
 
 
-def _usage(told: Sequence[Record], steps: int) -> list[str]:
-    return [
-        f"  {'' if index else 'used':<8} {name}: {usage_view.text(usage)}"
-        for index, (name, usage) in enumerate(usages(told, steps).items())
-    ]
-
-
-def usages(told: Sequence[Record], steps: int) -> dict[str, Record]:
+def usages(record: JobRecord) -> dict[str, Usage]:
     """Stage -> what its finished tasks have used, where that is known."""
-    used = {name: counts.get("usage") for name, counts in ended_stages(told, steps)}
-    return {name: usage for name, usage in used.items() if usage and usage["peak_memory_bytes"]}
+    used = {name: stage.usage for name, stage in stages.summaries(record).items()}
+    return {name: usage for name, usage in used.items() if usage and usage.peak_memory_bytes}
 
 
-def _running(tasks: Sequence[Record]) -> list[str]:
+def _titled(title: str, lines: Iterable[str]) -> list[str]:
+    return [f"  {'' if index else title:<8} {line}" for index, line in enumerate(lines)]
+
+
+def _running(tasks: Sequence[TaskRecord]) -> list[str]:
     """
-    >>> _running([{"attempt": "map-00003.1", "worker": "w1", "seconds": 12.3, "progress": 0.5,
-    ...            "status": "page 7"}])
+    >>> task = TaskRecord(attempt="map-00003.1", worker="w1", seconds=12.3, progress=0.5)
+    >>> _running([replace(task, status="page 7")])
     ['  running  map-00003.1 on w1 for 12.30 s, 50%: page 7']
     """
     lines = []
     for task in tasks[:TASKS_SHOWN]:
-        share = "" if task["progress"] is None else f", {task['progress']:.0%}"
-        status = f": {safe_name(task['status'])}" if task["status"] else ""
-        taken = show.duration(task["seconds"])
-        step = f"{task['step']}/" if task.get("step") else ""
-        lines.append(
-            f"  running  {step}{task['attempt']} on {task['worker']} for {taken}{share}{status}"
-        )
+        share = "" if task.progress is None else f", {task.progress:.0%}"
+        status = f": {safe_name(task.status)}" if task.status else ""
+        taken = show.duration(task.seconds)
+        step = f"{task.step}/" if task.step else ""
+        lines.append(f"  running  {step}{task.attempt} on {task.worker} for {taken}{share}{status}")
     if len(tasks) > TASKS_SHOWN:
         lines.append(f"           and {len(tasks) - TASKS_SHOWN} more")
     return lines
-
-
-def _line(label: str, stage: Record) -> str:
-    return f"  {label:<8} {stage_text(stage)}"
-
-
-def print_summary(record: Record) -> None:
-    show.echo(summary(record))
 
 
 def _counters(counters: Mapping[str, int]) -> list[str]:
@@ -173,12 +145,12 @@ def _counters(counters: Mapping[str, int]) -> list[str]:
     return ["  counters", *(f"    {name:<{width}}  {n:>14,}" for name, n in rows)]
 
 
-def _skipped(records: Sequence[Record]) -> list[str]:
+def _skipped(records: Sequence[SkippedRecord]) -> list[str]:
     """The first of the skipped records."""
     if not records:
         return []
     shown = [
-        f"    {record['input'] or 'the key'} {record['position']}: {record['error']}"
+        f"    {record.input or 'the key'} {record.position}: {record.error}"
         for record in records[:SKIPPED_SHOWN]
     ]
     if more := len(records) - len(shown):
@@ -186,130 +158,80 @@ def _skipped(records: Sequence[Record]) -> list[str]:
     return ["  skipped", *shown]
 
 
-def _shuffle(steps: Sequence[Record]) -> list[str]:
-    """
-    >>> _shuffle([{"reduce": {"shuffle": {"compiled": 5}}}])
-    ['  shuffle  compiled']
-    >>> _shuffle([{"reduce": {"shuffle": {"compiled": 5, "python": 2}}}])
-    ['  shuffle  plain Python in 2 of 7 tasks: `mapreduce --version` on their machine says why']
-    """
-    tasks = sum((Counter(step.get("reduce", {}).get("shuffle")) for step in steps), Counter[str]())
+def _shuffle(steps: Sequence[StepSummary], tells_compiled: bool) -> list[str]:
+    tasks = sum((Counter(step.reduce.shuffle) for step in steps), Counter[str]())
     if not tasks["python"]:
-        return ["  shuffle  compiled"] if tasks else []
+        return ["  shuffle  compiled"] if tasks and tells_compiled else []
     return [
         f"  shuffle  plain Python in {tasks['python']:,} of {tasks.total():,} tasks: "
         "`mapreduce --version` on their machine says why"
     ]
 
 
-def _uneven(steps: Sequence[Record]) -> list[str]:
-    """Explains uneven partitions of a total order.
-
-    >>> sample = {"heavy_keys": [{"key": "'GET /'", "share": 0.5}]}
-    >>> print("\\n".join(_uneven([{"sample": sample, "reduce": {"tasks": 4}}])))
-      uneven   about 50% of the pairs have the key 'GET /': one of 4 reduce tasks gets them all
-               use a finer key, such as (key, number), to split them, or a combiner
-    """
+def _uneven(steps: Sequence[StepSummary]) -> list[str]:
+    """Explains uneven partitions of a total order."""
     lines = [
-        f"about {heavy['share']:.0%} of the pairs have the key {heavy['key']}: "
-        f"one of {step['reduce']['tasks']} reduce tasks gets them all"
+        f"about {heavy.share:.0%} of the pairs have the key {heavy.key}: "
+        f"one of {step.reduce.tasks} reduce tasks gets them all"
         for step in steps
-        for heavy in step.get("sample", {}).get("heavy_keys", ())
+        for heavy in step.sample.heavy_keys
     ]
-    if not lines:
-        return []
-    lines.append("use a finer key, such as (key, number), to split them, or a combiner")
-    return [f"  {'' if index else 'uneven':<8} {line}" for index, line in enumerate(lines)]
+    remedy = "use a finer key, such as (key, number), to split them, or a combiner"
+    return _titled("uneven", [*lines, remedy]) if lines else []
 
 
-def _notes(notes: Iterable[Record], steps: int) -> list[str]:
+def note_text(note: Note, steps: int) -> str:
+    """The text of a note, after its step if the job has several.
+
+    >>> note_text(Note(topic="slow", text="one key has half of the pairs", step=2), steps=3)
+    'step 2: one key has half of the pairs'
     """
-    >>> _notes([{"topic": "slow", "text": "one key has half of the pairs", "step": 2}], steps=3)
-    ['  slow     step 2: one key has half of the pairs']
-    """
-    return [f"  {note['topic']:<8} {safe_name(note_text(note, steps))}" for note in notes]
+    return f"step {note.step}: {note.text}" if note.step and steps > 1 else note.text
 
 
-def note_text(note: Record, steps: int) -> str:
-    """The text of a note, after its step if the job has several."""
-    return f"step {note['step']}: {note['text']}" if note["step"] and steps > 1 else note["text"]
-
-
-def state_text(record: Record) -> str:
+def state_text(record: JobRecord) -> str:
     """A job's state and how long its latest run took, such as "succeeded in 3.20 s"."""
-    state = "writing its output" if record.get("committing") else record["state"]
-    state += ", paused," if record.get("paused") else ""
+    state = "writing its output" if record.committing else record.state.value
+    state += ", paused," if record.paused else ""
     taken = seconds(record)
     if taken is None:
         return state
-    text = f"{state} {'in' if ended(record) else 'for'} {show.duration(taken)}"
-    reason = "" if ended(record) else record.get("commit_waits_for")
+    text = f"{state} {'in' if record.state.ended else 'for'} {show.duration(taken)}"
+    reason = "" if record.state.ended else record.commit_waits_for
     return f"{text}; it waits for {safe_name(reason)}" if reason else text
 
 
-def verify_text(stage: Record) -> str:
+def _tasks(stage: StageStatus) -> str:
     """
-    >>> verify_text({"done": 512, "total": 2048})
-    '512 of 2,048 MiB of reused output checked'
+    >>> _tasks(StageStatus(done=3, total=4, lost_attempts=1, localities={"node": 2, "remote": 1}))
+    '3 of 4 tasks; 2 node-local, 1 remote; 1 attempt lost and repeated'
     """
-    return f"{stage['done']:,} of {stage['total']:,} MiB of reused output checked"
-
-
-def keys_text(stage: Record) -> str:
-    """
-    >>> keys_text({"done": 4096, "total": 100_000})
-    '4,096 of 100,000 written'
-    """
-    return f"{stage['done']:,} of {stage['total']:,} written"
-
-
-def stage_text(stage: Record) -> str:
-    """
-    >>> stage_text({"done": 3, "total": 4, "seconds": 1.5, "failed_attempts": 0,
-    ...         "lost_attempts": 1, "localities": {"node": 2, "remote": 1}})
-    '3 of 4 tasks in 1.50 s; 2 node-local, 1 remote; 1 attempt lost and repeated'
-    """
-    parts = [f"{stage['done']:,} of {stage['total']:,} tasks"]
-    if stage["seconds"] is not None:
-        parts[0] += f" in {show.duration(stage['seconds'])}"
-    if stage.get("running"):
-        parts.append(f"{stage['running']:,} running")
-    parts += _waiting(stage)
-    if stage.get("seconds_left") is not None:
-        rate = f"{stage['rate']:.1f} a second, " if stage["rate"] >= 0.1 else ""
-        parts.append(f"{rate}{show.duration(stage['seconds_left'])} left")
+    parts = [f"{stage.done:,} of {stage.total:,} tasks"]
+    if stage.seconds is not None:
+        parts[0] += f" in {show.duration(stage.seconds)}"
+    if stage.running:
+        parts.append(f"{stage.running:,} running")
+    if stage.waiting:
+        why = ", ".join(f"{number:,} {reason}" for reason, number in stage.waits.items())
+        parts.append(f"{stage.waiting:,} waiting" + (f" ({why})" if why else ""))
+    if stage.seconds_left is not None:
+        rate = f"{stage.rate:.1f} a second, " if stage.rate >= 0.1 else ""
+        parts.append(f"{rate}{show.duration(stage.seconds_left)} left")
     places = {"node": "node-local", "host": "host-local", "remote": "remote"}
-    if any(stage["localities"].get(key) for key in places):
-        counted = ((stage["localities"].get(key, 0), text) for key, text in places.items())
-        parts.append(", ".join(f"{number:,} {text}" for number, text in counted if number))
-    for key, what in _ATTEMPT_ENDS.items():
-        if number := stage.get(key):
-            parts.append(f"{show.number_of(number, 'attempt')} {what}")
-    return "; ".join(parts)
+    counted = ((stage.localities.get(key, 0), text) for key, text in places.items())
+    parts.append(", ".join(f"{number:,} {text}" for number, text in counted if number))
+    ends = {
+        "failed": stage.failed_attempts,
+        "lost and repeated": stage.lost_attempts,
+        "preempted for another person": stage.preempted_attempts,
+    }
+    parts += (f"{show.number_of(n, 'attempt')} {what}" for what, n in ends.items() if n)
+    return "; ".join(filter(None, parts))
 
 
-def _waiting(stage: Record) -> list[str]:
-    """
-    >>> _waiting({"waiting": 3001, "waits": {"for a free slot": 3000, "beside its data": 1}})
-    ['3,001 waiting (3,000 for a free slot, 1 beside its data)']
-    """
-    if not stage.get("waiting"):
-        return []
-    why = ", ".join(f"{number:,} {reason}" for reason, number in stage.get("waits", {}).items())
-    return [f"{stage['waiting']:,} waiting" + (f" ({why})" if why else "")]
-
-
-def _slowest(tasks: Sequence[Record]) -> list[str]:
-    """
-    >>> _slowest([{"attempt": "map-00003.1", "worker": "w1", "seconds": 12.3}])
-    ['  slowest  map-00003.1 on w1: 12.30 s']
-    """
-    return [
-        f"  {'' if index else 'slowest':<8} {task['attempt']} on {task['worker']}: "
-        + show.duration(task["seconds"])
-        + (f"; {usage_view.text(task['usage'])}" if task.get("usage") else "")
-        for index, task in enumerate(tasks)
-    ]
+def _slow_task(task: TaskRecord) -> str:
+    used = f"; {usage_view.text(task.usage)}" if task.usage else ""
+    return f"{task.attempt} on {task.worker}: {show.duration(task.seconds)}{used}"
 
 
 def _is_part_of(first_error: str, error: str) -> bool:
@@ -326,8 +248,8 @@ def _indented(title: str, text: str) -> list[str]:
     return [f"  {title}", *(f"    {line}" for line in text.splitlines())] if text else []
 
 
-def _share(stage: Record) -> str:
-    return f"{stage['done']}/{stage['total']}" if stage["total"] else ""
+def _share(stage: StageStatus) -> str:
+    return f"{stage.done}/{stage.total}" if stage.total else ""
 
 
 # Past runs ---------------------------------------------------------------------------------------
@@ -339,17 +261,17 @@ RUN_CELLS: show.Cells = {
     "time": lambda run: show.duration((run.ended_at or 0.0) - (run.started_at or 0.0)),
     "maps": lambda run: sum(step.map.tasks for step in run.told),
     "reduces": lambda run: sum(step.reduce.tasks for step in run.told),
-    "failed": lambda run: _in_all_stages(run, "failed_attempts"),
-    "lost": lambda run: _in_all_stages(run, "lost_attempts"),
+    "failed": lambda run: sum(stage.failed_attempts for stage in _all_stages(run)),
+    "lost": lambda run: sum(stage.lost_attempts for stage in _all_stages(run)),
 }
 
 
-def _in_all_stages(run: "JobRecord", count: str) -> int:
-    return sum(getattr(stage, count) for step in run.told for stage in step.stages.values())
+def _all_stages(record: JobRecord) -> Iterable[StageSummary]:
+    return stages.summaries(record).values()
 
 
 def history(
-    runs: Sequence["JobRecord"], chosen: "JobRecord", tasks: Iterable["PastTask"]
+    runs: Sequence[JobRecord], chosen: JobRecord, tasks: Iterable["PastTask"]
 ) -> Iterator[str | show.Table]:
     """The runs of a job, and the attempts of the chosen one; "after" counts from its start."""
     yield show.table(RUN_CELLS, runs)
@@ -364,7 +286,7 @@ def history(
             attempt.locality,
             show.duration(max(0.0, attempt.started_at - start)),
             show.duration(None if attempt.ended_at is None else attempt.seconds),
-            *usage_view.cells(asdict(attempt.usage) if attempt.usage else None),
+            *usage_view.cells(attempt.usage),
         )
         for task in tasks
         for attempt in task.attempts

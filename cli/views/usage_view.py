@@ -1,10 +1,11 @@
-"""What attempts have used, and the profile of a job, as text. Both arrive as plain dicts."""
+"""What attempts have used, and the profile of a job, as text."""
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from dynamo.cli.views import show
 from mapreduce.outcomes import HotLine
+from mapreduce.scheduling.usage import Usage
 from mapreduce.terminal import safe_name
 
 COLUMNS = "cpu", "memory", "records"
@@ -18,37 +19,36 @@ class ProfileRow(NamedTuple):
     share: float
 
 
-def text(usage: Mapping[str, Any]) -> str:
+def text(usage: Usage) -> str:
     """
-    >>> text({"cpu_seconds": 1.5, "peak_memory_bytes": 80 << 20, "records": 1200})
+    >>> text(Usage(cpu_seconds=1.5, peak_memory_bytes=80 << 20, records=1200))
     '1.50 s of processor time, peak memory 80.0 MiB, 1,200 records'
     """
     cpu, memory, _ = cells(usage)
-    records = show.number_of(usage["records"], "record")
+    records = show.number_of(usage.records, "record")
     return f"{cpu} of processor time, peak memory {memory}, {records}"
 
 
-def cells(usage: Mapping[str, Any] | None) -> tuple[str, str, str]:
+def cells(usage: Usage | None) -> tuple[str, str, str]:
     """For the `COLUMNS` of a table."""
     if not usage:
         return "-", "-", "-"
-    cpu, memory = show.duration(usage["cpu_seconds"]), show.size(usage["peak_memory_bytes"])
-    return cpu, memory, f"{usage['records']:,}"
+    cpu, memory = show.duration(usage.cpu_seconds), show.size(usage.peak_memory_bytes)
+    return cpu, memory, f"{usage.records:,}"
 
 
-def profile_rows(profile: Sequence[Mapping[str, Any]]) -> list[ProfileRow]:
+def profile_rows(lines: Sequence[HotLine]) -> list[ProfileRow]:
     """The user's hottest lines with their shares of all sampled time, then the engine's time."""
-    lines = [HotLine(**line) for line in profile]
     total_s = sum(line.seconds for line in lines) or 1.0
     rows = [ProfileRow(line, line.seconds / total_s) for line in lines]
     own = [row for row in rows if row.line.file and row.share >= LEAST_SHARE]
     return own[:LINES_SHOWN] + [row for row in rows if not row.line.file]
 
 
-def profile(lines: Sequence[Mapping[str, Any]]) -> list[str]:
+def profile(lines: Sequence[HotLine]) -> list[str]:
     """
-    >>> line = {"file": "wc.py", "line": 7, "function": "map", "source": "f(x)", "seconds": 3}
-    >>> print("\\n".join(profile([line, {"seconds": 1}])))
+    >>> line = HotLine(file="wc.py", line=7, function="map", source="f(x)", seconds=3)
+    >>> print("\\n".join(profile([line, HotLine(seconds=1)])))
       profile  time in all tasks, by line
         75%      3.00 s  wc.py:7 in map  f(x)
         25%      1.00 s  outside the job's code: reading, shuffle, writing

@@ -131,6 +131,31 @@ def of_reply(reply: Mapping[str, Any]) -> JobRecord:
     return msgspec.convert(reply, JobRecord)
 
 
+def of_summary(summary: Summary, output: str) -> JobRecord:
+    """The record of a run without a cluster, as far as its summary tells."""
+    return JobRecord(
+        name=summary.job,
+        state=JobState(summary.state),
+        inputs=(),
+        output=output,
+        output_format="",
+        created_at=0.0,
+        started_at=0.0,
+        ended_at=summary.seconds,
+        step=len(summary.steps),
+        steps=len(summary.steps),
+        told=tuple(summary.steps),
+        counters=summary.counters,
+        skipped=tuple(summary.skipped),
+        notes=tuple(summary.notes),
+        profile=tuple(summary.profile),
+    )
+
+
+def shown_state(record: JobRecord) -> str:
+    return "paused" if record.paused else record.state.value
+
+
 def seconds(record: JobRecord) -> float | None:
     """The duration of the latest run, until its end or now."""
     if record.started_at is None:

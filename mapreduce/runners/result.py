@@ -10,12 +10,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, overload
 
+import msgspec
+
 from mapreduce.api import Pair
 from mapreduce.data.formats.parquet import hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
 from mapreduce.outcomes import HotLine
+from mapreduce.report.summary import Summary
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.terminal import safe_name
@@ -55,6 +58,7 @@ class RunResult:
         """The output folder."""
         self.summary = summary
         """A `mapreduce.report.summary.Summary` as plain data."""
+        self._summary = msgspec.convert(summary, Summary)
         self.parts = tuple(parts)
         """The names of the output's parts, in order of partition."""
         self.output_format = output_format
@@ -68,8 +72,7 @@ class RunResult:
     @property
     def counters(self) -> dict[str, int]:
         """The total of all tasks' counters, including those of the user."""
-        counters: dict[str, int] = self.summary["counters"]
-        return counters
+        return self._summary.counters
 
     @property
     def rejected(self) -> dict[str, int]:
@@ -81,12 +84,12 @@ class RunResult:
     @property
     def notes(self) -> list[Note]:
         """Advice and warnings, such as what has held the job up. Print them to read them."""
-        return [Note(**note) for note in self.summary.get("notes", ())]
+        return list(self._summary.notes)
 
     @property
     def profile(self) -> list[HotLine]:
         """With `profile=True`, the lines of the job's code that took the most time."""
-        return [HotLine(**line) for line in self.summary.get("profile", ())]
+        return list(self._summary.profile)
 
     def to_pandas(self) -> Any:
         """The pairs as a pandas.DataFrame with the columns "key" and "value"."""
@@ -128,7 +131,7 @@ class RunResult:
 
     def __repr__(self) -> str:
         """The job, its notes, and the first pairs if they can be read."""
-        title = f"<RunResult {self.summary['job']} {self.summary['state']} in {self.output}>"
+        title = f"<RunResult {self._summary.job} {self._summary.state} in {self.output}>"
         title = "\n".join(map(safe_name, [title, *map(str, self.notes)]))
         try:
             rows = [_shortened(repr(pair)) for pair in itertools.islice(self, ROWS_SHOWN)]
@@ -148,7 +151,7 @@ def report(result: RunResult) -> None:
     only the items of a result."""
     lines = [str(note) for note in result.notes if note.topic == "warning"]
     if count := result.counters.get("skipped_records"):
-        errors = (f"; the first error: {one['error']}" for one in result.summary.get("skipped", ()))
+        errors = (f"; the first error: {one.error}" for one in result._summary.skipped)
         lines.append(f"warning: skipped records: {count:,}{next(errors, '')}")
     if rejected := result.rejected:
         lines.append("rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items()))

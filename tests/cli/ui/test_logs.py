@@ -1,14 +1,14 @@
 """Which logs a page shows: those of running tasks first, or those of the chosen task."""
 
-from typing import Any
-
 import pytest
 
 from dynamo.cli.ui import questions
 from dynamo.cli.ui.questions import log_end, log_keys
 from dynamo.store import MemoryStore
+from mapreduce.report.record import TaskRecord
+from tests.cli.ui.test_pages import record
 
-RECORD: dict[str, Any] = {"run": "wc-1", "step": 2, "sampling": False, "tasks": []}
+RECORD = record(step=2)
 
 
 @pytest.fixture
@@ -38,8 +38,8 @@ def test_a_task_is_chosen(store: MemoryStore, task: str, found: list[str]) -> No
 
 def test_running_tasks_come_first(store: MemoryStore, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(questions, "LOGS_LIMIT", 3)
-    record = {**RECORD, "tasks": [{"attempt": "map-00001.1"}]}
-    attempts = [key.rpartition(":")[2] for key in log_keys(store, record, "")]
+    running = record(step=2, tasks=(TaskRecord(attempt="map-00001.1", worker="w1", seconds=1.0),))
+    attempts = [key.rpartition(":")[2] for key in log_keys(store, running, "")]
     assert attempts == ["map-00001.1", "map-00000.1", "map-00000.2"]
 
 

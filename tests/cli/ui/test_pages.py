@@ -24,7 +24,7 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, StepSpec
 from mapreduce.outcomes import HotLine
-from mapreduce.report.record import JobRecord, StageRecord, TaskRecord
+from mapreduce.report.record import JobRecord, StageRecord, TaskRecord, of_reply
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.asking import Reply, ask
@@ -34,7 +34,7 @@ MARKUP = "<img src=x onerror=alert(1)>\"'"
 TOKEN = "the token of this session"
 
 
-def record(state: JobState = JobState.RUNNING, **others: Any) -> dict[str, Any]:
+def record(state: JobState = JobState.RUNNING, **others: Any) -> JobRecord:
     known = {
         "name": "wc",
         "run": "wc-1",
@@ -46,14 +46,13 @@ def record(state: JobState = JobState.RUNNING, **others: Any) -> dict[str, Any]:
         "ended_at": 1012.0 if state.ended else None,
         "map": StageRecord(total=4, done=1, running=1, waiting=2, seconds_left=8.0),
     }
-    plain: dict[str, Any] = msgspec.to_builtins(JobRecord(state=state, **{**known, **others}))
-    return plain
+    return of_reply(msgspec.to_builtins(JobRecord(state=state, **{**known, **others})))
 
 
 class Cluster:
     """Answers as `dynamo.cli.ui.questions.Questions` does."""
 
-    def __init__(self, config: ClusterConfig, job: dict[str, Any] | None) -> None:
+    def __init__(self, config: ClusterConfig, job: JobRecord | None) -> None:
         self.config = config
         self.master = self
         self.found: Answer[Any] = Answer(job, "" if job else "no master answers")
@@ -75,11 +74,11 @@ class Cluster:
     def job(self, name: str) -> Answer[Any]:
         return self.found
 
-    def spec(self, record: dict[str, Any]) -> Answer[JobSpec]:
-        steps = (StepSpec(mapper=record["output"]),)
-        return Answer(job_spec(inputs=record["inputs"], steps=steps))
+    def spec(self, record: JobRecord) -> Answer[JobSpec]:
+        steps = (StepSpec(mapper=record.output),)
+        return Answer(job_spec(inputs=record.inputs, steps=steps))
 
-    def tasks(self, record: dict[str, Any]) -> Answer[list[PastTask]]:
+    def tasks(self, record: JobRecord) -> Answer[list[PastTask]]:
         attempt = PastAttempt(
             number=1,
             worker="w1",
@@ -90,10 +89,10 @@ class Cluster:
         )
         return Answer([PastTask(step="1", task="map-00000", state="done", attempts=(attempt,))])
 
-    def logs(self, record: dict[str, Any], task: str) -> Answer[list[Log]]:
+    def logs(self, record: JobRecord, task: str) -> Answer[list[Log]]:
         return Answer([Log("1", "map-00000.1", self.log)])
 
-    def result(self, record: dict[str, Any]) -> Answer[list[browsing.Item]]:
+    def result(self, record: JobRecord) -> Answer[list[browsing.Item]]:
         explained = {"partition": 1, "partitions": 64, "replicas": []}
         value = browsing.Value(9, 1000.0, preview("part-00000", self.log.encode(), len(self.log)))
         return Answer([browsing.Item("/out/wc/part-00000", [value], explained, "")])

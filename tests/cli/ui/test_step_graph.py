@@ -10,6 +10,7 @@ from dynamo.cli.ui import graph_layout, step_graph
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import Read, StepSpec
 from mapreduce.report.record import StageRecord, StepRecord
+from mapreduce.report.summary import StageSummary, StepSummary
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.test_pages import record
 from tests.mapreduce.specs import job_spec
@@ -26,8 +27,8 @@ DIAMOND = job_spec(
 HALF = StageRecord(total=4, done=2, running=1)
 
 
-def told(maps: int, **others: object) -> dict[str, object]:
-    return {"map": {"tasks": maps, **others}, "reduce": {"tasks": 0}}
+def told(maps: int, **others: object) -> StepSummary:
+    return StepSummary(StageSummary(maps, 1.0, 0, 0, {}, **others))
 
 
 def steps_of(state: JobState, **fields: object) -> list[step_graph.Box]:

@@ -5,7 +5,9 @@ from typing import Any
 import msgspec
 
 from dynamo.cli.views import job_view, show
-from mapreduce.report.record import JobRecord, StageRecord, TaskRecord
+from mapreduce.jobs.notes import Note
+from mapreduce.report.record import JobRecord, StageRecord, TaskRecord, of_reply, of_summary
+from mapreduce.report.summary import StageSummary, StepSummary, Summary
 from mapreduce.scheduling.events import JobState
 
 RUNNING = JobRecord(
@@ -37,7 +39,7 @@ RUNNING = JobRecord(
 
 
 def summary(**changes: Any) -> list[str]:
-    return job_view.summary(msgspec.to_builtins(msgspec.structs.replace(RUNNING, **changes)))
+    return job_view.details(of_reply(msgspec.to_builtins(RUNNING) | msgspec.to_builtins(changes)))
 
 
 def test_a_running_job_tells_what_waits_and_why_how_fast_it_goes_and_what_went_wrong() -> None:
@@ -68,7 +70,7 @@ def test_an_error_is_told_once_and_nothing_waits_in_a_job_that_has_ended() -> No
 
 def test_a_paused_job_is_said_to_be() -> None:
     assert summary(paused=True)[0].startswith("job wc: running, paused, for ")
-    record = msgspec.to_builtins(msgspec.structs.replace(RUNNING, paused=True))
+    record = msgspec.structs.replace(RUNNING, paused=True)
     assert show.row(job_view.CELLS, record)[:2] == ("wc", "paused")
 
 
@@ -90,10 +92,39 @@ def test_a_key_that_makes_a_total_order_uneven_is_told_of_jobs_here_and_on_a_clu
     step = {"sample": {**stage, "heavy_keys": heavy}, "map": stage, "reduce": stage}
     record = summary(told=(step,), state=JobState.SUCCEEDED, ended_at=20.0)
     told = {"job": "sort", "state": "succeeded", "seconds": 1.0, "steps": [step], "counters": {}}
-    for lines in (record, job_view.local_summary(told, "out")):
+    here = of_summary(msgspec.convert(told, Summary), "out")
+    for lines in (record, job_view.details(here), job_view.at_the_end(here)):
         start = lines.index(
             "  uneven   about 62% of the pairs have the key 'GET /': "
             "one of 3 reduce tasks gets them all"
         )
         assert "31% of the pairs have the key None" in lines[start + 1]
         assert "use a finer key" in lines[start + 2]
+
+
+def test_the_end_of_a_job_that_succeeded_has_what_its_user_has_to_know_and_no_more() -> None:
+    stage = StageSummary(10, 8.0, failed_attempts=1, lost_attempts=0, localities={})
+    done = msgspec.structs.replace(
+        RUNNING,
+        state=JobState.SUCCEEDED,
+        run="wc-1",
+        ended_at=20.0,
+        told=(StepSummary(stage),),
+        counters={"bad_lines": 3, "map_input_records": 9, "skipped_records": 1},
+        notes=(Note(topic="warning", text="mind the gap"),),
+        output_records=5,
+        output_bytes=20,
+    )
+    assert [" ".join(line.split()) for line in job_view.at_the_end(done)] == [
+        "job wc: succeeded in 10.00 s",
+        "retried 1 attempt failed: `mapreduce status wc` shows why",
+        "excluded after too many failures: w2",
+        "counters",
+        "bad_lines 3",
+        "skipped_records 1",
+        "warning mind the gap",
+        "output /out/wc: 5 records, 20 B",
+    ]
+    assert job_view.at_the_end(done, with_details=True) == job_view.details(done)
+    failed = msgspec.structs.replace(done, state=JobState.FAILED, error="boom")
+    assert job_view.at_the_end(failed) == job_view.details(failed)

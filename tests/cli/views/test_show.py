@@ -2,20 +2,23 @@
 
 import subprocess
 import sys
-from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from dynamo.cli.views import job_view, node_view, servers_view, show
+from mapreduce.report.record import StageRecord
+from mapreduce.scheduling.events import JobState
+from tests.cli.views.test_job_view import RUNNING
 
 ADDRESS = "192.168.100.101:17401"
-JOB = {"paused": False, "created_at": 0.0, "started_at": 1.0, "ended_at": 64.0}
-STAGE = {"done": 120, "total": 128}
+STAGE = StageRecord(done=120, total=128)
 
 
 def job(name: str, output: str) -> tuple[str, ...]:
-    record: dict[str, Any] = {**JOB, "name": name, "output": output, "state": "succeeded"}
-    return show.row(job_view.CELLS, {**record, "map": STAGE, "reduce": STAGE})
+    known = {"name": name, "output": output, "map": STAGE, "reduce": STAGE}
+    ended = replace(RUNNING, state=JobState.SUCCEEDED, started_at=1.0, ended_at=64.0, **known)
+    return show.row(job_view.CELLS, ended)
 
 
 NODE = ("n10", ADDRESS, "no member", "33.3 %", "512.0 MiB", "1,234", "1,234", "12", "0")

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 import gevent
-import msgspec
 import pytest
 
 from dynamo import files
@@ -189,13 +188,13 @@ def test_users_see_how_much_reused_output_is_verified(
     started = records.started(records.new(second.run.spec), second.run.id)
 
     def watch() -> None:
-        seen.append(msgspec.to_builtins(live_record.refreshed(started, second.run)))
+        seen.append(live_record.refreshed(started, second.run))
         store.before = 0
 
     store.before, store.meanwhile = 0, watch
     assert all(second.cache.restore([Wanted(name, second.attempt()) for name in "xy"]))
     record = seen[-1]  # before the second part is read
-    assert "  verify   2 of 4 MiB of reused output checked" in job_view.summary(record)
+    assert "  verify   2 of 4 MiB of reused output checked" in job_view.details(record)
     assert job_page.stages(record)[0][:2] == ("verify", 50.0)
     assert job_page.headline(record) == "Checking the output that is reused."
     assert "2 of 4" in notebook.job(record)

@@ -8,6 +8,7 @@ import pytest
 from dynamo import files
 from dynamo.cli.jobs.job_description import describe
 from dynamo.cli.views import job_view
+from mapreduce.report.record import of_reply
 from mapreduce.runners.local import inline
 from tests.mapreduce.cluster.serving import Cluster
 from tests.waiting import wait_until
@@ -140,7 +141,7 @@ def test_parallel_steps_are_shown_and_a_failure_of_one_ends_both(cluster, tmp_pa
     job = Diamond(cluster, tmp_path, "failing")
     job.open("Words")
     wait_until(lambda: job.ran() == ["Left", "Right", "Words"], "both branches")
-    shown = "\n".join(job_view.summary(job.record()))
+    shown = "\n".join(job_view.details(of_reply(job.record())))
     for line in ("1/4 reduce 1 of 1", "2/4 map  0 of 1", "3/4 map  0 of 1", "running  3/map-00000"):
         assert line in shown
     cluster.connection.kill_task("failing", "3/map-00000")

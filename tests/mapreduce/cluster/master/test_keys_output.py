@@ -3,7 +3,6 @@
 import io
 import re
 
-import msgspec
 import pytest
 
 from dynamo import files
@@ -15,6 +14,7 @@ from mapreduce import Dataset, Job
 from mapreduce.data.outputs import keys
 from mapreduce.errors import BadRecord, JobError
 from mapreduce.outcomes import FullResult, Outcome
+from mapreduce.report import stages
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook, polling
 from mapreduce.scheduling.events import AttemptId, JobState
@@ -94,15 +94,15 @@ def test_users_see_how_many_keys_are_written(store, tmp_path, monkeypatch, capsy
         term, assigned = begin(masters, worker, output=OUTPUT)
 
         def record():
-            return msgspec.to_builtins(term.requests.job_status("wc"))
+            return term.requests.job_status("wc")
 
-        assert not bars.keys_stage(record())
+        assert stages.KEYS not in stages.in_progress(record())
         store.closed_for = "n:c"
         for task, pairs in zip(assigned.run, ([("a", 1), ("b", 1)], [("c", 1), ("c", 2)])):
-            result = FullResult(parts=(part_of(store, record()["run"], pairs),))
+            result = FullResult(parts=(part_of(store, record().run, pairs),))
             worker.report(term, Outcome(attempt=task.attempt, result=result))
         yield_until(lambda: store.waiting, "the second batch")
-        assert "  keys     2 of 4 written" in job_view.summary(record())
+        assert "  keys     2 of 4 written" in job_view.details(record())
         assert job_page.stages(record())[-1][:2] == ("keys", 50.0)
         assert "2 of 4" in notebook.job(record())
         with bars.job_bars() as show:

@@ -48,12 +48,8 @@ class Reader(HTMLParser):
         self.texts.append(data)
 
 
-def plain(record: JobRecord) -> dict:
-    return msgspec.to_builtins(record)
-
-
 def test_a_job_is_a_bar_and_a_table_for_each_stage_that_has_tasks():
-    page = Reader(notebook.job(plain(RECORD)))
+    page = Reader(notebook.job(RECORD))
     assert page.bars == [{"value": "3", "max": "4"}]
     assert [text for text in page.texts if text in ("map", "reduce")] == ["map"]
     for text in ("wc", " 3 of 4", "words & more", "1,200", "Traceback: a < b & c"):
@@ -63,7 +59,7 @@ def test_a_job_is_a_bar_and_a_table_for_each_stage_that_has_tasks():
 def test_jobs_are_a_table():
     new = JobRecord(name="new", state=JobState.NEW, inputs=(), output="/out", output_format="text",
                     created_at=0.0)  # fmt: skip
-    texts = Reader(notebook.jobs([plain(RECORD), plain(new)])).texts
+    texts = Reader(notebook.jobs([RECORD, new])).texts
     assert texts[: len(notebook.JOB_COLUMNS)] == list(notebook.JOB_COLUMNS)
     assert {"wc", "3/4", "2.50", "/out/<wc>", "new", "-"} <= set(texts)
 
@@ -82,7 +78,7 @@ def test_a_running_job_is_followed_in_one_place(monkeypatch):
     module = types.SimpleNamespace(display=display)
     monkeypatch.setitem(sys.modules, "IPython.display", module)
     monkeypatch.setitem(sys.modules, "IPython", types.SimpleNamespace(display=module))
-    with notebook.live(plain(RECORD)) as show:
-        show(plain(msgspec.structs.replace(RECORD, map=StageRecord(total=4, done=4))))
+    with notebook.live(RECORD) as show:
+        show(msgspec.structs.replace(RECORD, map=StageRecord(total=4, done=4)))
     assert [Reader(page).bars[0]["value"] for page in shown] == ["3", "4", "4"]
     assert "no longer followed" in shown[-1]
