@@ -1,6 +1,7 @@
 """Places the nodes of a graph in columns, so that all edges lead to the right and cross no node.
 
 This is the layered drawing of Sugiyama, Tagawa and Toda (1981), with one pass to order the columns.
+Each column is a picture of its own, so a page can wrap them like words.
 """
 
 import itertools
@@ -8,17 +9,25 @@ import statistics
 from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 
+LEAD = 34
+"""The width of the curves that come into a column. Its nodes follow them."""
 WIDTH = 220
-COLUMN_GAP = 44
+TAIL = 10
+"""The width of the lines that leave a column."""
 ROW_GAP = 14
 
 
+class Column(NamedTuple):
+    tops: dict[Hashable, int]
+    """Node -> y of its top."""
+    arrows: list[str]
+    """Paths for SVG, from the left border to the nodes."""
+    lines: list[str]
+    """Paths to the right border: from the nodes, and past them from the left border."""
+
+
 class Drawing(NamedTuple):
-    corners: Mapping[Hashable, tuple[int, int]]
-    """Node -> x and y of its top left corner."""
-    edges: Sequence[str]
-    """Paths for SVG, each from the right side of a node to the left side of another."""
-    width: int
+    columns: Sequence[Column]
     height: int
 
 
@@ -33,9 +42,9 @@ def draw(reads: Mapping[Hashable, Sequence[Hashable]], heights: Mapping[Hashable
     """`reads` has for each node those with an edge to it; they come before it. All nodes lead to
     the last one.
 
-    >>> draw({"in": [], "map": ["in"]}, {"in": 20, "map": 60})
-    Drawing(corners={'map': (264, 0), 'in': (0, 20)}, edges=['M220 30C242 30 242 30 264 30'], \
-width=484, height=60)
+    >>> print(*draw({"in": [], "map": ["in"]}, {"in": 20, "map": 60}).columns, sep="\\n")
+    Column(tops={'in': 20}, arrows=[], lines=['M254 30h10'])
+    Column(tops={'map': 0}, arrows=['M0 30C17 30 17 30 34 30'], lines=[])
     """
     column = _columns(reads)
     routes = [
@@ -50,15 +59,21 @@ width=484, height=60)
     column |= {stop: stop.column for stop in followers if isinstance(stop, _Passage)}
     top = _tops(column, followers, heights)
 
-    def middle(stop: Hashable) -> tuple[int, int]:
-        return column[stop] * (WIDTH + COLUMN_GAP), top[stop] + heights.get(stop, 0) // 2
-
-    return Drawing(
-        corners={node: (middle(node)[0], y) for node, y in top.items() if node in reads},
-        edges=[_path(list(map(middle, route))) for route in routes],
-        width=max(column.values()) * (WIDTH + COLUMN_GAP) + WIDTH,
-        height=max(y + heights.get(stop, 0) for stop, y in top.items()),
-    )
+    middle = {stop: y + heights.get(stop, 0) // 2 for stop, y in top.items()}
+    columns = [Column({}, [], []) for _ in range(max(column.values()) + 1)]
+    for node in reads:
+        columns[column[node]].tops[node] = top[node]
+        if followers[node]:
+            columns[column[node]].lines.append(f"M{LEAD + WIDTH} {middle[node]}h{TAIL}")
+    for stop, next_stops in followers.items():
+        for to in dict.fromkeys(next_stops):
+            from_y, y = middle[stop], middle[to]
+            curve = f"M0 {from_y}C{LEAD // 2} {from_y} {LEAD // 2} {y} {LEAD} {y}"
+            if isinstance(to, _Passage):
+                columns[column[to]].lines.append(f"{curve}h{WIDTH + TAIL}")
+            else:
+                columns[column[to]].arrows.append(curve)
+    return Drawing(columns, max(y + heights.get(stop, 0) for stop, y in top.items()))
 
 
 def _columns(reads: Mapping[Hashable, Sequence[Hashable]]) -> dict[Hashable, int]:
@@ -93,13 +108,3 @@ def _tops(
             y += heights.get(stop, 0) + ROW_GAP
     highest = min(top.values())
     return {stop: y - highest for stop, y in top.items()}
-
-
-def _path(left_sides: Sequence[tuple[int, int]]) -> str:
-    """Curves between columns, and straight lines through those that the edge only crosses."""
-    x, y = left_sides[0]
-    curves = [
-        f"C{to_x - COLUMN_GAP // 2} {from_y} {to_x - COLUMN_GAP // 2} {to_y} {to_x} {to_y}"
-        for (_, from_y), (to_x, to_y) in itertools.pairwise(left_sides)
-    ]
-    return f"M{x + WIDTH} {y}" + f"h{WIDTH}".join(curves)

@@ -1,7 +1,7 @@
 """The steps of a job as a graph: a box for each input and each step, with its state."""
 
 import re
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 
 from dynamo.cli.ui import graph_layout
@@ -27,8 +27,6 @@ class Box(NamedTuple):
     names: Sequence[str] = ()
     details: Sequence[str] = ()
     percent: float = 0.0
-    x: int = 0
-    y: int = 0
 
     @property
     def height(self) -> int:
@@ -37,10 +35,8 @@ class Box(NamedTuple):
 
 
 class Graph(NamedTuple):
-    boxes: Sequence[Box]
-    edges: Sequence[str]
-    width: int
-    height: int
+    boxes: Mapping[Hashable, Box]
+    drawing: graph_layout.Drawing
 
 
 def of_job(record: JobRecord, spec: JobSpec) -> Graph | None:
@@ -57,10 +53,8 @@ def of_job(record: JobRecord, spec: JobSpec) -> Graph | None:
             boxes[paths], reads[paths] = _input(paths), ()
         boxes[index] = _step(record, index + 1, step)
         reads[index] = (*plan.needs(index), *([paths] if paths else []))
-    drawing = graph_layout.draw(reads, {node: box.height for node, box in boxes.items()})
-    corners = drawing.corners
-    placed = [box._replace(x=corners[node][0], y=corners[node][1]) for node, box in boxes.items()]
-    return Graph(placed, drawing.edges, drawing.width, drawing.height)
+    heights = {node: box.height for node, box in boxes.items()}
+    return Graph(boxes, graph_layout.draw(reads, heights))
 
 
 def _input(paths: Sequence[str]) -> Box:

@@ -41,9 +41,10 @@ def steps_of(state: JobState, **fields: object) -> list[step_graph.Box]:
     }
     graph = step_graph.of_job(record(state, **{**in_the_middle, **fields}), DIAMOND)
     assert graph
-    assert len(graph.edges) == 5
-    assert graph.boxes[0].title == "/logs"
-    return list(graph.boxes[1:])
+    assert [len(column.arrows) for column in graph.drawing.columns] == [0, 1, 2, 2]
+    first, *steps = graph.boxes.values()
+    assert first.title == "/logs"
+    return steps
 
 
 @pytest.mark.parametrize(
@@ -84,7 +85,7 @@ def test_reuse_is_shown_with_the_saved_time_and_the_reason_to_run() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_edges_lead_right_and_nothing_covers_a_node(seed: int) -> None:
+def test_edges_lead_right_without_a_gap_and_nothing_covers_a_node(seed: int) -> None:
     chance = random.Random(seed)
     nodes = range(chance.randrange(2, 15))
     reads: dict[int, list[int]] = {node: [] for node in nodes}
@@ -93,11 +94,20 @@ def test_edges_lead_right_and_nothing_covers_a_node(seed: int) -> None:
             reads[reader].append(node)
     heights = {node: chance.randrange(30, 120) for node in nodes}
     drawing = graph_layout.draw(reads, heights)
-    spans = [(x, y, y + heights[node]) for node, (x, y) in drawing.corners.items()]
-    assert all(top >= 0 and bottom <= drawing.height for _, top, bottom in spans)
-    for (x, top, bottom), (other_x, other_top, other_bottom) in itertools.combinations(spans, 2):
-        assert x != other_x or bottom < other_top or other_bottom < top
-    assert all(drawing.corners[one][0] < drawing.corners[n][0] for n in nodes for one in reads[n])
-    crossings = re.findall(r"(\d+) (\d+)h", " ".join(drawing.edges))
-    for x, y in crossings:
-        assert not any(left == int(x) and top <= int(y) <= bottom for left, top, bottom in spans)
+    place = {node: index for index, one in enumerate(drawing.columns) for node in one.tops}
+    assert all(place[one] < place[node] for node in nodes for one in reads[node])
+    leaving: set[int] = set()
+    for column in drawing.columns:
+        spans = sorted((top, top + heights[node]) for node, top in column.tops.items())
+        assert all(top >= 0 and bottom <= drawing.height for top, bottom in spans)
+        assert all(upper[1] < lower[0] for upper, lower in itertools.pairwise(spans))
+        assert len(column.arrows) == sum(len(reads[node]) for node in column.tops)
+        passing = heights_in(r"C.* (\d+)h", column.lines)
+        assert not any(top <= y <= bottom for y in passing for top, bottom in spans)
+        assert heights_in(r"M0 (\d+)", column.arrows + column.lines) == leaving
+        leaving = heights_in(r"(\d+)h", column.lines)
+    assert not leaving
+
+
+def heights_in(pattern: str, paths: list[str]) -> set[int]:
+    return {int(y) for path in paths for y in re.findall(pattern, path)}
