@@ -97,6 +97,9 @@ config_file_option = _config_option(
 """For commands that run servers or change the cluster as cluster.ini says: they need the file."""
 unread_config_option = _config_option()
 """The command gets the path, for `load_config`."""
+details_option = click.option(
+    "--details", is_flag=True, help="At the end, also show stages, usage and all counters."
+)
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 ready_option = click.option("--ready-fd", type=int, default=None, hidden=True)
 """The pipe on which a server reports to `mapreduce up` that it is ready."""

@@ -28,15 +28,17 @@ from dynamo.cli.jobs import job_creation, waiting
 from dynamo.cli.jobs.examples import EXAMPLES
 from dynamo.cli.options import open_store
 from dynamo.cli.ui import command as ui_command
-from dynamo.cli.views import job_view
+from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
 from dynamo.ending import held_back
 from dynamo.errors import DynamoError
 from dynamo.store import Store
+from mapreduce.cluster.connection import Record
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.report.record import of_reply
 from mapreduce.runners.cluster import polling, transfers
 
 WORDCOUNT = EXAMPLES / "wordcount.py"
@@ -102,7 +104,7 @@ def count_words(config: ClusterConfig) -> bool:
             lambda: transfers.upload(store, uploads),
         )
         record = run_job(config)
-        job_view.print_summary(record)
+        show.echo(job_view.details(of_reply(record)))
         if record["state"] != "succeeded":
             return False
         expected = sequential_count(one.source for one in uploads)
@@ -128,7 +130,7 @@ def library_uploads() -> list[transfers.Upload]:
     ]
 
 
-def run_job(config: ClusterConfig, during: Callable[[], None] = lambda: None) -> job_view.Record:
+def run_job(config: ClusterConfig, during: Callable[[], None] = lambda: None) -> Record:
     """Create and start the job, and wait for its end. Calls `during` while it is running."""
     to = options.open_cluster(config)
     sizes = {"reducers": 4, "split_mib": 1}  # many tasks from little data

@@ -11,11 +11,19 @@ from typing import Any
 
 import click
 
-from dynamo.cli.options import config_option, json_option, open_cluster, open_master, open_store
+from dynamo.cli.options import (
+    config_option,
+    details_option,
+    json_option,
+    open_cluster,
+    open_master,
+    open_store,
+)
 from dynamo.cli.views import job_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from mapreduce.cluster.connection import Connection
+from mapreduce.report.record import of_reply
 from mapreduce.terminal import safe_text
 
 STATES = ("new", "running", "succeeded", "failed", "killed")
@@ -25,9 +33,12 @@ POLL_S = 0.2
 @click.command()
 @click.argument("name", required=False)
 @click.option("--wait", is_flag=True, help="Wait until the job has ended.")
+@details_option
 @json_option
 @config_option
-def status(name: str | None, wait: bool, as_json: bool, config: ClusterConfig) -> None:
+def status(
+    name: str | None, wait: bool, details: bool, as_json: bool, config: ClusterConfig
+) -> None:
     """Show the progress of the job NAME; without NAME, the state of each server.
 
     For a job: the tasks of each stage that are done, running, waiting (and why) or failed; the rate
@@ -47,10 +58,10 @@ def status(name: str | None, wait: bool, as_json: bool, config: ClusterConfig) -
     if wait:
         from dynamo.cli.jobs.waiting import wait_and_tell  # slow to import
 
-        wait_and_tell(open_cluster(config, may_be_down=True), name)
+        wait_and_tell(open_cluster(config, may_be_down=True), name, details)
         return
     record = open_master(config).job_status(name)
-    show.answer(as_json, record, job_view.summary(record))
+    show.answer(as_json, record, job_view.details(of_reply(record)))
 
 
 @click.command()
@@ -81,7 +92,7 @@ def jobs(
         and (not states or record["state"] in states)
     )
     listed = list(itertools.islice(found, limit))
-    show.answer(as_json, listed, [job_view.table(listed)])
+    show.answer(as_json, listed, [job_view.table(list(map(of_reply, listed)))])
 
 
 @click.command()

@@ -171,11 +171,11 @@ def described_again(to: Connections, name: str) -> Submission:
         ) from None
 
 
-def run_and_wait(to: Connections, name: str, start: Start) -> None:
+def run_and_wait(to: Connections, name: str, details: bool, start: Start) -> None:
     """Start a job and wait for its end. The error of a job that failed names the command that runs
     it with corrected files."""
     try:
-        wait_and_tell(to, name, start)
+        wait_and_tell(to, name, details, start)
     except CommandError as error:
         if advice := _how_to_update(to, name):
             raise CommandError(f"job {name} failed; {advice}") from error

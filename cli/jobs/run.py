@@ -6,9 +6,10 @@ import click
 
 from dynamo.cli.jobs import executable_description, job_description
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, name_value_pairs
-from dynamo.cli.options import local_files
+from dynamo.cli.options import details_option, local_files
 from dynamo.cli.views import job_view
 from dynamo.errors import RequestError
+from mapreduce.report.record import of_summary
 from mapreduce.runners import choice
 from mapreduce.runners.local import pipes
 from mapreduce.runners.local import runner as local
@@ -43,6 +44,7 @@ from mapreduce.terminal import safe_text
     callback=name_value_pairs,
     help="Spark: a setting, as for spark-submit.",
 )
+@details_option
 @dry_run_option
 def run(
     inputs: tuple[str, ...],
@@ -52,6 +54,7 @@ def run(
     processes: int | None,
     master: str | None,
     settings: dict[str, str],
+    details: bool,
     dry_run: bool,
     **options: Any,
 ) -> None:
@@ -93,5 +96,5 @@ def run(
         return
     own: dict[str, Any] = {"limit": limit, "master": master, "settings": settings}
     result = choice.run(runner, spec, code, progress=True, processes=processes, **own)
-    for line in job_view.local_summary(result.summary, output):
+    for line in job_view.at_the_end(of_summary(result.summary, output), details):
         click.echo(safe_text(line), err=True)

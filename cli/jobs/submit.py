@@ -15,7 +15,14 @@ from dynamo.cli.errors import CommandError, with_notes
 from dynamo.cli.jobs import job_creation
 from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
-from dynamo.cli.options import config_option, local_files, open_cluster, open_master, open_store
+from dynamo.cli.options import (
+    config_option,
+    details_option,
+    local_files,
+    open_cluster,
+    open_master,
+    open_store,
+)
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
@@ -26,6 +33,7 @@ from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.environments import masking
 from mapreduce.environments.masked_output import data_output, masked_output
+from mapreduce.report.record import of_reply
 from mapreduce.runners.cluster import local_inputs, outages
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.scheduling.tasknames import parse_task
@@ -88,6 +96,7 @@ def new_job(
 @click.command(name="run_job")
 @click.argument("name")
 @click.option("--wait", is_flag=True, help="Show progress until the job ends, then a summary.")
+@details_option
 @click.option("--update", is_flag=True,
               help="Create the job again first, from its files as they are now.")  # fmt: skip
 @reuse_flags
@@ -97,6 +106,7 @@ def new_job(
 def run_job(
     name: str,
     wait: bool,
+    details: bool,
     update: bool,
     dry_run: bool,
     trust: bool,
@@ -138,7 +148,7 @@ def run_job(
     prepare = job_creation.updated if update else job_creation.unchanged
     start = prepare(to, name, reuse_options)
     if wait:
-        job_creation.run_and_wait(to, name, start)
+        job_creation.run_and_wait(to, name, details, start)
         return
     start(outages.never)
     click.echo(f"job {name} is running; `mapreduce status {name}` shows its progress")
@@ -208,7 +218,7 @@ def replay(
 
 def _check_own(record: Record, danger: str) -> None:
     """Raise if a job is another person's."""
-    if job_view.owner(record) not in ("", keyfiles.person()):
+    if job_view.owner(of_reply(record)) not in ("", keyfiles.person()):
         raise RequestError(
             f"job {record['name']} belongs to {record['owner']}, and {danger}; add --trust if you "
             "accept that"
@@ -252,6 +262,7 @@ def _shown(given: Any) -> str:
     metavar="DIR",
     help="Download the output into a new local folder.",
 )
+@details_option
 @dry_run_option
 @config_option
 def submit(
@@ -261,6 +272,7 @@ def submit(
     name: str | None,
     replace: bool,
     fetch: Path | None,
+    details: bool,
     dry_run: bool,
     config: ClusterConfig,
     **options: Any,
@@ -301,7 +313,7 @@ def submit(
     if dry_run:
         _print_preview(job.preview())
         return
-    job_creation.run_and_wait(to, name, job.start)
+    job_creation.run_and_wait(to, name, details, job.start)
     if fetch:
         _fetch(to, name, fetch)
 

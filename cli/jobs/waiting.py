@@ -9,11 +9,13 @@ import click
 
 from dynamo import ending
 from dynamo.cli.errors import CommandError
-from dynamo.cli.views import job_view
+from dynamo.cli.views import job_view, show
 from mapreduce.cluster.connection import Record
 from mapreduce.cluster.launch.processes import wait_for
+from mapreduce.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import outages, polling
 from mapreduce.runners.cluster.connections import Connections
+from mapreduce.scheduling.events import JobState
 
 AGAIN_S = 2.0
 """Time for a second Ctrl-C, at a terminal."""
@@ -22,7 +24,7 @@ Start = Callable[[outages.GivesUp], object]
 """A function that starts a job."""
 
 
-def wait_and_tell(to: Connections, name: str, start: Start | None = None) -> None:
+def wait_and_tell(to: Connections, name: str, details: bool, start: Start | None = None) -> None:
     """Start a job, or join one that is running, wait for its end and print a summary.
 
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
@@ -34,19 +36,20 @@ def wait_and_tell(to: Connections, name: str, start: Start | None = None) -> Non
 
         if start:
             start(lambda lost_s: detached())
-        record = polling.wait(
+        reply = polling.wait(
             to, name, progress=True, printed=True, detached=detached, is_known=start is not None
         )
-        if not job_view.ended(record):
+        record = of_reply(reply)
+        if not record.state.ended:
             _print_how_to_return(name)
             again = not signals and _pressed_again(presses)
-    if not job_view.ended(record):
+    if not record.state.ended:
         if again and click.confirm(f"kill job {name}?", err=True):
             click.echo(what_killing_did(to.master.interrupt_job(name)))
         return
-    job_view.print_summary(record)
-    if record["state"] != "succeeded":
-        raise CommandError(f"job {name} {record['state']}{_how_to_continue(record)}")
+    show.echo(job_view.at_the_end(record, details))
+    if record.state is not JobState.SUCCEEDED:
+        raise CommandError(f"job {name} {record.state}{_how_to_continue(record)}")
 
 
 @contextmanager
@@ -67,13 +70,10 @@ def ctrl_c() -> Iterator[Callable[[], int]]:
         yield lambda: len(presses)
 
 
-def what_killing_did(record: Record) -> str:
-    """
-    >>> what_killing_did({"name": "wc", "state": "killed", "committing": False})
-    'job wc was killed'
-    """
-    name = record["name"]
-    if record["committing"] and not job_view.ended(record):
+def what_killing_did(reply: Record) -> str:
+    record = of_reply(reply)
+    name = record.name
+    if record.committing and not record.state.ended:
         return (
             f"job {name} is committing its output and can't be killed any more; "
             f"`mapreduce status {name}` shows how it ends"
@@ -81,10 +81,9 @@ def what_killing_did(record: Record) -> str:
     return f"job {name} was killed{_how_to_continue(record)}"
 
 
-def _how_to_continue(record: Record) -> str:
-    command = f"mapreduce run_job {record['name']} --wait --reuse"
-    is_kept = record.get("has_kept_work")
-    return f"; its finished work is kept: `{command}` continues" if is_kept else ""
+def _how_to_continue(record: JobRecord) -> str:
+    command = f"mapreduce run_job {record.name} --wait --reuse"
+    return f"; its finished work is kept: `{command}` continues" if record.has_kept_work else ""
 
 
 def _print_how_to_return(name: str) -> None:

@@ -131,8 +131,9 @@ def of_reply(reply: Mapping[str, Any]) -> JobRecord:
     return msgspec.convert(reply, JobRecord)
 
 
-def of_summary(summary: Summary, output: str) -> JobRecord:
-    """The record of a run without a cluster, as far as its summary tells."""
+def of_summary(plain: Mapping[str, Any], output: str) -> JobRecord:
+    """The record of a run without a cluster, as far as `RunResult.summary` tells."""
+    summary = msgspec.convert(plain, Summary)
     return JobRecord(
         name=summary.job,
         state=JobState(summary.state),

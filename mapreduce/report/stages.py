@@ -13,7 +13,7 @@ KEYS = "keys"
 def current(job: JobStatus | JobRecord) -> dict[str, StageStatus]:
     """The stages with tasks of the current step, and of those beside it."""
     steps: list[JobStatus | JobRecord | StepRecord] = [job, *job.parallel]
-    found = {}
+    found: dict[str, StageStatus] = {}
     for step in steps:
         own = {"sample": step.map} if step.sampling else {"map": step.map, "reduce": step.reduce}
         found |= {_name(name, step.step, job.steps): one for name, one in own.items() if one.total}

@@ -23,6 +23,7 @@ from mapreduce.cluster.connection import Record
 from mapreduce.data.locations import is_uploaded
 from mapreduce.errors import JobFailed
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.report.record import of_reply
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook, outages
 from mapreduce.runners.cluster.connections import Connections, configuration
@@ -198,7 +199,7 @@ class Cluster:
         return f"<Cluster {self.config.path}>"
 
     def _repr_html_(self) -> str:
-        return notebook.jobs(reversed(self._records()))
+        return notebook.jobs(map(of_reply, reversed(self._records())))
 
 
 def cluster_of(given: Cluster | str | os.PathLike[str] | None) -> Cluster:

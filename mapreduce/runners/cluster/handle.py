@@ -162,7 +162,7 @@ class JobHandle:
         return f"<JobHandle {self.name}>"
 
     def _repr_html_(self) -> str:
-        return notebook.job(self.record())
+        return notebook.job(of_reply(self.record()))
 
 
 def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:

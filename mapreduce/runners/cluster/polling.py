@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from mapreduce.cluster.connection import Record
+from mapreduce.report.record import of_reply
 from mapreduce.runners import bars, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages
 from mapreduce.runners.cluster.connections import Connections
@@ -72,8 +73,8 @@ def _shown(
 ) -> Iterator[Callable[[Record], object]]:
     """Yields the function that shows the progress of the job."""
     if notebook_bar.is_here() and not callable(progress) and progress is not False:
-        with notebook.live(to.master.job_status(name)) as show:
-            yield show
+        with notebook.live(of_reply(to.master.job_status(name))) as show:
+            yield lambda record: show(of_reply(record))
     else:
         with bars.progress_callback(progress) as show_status:
             yield lambda record: show_status(as_status(record))

@@ -64,7 +64,10 @@ def test_a_job_from_new_job_to_output(mapreduce: Call, tmp_path: Path) -> None:
     assert "job wc is ready" in done(new_job(mapreduce, "wc", WORDCOUNT, "--reducers", "2")).stdout
     result = done(mapreduce("run_job", "wc", "--wait"))
     assert result.stdout.startswith("job wc: succeeded in ")
-    assert "map_input_records" in result.stdout
+    words = [line.split()[0] for line in result.stdout.splitlines()]
+    assert [word for word in words if word != "shuffle"] == ["job", "output"]
+    for more in ((), ("--wait", "--details")):
+        assert "map_input_records" in done(mapreduce("status", "wc", *more)).stdout
     lines = done(mapreduce("output", "wc")).stdout.splitlines()
     counts = Counter(TEXT.split())
     in_order = [f"{word}\t{count}" for word, count in sorted(counts.items())]

@@ -31,7 +31,8 @@ def source(tmp_path: Path) -> Path:
 
 def test_run_prints_the_usage_and_the_hottest_line(mapreduce: Call, source: Path) -> None:
     source.with_name("in").write_text(TEXT)
-    ran = mapreduce("run", source, source.with_name("in"), "-o", source.with_name("o"), "--profile")
+    paths = source, source.with_name("in"), "-o", source.with_name("o")
+    ran = mapreduce("run", *paths, "--profile", "--details")
     assert HOT_LINE in ran.output
     assert "of processor time, peak memory" in ran.output
 

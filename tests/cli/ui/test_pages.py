@@ -169,7 +169,7 @@ def test_what_users_wrote_is_text(config: ClusterConfig) -> None:
     )
     cluster = Cluster(config, hostile)
     cluster.log = f"{MARKUP}</pre>{MARKUP}"
-    done = Cluster(config, {**hostile, "state": "succeeded"})
+    done = Cluster(config, msgspec.structs.replace(hostile, state=JobState.SUCCEEDED))
     done.log = f"{MARKUP}\t{MARKUP}\n"
     assert "<img src=x" not in shown(done, "/jobs/wc").text
     for path in ("/jobs", "/jobs/wc", f"/jobs/wc?task={MARKUP}", f"/jobs?name={MARKUP}"):

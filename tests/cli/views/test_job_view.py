@@ -7,7 +7,7 @@ import msgspec
 from dynamo.cli.views import job_view, show
 from mapreduce.jobs.notes import Note
 from mapreduce.report.record import JobRecord, StageRecord, TaskRecord, of_reply, of_summary
-from mapreduce.report.summary import StageSummary, StepSummary, Summary
+from mapreduce.report.summary import StageSummary, StepSummary
 from mapreduce.scheduling.events import JobState
 
 RUNNING = JobRecord(
@@ -92,7 +92,7 @@ def test_a_key_that_makes_a_total_order_uneven_is_told_of_jobs_here_and_on_a_clu
     step = {"sample": {**stage, "heavy_keys": heavy}, "map": stage, "reduce": stage}
     record = summary(told=(step,), state=JobState.SUCCEEDED, ended_at=20.0)
     told = {"job": "sort", "state": "succeeded", "seconds": 1.0, "steps": [step], "counters": {}}
-    here = of_summary(msgspec.convert(told, Summary), "out")
+    here = of_summary(told, "out")
     for lines in (record, job_view.details(here), job_view.at_the_end(here)):
         start = lines.index(
             "  uneven   about 62% of the pairs have the key 'GET /': "

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 import gevent
+import msgspec
 import pytest
 
 from dynamo import files
@@ -199,7 +200,7 @@ def test_users_see_how_much_reused_output_is_verified(
     assert job_page.headline(record) == "Checking the output that is reused."
     assert "2 of 4" in notebook.job(record)
     with bars.job_bars() as show:
-        show(polling.as_status(record))
+        show(polling.as_status(msgspec.to_builtins(record)))
     assert re.search("verify .*2/4", capsys.readouterr().err)
     assert second.run.verified_bytes == (4 << 20, 4 << 20)
 

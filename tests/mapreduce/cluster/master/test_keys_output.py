@@ -3,6 +3,7 @@
 import io
 import re
 
+import msgspec
 import pytest
 
 from dynamo import files
@@ -106,11 +107,11 @@ def test_users_see_how_many_keys_are_written(store, tmp_path, monkeypatch, capsy
         assert job_page.stages(record())[-1][:2] == ("keys", 50.0)
         assert "2 of 4" in notebook.job(record())
         with bars.job_bars() as show:
-            show(polling.as_status(record()))
+            show(polling.as_status(msgspec.to_builtins(record())))
         assert re.search("keys .*2/4", capsys.readouterr().err)
         store.open()
         yield_until(lambda: state(term) is JobState.SUCCEEDED, "the end")
-        assert record()["written_keys"] == (4, 4)
+        assert record().written_keys == (4, 4)
 
 
 def test_a_killed_job_writes_no_key(store, tmp_path):
