@@ -57,8 +57,9 @@ class Watch:
     @functools.cached_property
     def _known(self) -> set[str]:
         """The task's own input and the side files."""
-        known = *slices_of(self._task_spec), *self._spec.files
-        return {os.path.normpath(Path(self._folder, one.path)) for one in known}
+        paths = [part.path for part in slices_of(self._task_spec)]
+        paths += [side.path for side in self._spec.files]
+        return {os.path.normpath(Path(self._folder, path)) for path in paths}
 
     def reads(self, context: Context) -> Reads:
         """All so far, without temporary files: those that were there, and are gone."""
