@@ -6,6 +6,9 @@ is committed to the store, and read from there. It's submitted, awaited and read
 `mapreduce.runners.cluster.client.Cluster`, one job after the other. What clears up after a job goes
 on while the next one runs.
 
+The action is `Dataset.read(path).collect(cluster=...)` of the same file, with the path of the
+cluster.ini: one task, and a temporary output that is deleted while the next one runs.
+
 The others count the same ten lines, which they have in memory, and keep nothing.
 """
 
@@ -19,11 +22,12 @@ from benchmarks import warm
 from benchmarks.cluster import cluster
 from benchmarks.warm import LINES, OTHERS, Tail
 from dynamo import files
-from mapreduce import Job, Mapper, Reducer
+from mapreduce import Dataset, Job, Mapper, Reducer
 from mapreduce.runners.cluster.client import Cluster
 
 JOBS = 200
 AIM_MS = 40
+ACTION_AIM = 1.2
 STEPS = ("submit", "wait", "results")
 
 
@@ -41,10 +45,12 @@ class Sum(Reducer):
 def main() -> None:
     with cluster(masters=3, workers=1, slots=2) as running:
         took = run(running.config.path, JOBS)
+        action = warm.tail(actions(running.config.path, JOBS))
     ours = warm.tail([sum(steps) for steps in took])
     print("| | median, ms | 99%, ms | median ÷ ours |")
     print("|---|---:|---:|---:|")
     print(row("ours, on the cluster", ours, ours))
+    print(row("ours, an action of a `Dataset`", action, ours))
     for other in OTHERS:
         if other.missing:
             print(warm.not_installed(other, 4))
@@ -55,6 +61,7 @@ def main() -> None:
         part = warm.tail([steps[number] for steps in took])
         print(f"of ours {step}: median {part.median_ms:.0f} ms, 99% {part.tail_ms:.0f} ms")
     print(f"ours: {ours.median_ms:.0f} ms (aim: {AIM_MS} ms)")
+    print(f"an action: {action.median_ms / ours.median_ms:.2f} of that (aim: {ACTION_AIM})")
 
 
 def row(name: str, found: Tail, ours: Tail) -> str:
@@ -68,6 +75,17 @@ def run(path: Path, jobs: int) -> list[list[float]]:
         text = "".join(line + "\n" for line in LINES).encode()
         files.write(ours.store, "/tiny.txt", io.BytesIO(text))
         return [one(ours) for _ in range(jobs + warm.WARM)][warm.WARM :]
+
+
+def actions(path: Path, count: int) -> list[float]:
+    """The seconds of each action over the file that `run` has stored."""
+    seconds = []
+    for _ in range(count + warm.WARM):
+        began = time.perf_counter()
+        found = Dataset.read("/tiny.txt").collect(cluster=path)
+        seconds.append(time.perf_counter() - began)
+        assert found == list(LINES)
+    return seconds[warm.WARM :]
 
 
 def one(ours: Cluster) -> list[float]:

@@ -168,7 +168,7 @@ class Job:
 
         Without an `output` folder the result holds the pairs as the objects that the reducer
         yielded; they are in a temporary place and go with the result. `processes` is for "local".
-        `cluster` is a `Cluster` or its configuration, by default cluster.ini; with it the default
+        `cluster` is a `Cluster` or its configuration, by default as there; with it the default
         `runner` is "cluster", else "local". `progress` is a function that hears how far the job is,
         or True for progress bars. `reuse` replaces the job's own option for this run.
         Raises `JobFailed`, or for "inline" what user code raises.

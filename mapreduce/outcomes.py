@@ -112,6 +112,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The processor time of its process so far, from which that of the next attempt counts."""
     output: str = ""
     """The last 64 KiB that user code printed."""
+    has_log: bool = True
+    """False if its worker has nothing to store of it: neither output nor an error."""
     spent: bool = False
     """True: its process can't run further attempts. If there is neither a result nor an error, the
     attempt has not begun and must run in another process."""

@@ -3,6 +3,7 @@
 import gc
 import os
 import re
+import sys
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -105,3 +106,13 @@ def shared_clusters_are_restored(no_process_is_left: None) -> Iterator[None]:
     yield
     for config in running.clusters:
         running.restore(config)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def no_kept_connections() -> Iterator[None]:
+    """They would go on calling ports that the clusters of later tests may get."""
+    yield
+    connections = sys.modules.get("mapreduce.runners.cluster.connections")
+    while connections and connections._kept:
+        _, (_, timer) = connections._kept.popitem()
+        timer.cancel()

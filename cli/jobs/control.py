@@ -24,6 +24,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from mapreduce.cluster.connection import Connection
 from mapreduce.report.record import of_reply
+from mapreduce.runners.cluster import unnamed
 from mapreduce.terminal import safe_text
 
 STATES = ("new", "running", "succeeded", "failed", "killed")
@@ -71,12 +72,21 @@ def status(
     "--name", "pattern", default="*", metavar="GLOB", help="Only jobs whose name matches."
 )
 @click.option("--limit", type=click.IntRange(1), help="Only the newest N.")
+@click.option("--all", "everything", is_flag=True, help="Also the actions that have succeeded.")
 @json_option
 @config_option
 def jobs(
-    states: tuple[str, ...], pattern: str, limit: int | None, as_json: bool, config: ClusterConfig
+    states: tuple[str, ...],
+    pattern: str,
+    limit: int | None,
+    everything: bool,
+    as_json: bool,
+    config: ClusterConfig,
 ) -> None:
     """List jobs, the newest first.
+
+    Actions of a Dataset that have succeeded, and have neither a name nor an output of their own,
+    are listed only with --all, --name or --json.
 
     \b
     Examples:
@@ -85,14 +95,17 @@ def jobs(
       mapreduce jobs --name 'wc-*' --limit 10 --json
     """
     newest_first = reversed(open_master(config).jobs())
-    found = (
+    found = [
         record
         for record in newest_first
         if fnmatch.fnmatchcase(record["name"], pattern)
         and (not states or record["state"] in states)
-    )
-    listed = list(itertools.islice(found, limit))
-    show.answer(as_json, listed, [job_view.table(list(map(of_reply, listed)))])
+    ]
+    hides = not (everything or as_json) and pattern == "*"
+    listed = [record for record in found if not (hides and unnamed.is_hidden(of_reply(record)))]
+    show.answer(as_json, listed[:limit], [job_view.table(list(map(of_reply, listed[:limit])))])
+    if hidden := len(found) - len(listed):
+        click.echo(f"and {show.number_of(hidden, 'finished action')}: see --all", err=True)
 
 
 @click.command()

@@ -25,6 +25,7 @@ from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 from mapreduce.report.record import shown_state
+from mapreduce.runners.cluster import unnamed
 from mapreduce.scheduling.events import JobState
 
 HERE = Path(__file__).parent
@@ -104,6 +105,8 @@ class Pages:
             for record in answer.value or ()
             if text in record.name and state in ("", shown_state(record))
         ]
+        actions = 0 if text else sum(map(unnamed.is_hidden, found))
+        found = [record for record in found if text or not unnamed.is_hidden(record)]
         jobs = [job_page.describe(record) for record in found[:JOBS_SHOWN]]
         return self._page(
             request,
@@ -112,6 +115,7 @@ class Pages:
             jobs=jobs,
             owned=any(job["owner"] for job in jobs),
             more=max(0, len(found) - JOBS_SHOWN),
+            actions=actions,
             name=text,
             state=state,
             states=STATES,

@@ -1,6 +1,5 @@
 """Runs the job of a dataset."""
 
-import contextlib
 import inspect
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -135,9 +134,7 @@ def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
     if has_choice and how.get("runner") == "cluster":
         from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
 
-        cluster = cluster_of(given := how.get("cluster"))
-        with contextlib.nullcontext() if cluster is given else cluster:
-            return sizes.by_files(last, cluster.store)
+        return sizes.by_files(last, cluster_of(how.get("cluster")).store)
     return sizes.by_files(last, None)
 
 

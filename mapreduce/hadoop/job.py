@@ -65,7 +65,7 @@ class Job(JobSetup):
         configuration: Mapping[str, object] | None = None,
         *,
         runner: engine.Runner = "local",
-        cluster: str | Path = "cluster.ini",
+        cluster: str | Path | None = None,
         processes: int | None = None,
     ) -> None:
         super().__init__(name, configuration, runner)
@@ -95,9 +95,9 @@ class Job(JobSetup):
         job, output = self._checked(self._without_paths()), str(self._output)
         if self.runner == "cluster":
             # Imported only here, as it imports gevent and zerorpc.
-            from mapreduce.runners.cluster.client import Cluster
+            from mapreduce.runners.cluster.client import cluster_of
 
-            self._running = Cluster(self.cluster).submit(job, output=output)
+            self._running = cluster_of(self.cluster).submit(job, output=output)
         else:
             self._running = LocalRun(job, output, runner=self.runner, processes=self.processes)
 

@@ -124,6 +124,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The options of reuse that were added to the job's own for the latest run."""
     has_kept_work: bool = False
     """True if the latest run has not succeeded, and a run with reuse can continue it."""
+    is_silent: bool = False
+    """True if the latest run has succeeded, and no attempt has ended with anything for its log."""
 
 
 def of_reply(reply: Mapping[str, Any]) -> JobRecord:

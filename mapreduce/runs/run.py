@@ -91,6 +91,8 @@ class Run:
         self.reuses_tasks = True
         """False if its scheduler can only skip whole subjobs."""
         self.takeovers = 0
+        self.has_logs = False
+        """Set by a master once an attempt has ended that has printed something, or has failed."""
         self.rewritten: dict[str, Part] = {}
         """Name -> the part that is published instead of a task's own (`mapreduce.runs.schemas`)."""
         self.visible: tuple[Part, ...] = ()

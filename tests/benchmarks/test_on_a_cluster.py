@@ -25,6 +25,7 @@ def test_tiny_jobs_give_what_they_should_and_each_step_is_timed(running, monkeyp
     monkeypatch.setattr(warm, "WARM", 0)
     [steps] = tiny.run(running.config.path, 1)
     assert len(steps) == len(tiny.STEPS)
+    assert len(tiny.actions(running.config.path, 1)) == 1
     assert all(seconds > 0 for seconds in steps)
 
 

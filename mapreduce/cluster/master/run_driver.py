@@ -28,6 +28,7 @@ from mapreduce.runs import effects, requests
 from mapreduce.runs.procedures import Request
 from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Subjob, SubjobResult
+from mapreduce.scheduling.events import JobState
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -167,6 +168,7 @@ class RunDriver:
             paused=False,
             kill_wanted=False,
             has_kept_work=bool(run.kept),
+            is_silent=run.end.state is JobState.SUCCEEDED and not (run.has_logs or run.takeovers),
             tasks=(),
         )
         self._leader.records[self._name] = record

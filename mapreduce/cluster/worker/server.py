@@ -265,7 +265,8 @@ class TaskServer:
     def _end(self, outcome: Outcome) -> None:
         self._active.discard(outcome.attempt)
         self._log(outcome.attempt, _how_it_ended(outcome))
-        self._unsent.append(msgspec.structs.replace(outcome, output=""))
+        has_log = bool(outcome.output or outcome.error)
+        self._unsent.append(msgspec.structs.replace(outcome, output="", has_log=has_log))
         self._logs.ended(outcome)
 
     def _end_unless_stopping(self, outcome: Outcome) -> None:

@@ -5,8 +5,8 @@
 
 import contextlib
 import fnmatch
+import functools
 import os
-import secrets
 import weakref
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,8 +15,8 @@ from typing import Any, Protocol
 import msgspec
 
 from dynamo import files
+from dynamo.catalog import calls
 from dynamo.errors import DynamoError, RequestError
-from dynamo.finalizers import in_a_thread
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce import checks
 from mapreduce.cluster.connection import Record
@@ -25,14 +25,11 @@ from mapreduce.errors import JobFailed
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.report.record import of_reply
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import notebook, outages
-from mapreduce.runners.cluster.connections import Connections, configuration
+from mapreduce.runners.cluster import connections, notebook, outages, unnamed
+from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.submission import Submission
 from mapreduce.runners.result import Progress, RunResult
-
-TEMPORARY = "/tmp/mapreduce"
-"""The folder in the store for outputs without a name."""
 
 
 class Submittable(Protocol):
@@ -47,6 +44,9 @@ class Submittable(Protocol):
 class Cluster:
     """The cluster in the configuration file `path`, with its jobs and its store.
 
+    The default is cluster.ini; if there is none, the addresses in the key file, or else the file
+    that the environment variable DYNAMO_CONFIG names.
+
     `key` is the path of a key file, by default the one that the environment variable DYNAMO_KEY
     names, or that of the cluster's servers if it is on this machine. `cluster.store` is a client of
     the store (`dynamo.net.client.Client`), for inputs and outputs. `close` closes the connections.
@@ -56,14 +56,16 @@ class Cluster:
 
     def __init__(
         self,
-        path: str | os.PathLike[str] = "cluster.ini",
+        path: str | os.PathLike[str] | None = None,
         *,
         key: str | os.PathLike[str] | None = None,
     ) -> None:
-        self._to = Connections(configuration(path, key), key)
-        self.config = self._to.config
-        self.store = self._to.store
-        self._master = self._to.master
+        self._use(Connections(connections.configuration(path, key), key))
+
+    def _use(self, to: Connections) -> None:
+        self._to, self._master = to, to.master
+        self.config = to.config
+        self.store = to.store
 
     def close(self) -> None:
         """Close the connections. Jobs continue."""
@@ -97,19 +99,32 @@ class Cluster:
         pairs are stored as objects in the folder /tmp/mapreduce/NAME. Raises `JobError` if the job
         is not valid, or no worker has this version of Python; then no job was created.
         """
+        spec = self._start(job, inputs, output, name, progress, first_bytes)
+        return self._handle(spec.name)
+
+    def _start(
+        self,
+        job: Submittable,
+        inputs: tuple[Any, ...],
+        output: str | Path | None,
+        name: str | None,
+        progress: bool,
+        first_bytes: int,
+    ) -> JobSpec:
         series = "" if name else job.name
-        name = name or f"{job.name[:90]}-{secrets.token_hex(4)}"
-        folder = f"{TEMPORARY}/{name}" if output is None else str(output)
+        name = name or unnamed.new_name(job.name)
+        folder = unnamed.folder_of(name) if output is None else str(output)
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
         spec = msgspec.structs.replace(spec, name=name, series=series)
-        workers = self._master.workers([worker.name for worker in self.config.workers])
-        checks.check_python(spec, {worker["python"] for worker in workers})
         local = {one.path for one in spec.inputs if is_uploaded(one.path)}
+        if local or spec.files or spec.modules:  # the master checks this only after the upload
+            workers = self._master.workers([worker.name for worker in self.config.workers])
+            checks.check_python(spec, {worker["python"] for worker in workers})
         with _noting_local_inputs(spec):
             new = Submission(self._to, spec, code, local, shown=progress, first_bytes=first_bytes)
             new.upload()
             new.start()
-        return self._handle(name)
+        return spec
 
     @OneLineInterrupt()
     def run(
@@ -123,13 +138,11 @@ class Cluster:
         """Run a job over `inputs` as for `submit`, and wait for its end. Without an `output`, the
         pairs are deleted when the result is garbage-collected. If the wait is interrupted, the job
         is killed, but not if the cluster is lost. Raises `JobFailed`."""
-        running = self.submit(
-            job, *inputs, output=output, progress=progress is True, first_bytes=first_bytes
-        )
+        spec = self._start(job, inputs, output, None, progress is True, first_bytes)
+        running = self._handle(spec.name)
         try:
             with bars.progress_callback(progress) as tell:
-                running.wait(progress=tell, printed=True)
-                result = running.results()
+                result = running._results(running._awaited(tell, printed=True))
         except (JobFailed, RequestError):
             self._interrupt(running)
             raise
@@ -142,10 +155,12 @@ class Cluster:
         except BaseException:
             self._interrupt(running)
             raise
-        _forget_files(running)
+        if spec.files or spec.modules:
+            _forget_files(running)
         if output is None:
             result._is_temporary = True
-            weakref.finalize(result, in_a_thread, _remove_files, self._to, result.output)
+            remove = functools.partial(_remove_files, self._to, result.output)
+            weakref.finalize(result, self._to.in_background, remove)
         return result
 
     def _interrupt(self, running: JobHandle) -> str:
@@ -199,12 +214,18 @@ class Cluster:
         return f"<Cluster {self.config.path}>"
 
     def _repr_html_(self) -> str:
-        return notebook.jobs(map(of_reply, reversed(self._records())))
+        newest_first = map(of_reply, reversed(self._records()))
+        return notebook.jobs(one for one in newest_first if not unnamed.is_hidden(one))
 
 
 def cluster_of(given: Cluster | str | os.PathLike[str] | None) -> Cluster:
-    """The cluster that the option `cluster` stands for."""
-    return given if isinstance(given, Cluster) else Cluster(given or "cluster.ini")
+    """The cluster that the option `cluster` stands for. Don't close it: it is the caller's, or has
+    the connections that this program keeps."""
+    if isinstance(given, Cluster):
+        return given
+    cluster = Cluster.__new__(Cluster)
+    cluster._use(connections.kept(given or None))
+    return cluster
 
 
 @contextlib.contextmanager
@@ -232,7 +253,7 @@ def _forget_files(ended: JobHandle) -> None:
 
 
 def _remove_files(to: Connections, folder: str) -> None:
-    """Delete a temporary output in the background. If the connections are closed, it is kept."""
+    """Delete a temporary output. If the connections are closed, it is kept."""
     with contextlib.suppress(DynamoError):
-        for path in files.paths_under(to.store, folder) if to.is_open else ():
-            files.remove(to.store, path, purge=True)
+        for path, reading in calls.read_all(to.store, to.store.list(f"{folder}/")):
+            files.remove(to.store, path, reading, purge=True)

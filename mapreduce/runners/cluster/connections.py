@@ -1,15 +1,20 @@
 """Connections to the masters and the store of a cluster, shared by several objects."""
 
+import contextlib
+import functools
 import os
+import sys
+import threading
 import weakref
+from collections.abc import Callable
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
-from dynamo import keyfiles
-from dynamo.config import ClusterConfig
+from dynamo import keyfiles, people
+from dynamo.config import ENVIRONMENT, ClusterConfig
 from dynamo.config.from_key import load_for_client
-from dynamo.errors import ConfigError
+from dynamo.errors import ConfigError, DynamoError
 from dynamo.finalizers import in_a_thread
 from dynamo.net.client import Client
 from dynamo.net.transport.hub import HubThread
@@ -19,12 +24,82 @@ from mapreduce.cluster.connection import Connection
 LocalPath = str | os.PathLike[str]
 
 
-def configuration(path: LocalPath, key: LocalPath | None = None) -> ClusterConfig:
+DEFAULT_FILE = "cluster.ini"
+KEPT_S = 600.0
+"""A program keeps its connections for so long after the start of its last job."""
+CHECK_S = 1.0
+"""Connections that don't answer in this time are replaced."""
+
+_kept: dict[tuple[int, Path], tuple["Connections", threading.Timer]] = {}
+"""By process and configuration file, each with the timer that drops it."""
+
+
+def kept(path: LocalPath | None) -> "Connections":
+    """Connections that the program's jobs and threads share. Nobody may close them.
+
+    They do what new ones would: they are replaced after a fork, when the file or the key has
+    changed, and when they get no answer, as from another cluster at the same addresses.
+    """
+    config = configuration(path)
+    user = os.getpid(), config.path.absolute()
+    found, timer = _kept.get(user, (None, None))
+    if not (found and found.can_serve(config)):
+        found = Connections(config)  # the old ones close when their last result is gone
+    if timer:
+        timer.cancel()
+    timer = threading.Timer(KEPT_S, _kept.pop, (user, None))
+    timer.daemon = True
+    _kept[user] = found, timer
+    timer.start()
+    return found
+
+
+def configuration(path: LocalPath | None, key: LocalPath | None = None) -> ClusterConfig:
     """The configuration for a client. Raises `ConfigError` if the file is not valid."""
+    if path is None:
+        return _default_configuration(key)
     is_path = isinstance(path, str | os.PathLike)
     if not is_path or (":" in str(path) and not Path(path).exists()):
         raise ConfigError(f"{path!r} is not a cluster.ini: name the file that has the addresses")
-    return load_for_client(path, key)
+    return _loaded(path, key)
+
+
+def _default_configuration(key: LocalPath | None) -> ClusterConfig:
+    """That of cluster.ini or of the key file, else the one that DYNAMO_CONFIG names. Commands
+    prefer the variable, but a program that has run on the first must not move to another cluster.
+    """
+    named = os.environ.get(ENVIRONMENT)
+    try:
+        config = _loaded(DEFAULT_FILE, key)
+    except ConfigError:
+        if not named or os.path.lexists(DEFAULT_FILE):
+            raise
+        return _loaded(named, key)
+    with contextlib.suppress(ConfigError):
+        if named and _loaded(named, key).master_addresses != config.master_addresses:
+            _warn_once(
+                f"warning: this program uses the cluster of {config.path}, but commands use that "
+                f"of {named} ({ENVIRONMENT}); name the one that you mean with cluster="
+            )
+    return config
+
+
+def _loaded(path: LocalPath, key: LocalPath | None) -> ClusterConfig:
+    file = Path(path)
+    if not file.is_file() or not os.access(file, os.R_OK):
+        return load_for_client(path, key)
+    return _parsed(file, file.parent.resolve(), file.read_bytes())
+
+
+@functools.lru_cache(4)
+def _parsed(file: Path, folder: Path, text: bytes) -> ClusterConfig:
+    """To parse is slow beside a short action: it is repeated only for another text or folder."""
+    return load_for_client(file)
+
+
+@functools.cache
+def _warn_once(line: str) -> None:
+    print(line, file=sys.stderr)
 
 
 class Connections:
@@ -37,7 +112,9 @@ class Connections:
             raise ConfigError(f"{config.path}: no [master NAME], and so no jobs; add one")
         self.config = config
         key = config.client_key if key is None else key
+        self._key = keyfiles.chosen(key)
         self.person = keyfiles.person(key)
+        self._busy: set[threading.Thread] = set()
         name = self.config.required_name
         self.master = Connection(self.config.master_addresses.values(), key=key, cluster=name)
         addresses = list(self.config.node_addresses.values())
@@ -50,9 +127,34 @@ class Connections:
     def is_open(self) -> bool:
         return self._close.alive
 
+    def can_serve(self, config: ClusterConfig) -> bool:
+        """True if they work, and new ones for `config` would be the same. One round trip."""
+        if (self.config, self._key) != (config, keyfiles.chosen(config.client_key)):
+            return False
+        try:
+            self.store.get(people.KEY, r=1, timeout_s=CHECK_S)
+        except DynamoError:
+            return False
+        return True
+
+    def in_background(self, work: Callable[[], object]) -> None:
+        """Begin `work`, from any thread or finalizer. `close` and the program's end wait for it."""
+        if not threading.main_thread().is_alive():  # Python waits for no further thread
+            in_a_thread(work)
+            return
+        thread = threading.Thread(target=work, daemon=False)
+        thread.start()
+        self._busy.add(thread)
+        self._busy.difference_update([one for one in list(self._busy) if not one.is_alive()])
+
     def close(self) -> None:
-        in_a_thread(self.store.close)
+        in_a_thread(self._close_store)
         self._close()
+
+    def _close_store(self) -> None:
+        for thread in list(self._busy):
+            thread.join()
+        self.store.close()
 
 
 class _SelfClosingClient(Client):

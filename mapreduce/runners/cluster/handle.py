@@ -120,7 +120,9 @@ class JobHandle:
         objects, and so lets that person run code in this process. Pickled files that the job did
         not write never load: reading them raises `OutputChanged`.
         """
-        record = self._awaited(progress=False)
+        return self._results(self._awaited(progress=False), trust)
+
+    def _results(self, record: Record, trust: bool = False) -> RunResult:
         if record["state"] != JobState.SUCCEEDED:
             raise JobFailed(self.name, record["state"], record["error"])
         output = outputs.open_output("store", record["output"], self._store)

@@ -105,11 +105,14 @@ class ShownLogs:
 
     def __call__(self, record: Mapping[str, Any]) -> None:
         has_ended = JobState(record["state"]).ended
+        is_silent = record.get("is_silent", False)
+        if is_silent and self._printed is None:  # most short jobs: the store need not be asked
+            return
         if self._printed is None:
             self._printed = Printed(record["steps"], f"see `mapreduce logs {record['name']}`")
         if not record["run"] or self._printed.is_full:
             return
-        if has_ended:
+        if has_ended and not is_silent:
             time.sleep(LAST_LOG_S)
         began = time.monotonic()
         if began < self._next_read and not has_ended:

@@ -9,8 +9,10 @@ import functools
 import importlib
 import io
 import linecache
+import os
 import pickle
 import sys
+import threading
 from collections.abc import Collection, Iterable, Iterator
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, BinaryIO
@@ -33,6 +35,14 @@ CLASS_BYTES = 64 << 10
 
 _Names = set[tuple[str, str]]
 """Pairs of a module's name and a name in it."""
+
+_registering = threading.RLock()
+"""cloudpickle has one list of the modules that it pickles by value, for all threads."""
+os.register_at_fork(
+    before=_registering.acquire,
+    after_in_parent=_registering.release,
+    after_in_child=_registering.release,
+)
 
 
 def pickle_program(
@@ -62,7 +72,7 @@ def pickle_program(
         own = _own_modules(same_machine, sent_as_files)
         own_needed = {name for name in needed if sys.modules.get(name[0]) in own}
         try:
-            with _by_value(own):
+            with _registering, _by_value(own):
                 data, pickler = _pickled(program, own, late | own_needed)
         except (TypeError, pickle.PicklingError, AttributeError) as error:
             if late:  # an import inside a function may never run; if it does, its error says more

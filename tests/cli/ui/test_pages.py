@@ -258,3 +258,14 @@ def test_a_form_needs_the_token_of_its_session(config: ClusterConfig) -> None:
     assert cluster.paused == ["wc"]
     assert "no job &#39;other&#39;" in shown(cluster, "/jobs/other/pause", **form).text
     assert shown(cluster, "/jobs/wc/explode", **form).status == 404
+
+
+def test_an_action_that_has_succeeded_is_behind_a_link(config: ClusterConfig) -> None:
+    name = "pipeline-1a2b3c4d"
+    action = {"name": name, "output": f"/tmp/mapreduce/{name}"}
+    succeeded = Cluster(config, record(JobState.SUCCEEDED, **action))
+    text = shown(succeeded, "/jobs").text
+    assert name not in text
+    assert '/jobs?name=pipeline-">1 finished action<' in text
+    assert name in shown(succeeded, "/jobs?name=pipeline-").text
+    assert name in shown(Cluster(config, record(JobState.FAILED, **action)), "/jobs").text

@@ -12,6 +12,7 @@ from mapreduce.cluster.master.calls.mailbox import Mailbox
 from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.messages import HOLD_S, Report, ReportReply
 from mapreduce.errors import TermOver
+from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import is_early
 from mapreduce.outcomes import Outcome
 from mapreduce.scheduling import events
@@ -49,6 +50,8 @@ class WorkerService:
         self._remember(report)
         self._note_libraries(mailbox, "" if report.goodbye else report.installed)
         for outcome in report.finished:
+            if outcome.has_log:
+                self._note_log(outcome.attempt.task.job)
             self._handle(_as_event(outcome, report.worker))
         for attempt in report.missed_updates:
             self._dispatcher.tracker.resend_updates(attempt, report.worker)
@@ -70,6 +73,10 @@ class WorkerService:
         journaled = mailbox.journaled(self._dispatcher.journal.kept)
         ended = tuple(filter(self._has_ended, report.kept_for))
         return msgspec.structs.replace(reply, term=term, journaled=journaled, ended=ended)
+
+    def _note_log(self, subjob: str) -> None:
+        if run := self._dispatcher.tracker.run(store_keys.run_of(subjob)):
+            run.has_logs = True
 
     def _has_ended(self, id: str) -> bool:
         run = self._dispatcher.tracker.run(id)

@@ -145,7 +145,7 @@ def test_an_output_without_a_name_goes_with_its_result(ini):
     with open_store(ini) as store:
         assert files.paths_under(store, folder)
         del result
-        assert files.paths_under(store, folder) == []
+        wait_until(lambda: not files.paths_under(store, folder), "the output to go")
 
 
 def test_a_result_may_die_in_any_thread_even_in_that_of_its_store(ini):

@@ -1,0 +1,178 @@
+"""Repeated actions on a real cluster: their connections, their requests and their records."""
+
+import gc
+import io
+import json
+import shutil
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import msgspec
+import pytest
+from click.testing import CliRunner
+
+from dynamo import files, keyfiles
+from dynamo.cli.mapreduce import main
+from dynamo.errors import ConfigError, NotPermitted, Unreachable
+from mapreduce import Cluster, Dataset
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.errors import JobFailed
+from mapreduce.runners.cluster import connections
+from tests.running import running
+from tests.waiting import DEADLINE_S, wait_until
+
+WORDS = Dataset.read("/in")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("cluster")
+    config = write_config(folder, nodes=1, workers=1, settings="keys = keys")
+    with running(config), Cluster(config.path) as cluster:
+        files.write(cluster.store, "/in", io.BytesIO(b"word\n"))
+        yield cluster
+
+
+@pytest.fixture
+def ini(cluster, tmp_path, monkeypatch):
+    """A copy of the cluster's file and keys, in the current folder."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
+    monkeypatch.delenv("DYNAMO_KEY", raising=False)
+    monkeypatch.setattr(connections, "CHECK_S", DEADLINE_S)
+    shutil.copytree(cluster.config.keys, "keys")
+    return Path(shutil.copy(cluster.config.path, "cluster.ini"))
+
+
+def test_threads_share_the_connections(ini):
+    first = connections.kept(None)
+
+    def times(count):
+        return WORDS.map(lambda word: word * count).collect(runner="cluster")
+
+    with ThreadPoolExecutor(3) as threads:
+        assert list(threads.map(times, range(3))) == [[""], ["word"], ["wordword"]]
+    assert connections.kept(ini) is first
+
+
+def test_a_quiet_action_needs_five_requests(ini, monkeypatch):
+    kept, requests = connections.kept(ini), []
+    begin, call = kept.store._begin, kept.master._call
+    monkeypatch.setattr(kept.store, "_begin", lambda *a: requests.append(a[0]) or begin(*a))
+    monkeypatch.setattr(kept.master, "_call", lambda *a: requests.append(a[0]) or call(*a))
+    result = WORDS.to_job().run(cluster=ini)
+    assert list(result) == ["word"]
+    if requests.count("await_job") == 1:  # else it took so long that its logs were looked for
+        assert requests == ["get", "submit_job", "await_job", "get", "get"]
+
+
+def test_only_a_run_that_has_printed_nothing_is_silent(ini, cluster):
+    assert WORDS.map(print).collect(cluster=ini, name="talks") == [None]
+    assert WORDS.collect(cluster=ini, name="quiet") == ["word"]
+    [talks], [quiet] = cluster.jobs("talks-*"), cluster.jobs("quiet-*")
+    assert (talks.record()["is_silent"], quiet.record()["is_silent"]) == (False, True)
+
+
+def test_an_edited_file_counts_at_once(ini, cluster, tmp_path):
+    assert WORDS.collect(runner="cluster") == ["word"]
+    (tmp_path / "down").mkdir()
+    down = write_config(tmp_path / "down", nodes=1, workers=1).masters[0].address
+    ini.write_text(ini.read_text().replace(cluster.config.masters[0].address, down))
+    with pytest.raises(Unreachable, match=down):
+        WORDS.collect(runner="cluster")
+
+
+def test_an_edited_key_counts_at_once(ini):
+    assert WORDS.collect(runner="cluster") == ["word"]
+    path = Path("keys", keyfiles.SERVER_KEY)
+    key = keyfiles.read(path)
+    keyfiles.replace(path, msgspec.structs.replace(key, servers=(key.secret,)))
+    with pytest.raises((NotPermitted, Unreachable)):
+        WORDS.collect(runner="cluster")
+
+
+def test_idle_connections_are_closed(ini, monkeypatch):
+    monkeypatch.setattr(connections, "KEPT_S", 0)
+    hub = connections.kept(ini).store._hub
+    wait_until(lambda: gc.collect() >= 0 and not hub.is_usable, "the end of the client")
+
+
+FORKS = """
+import os, sys
+from mapreduce import Dataset
+
+words = Dataset.read("/in")
+persisted = words.persist(runner="cluster")
+if os.fork() == 0:
+    print(words.collect(runner="cluster"), flush=True)
+    sys.exit()
+os.wait()
+print(persisted.collect(), words.collect(runner="cluster"))
+"""
+
+
+@pytest.mark.slow
+def test_a_program_that_forks_ends_and_leaves_no_output(ini, cluster):
+    before = set(files.paths_under(cluster.store, "/tmp"))
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", FORKS]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
+    assert (ended.returncode, ended.stderr, ended.stdout) == (
+        0,
+        "",
+        "['word']\n['word'] ['word']\n",
+    )
+    assert set(files.paths_under(cluster.store, "/tmp")) <= before
+
+
+def test_closing_a_cluster_waits_until_temporary_outputs_are_gone(ini, cluster):
+    with Cluster() as own:
+        folder = own.run(WORDS.to_job()).output
+    assert files.paths_under(cluster.store, folder) == []
+
+
+@pytest.mark.slow
+def test_actions_go_on_after_a_restart_and_on_a_new_cluster_at_the_same_addresses(tmp_path):
+    config = write_config(tmp_path, nodes=1, workers=1)
+    for word, is_wiped in (("first", False), ("restarted", False), ("new", True)):
+        if is_wiped:
+            shutil.rmtree(config.data)
+        with running(config), Cluster(config.path) as cluster:
+            files.write(cluster.store, "/in", io.BytesIO(word.encode()))
+            assert WORDS.collect(cluster=config.path) == [word]
+
+
+def test_dynamo_config_counts_where_there_is_no_other_cluster(ini, tmp_path, monkeypatch):
+    monkeypatch.setenv("DYNAMO_CONFIG", str(ini.rename("named.ini")))
+    assert WORDS.collect(runner="cluster") == ["word"]
+    monkeypatch.setenv("DYNAMO_CONFIG", "missing.ini")
+    with pytest.raises(ConfigError, match=r"missing\.ini"):
+        Cluster()
+
+
+def test_a_program_stays_on_its_cluster_and_is_told_of_the_other(
+    ini, tmp_path, monkeypatch, capsys
+):
+    (tmp_path / "other").mkdir()
+    other = write_config(tmp_path / "other", nodes=1, workers=1).path
+    monkeypatch.setenv("DYNAMO_CONFIG", str(other))
+    assert WORDS.collect(runner="cluster") == WORDS.collect(runner="cluster") == ["word"]
+    assert capsys.readouterr().err.count(f"{other} (DYNAMO_CONFIG)") == 1
+
+
+def test_lists_for_people_leave_out_only_unnamed_actions_that_have_succeeded(ini, cluster):
+    def names(*options):
+        return CliRunner().invoke(main, ["jobs", *options], env={"COLUMNS": "200"}).stdout
+
+    with pytest.raises(JobFailed) as caught:
+        WORDS.map(int).collect(cluster=ini, max_attempts=1)
+    WORDS.write("/written", cluster=ini)
+    WORDS.collect(cluster=ini, name="mine")
+    WORDS.collect(cluster=ini)
+    action, named, written, failed = (one["name"] for one in json.loads(names("--json"))[:4])
+    assert failed in str(caught.value)
+    for listed in (names("--limit", "3"), cluster._repr_html_()):
+        assert [name in listed for name in (action, named, written, failed)] == [0, 1, 1, 1]
+    assert action in names("--all")
+    assert action in names("--name", "pipeline-*")
