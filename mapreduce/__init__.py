@@ -7,6 +7,7 @@ if TYPE_CHECKING:
     from mapreduce.api import JOB_INPUTS, Input, Items, Mapper, PartitionReducer, Reducer, Step
     from mapreduce.data.portable_hash import partition_of
     from mapreduce.dataset.dataset import Dataset
+    from mapreduce.executor.warm.spares import end_processes
     from mapreduce.job import Job
     from mapreduce.runners.cluster.client import Cluster
     from mapreduce.runners.cluster.local_cluster import LocalCluster
@@ -28,6 +29,7 @@ __all__ = [
     "Reducer",
     "Step",
     "context",
+    "end_processes",
     "partition_of",
     "per_process",
 ]
@@ -42,6 +44,7 @@ _MODULES = {
     "Job": "job",
     "LocalCluster": "runners.cluster.local_cluster",
     "context": "usercode.current",
+    "end_processes": "executor.warm.spares",
     "partition_of": "data.portable_hash",
     "per_process": "usercode.isolation.per_process",
 }

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from mapreduce import end_processes
 from tests import running
 from tests.waiting import wait_until
 
@@ -92,6 +93,7 @@ def no_process_is_left() -> Iterator[None]:
     and started again with the same command counts as the same."""
     before = Counter(child_processes().values())
     yield
+    end_processes()  # those of its local runs: the next test starts its own
     if not os.path.isdir("/proc/self/task"):  # noqa: PTH112
         return
     wait_until(

@@ -16,7 +16,7 @@ import sys
 import threading
 import traceback
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from multiprocessing.connection import Connection
 from pathlib import Path
 
@@ -30,7 +30,8 @@ from mapreduce.environments import masking
 from mapreduce.errors import InputChanged, OutputChanged, PieceLost, ScratchFailed
 from mapreduce.executor import handlers
 from mapreduce.executor.loaded_code import CodeLoader
-from mapreduce.executor.messages import ChildConfig, Message
+from mapreduce.executor.messages import ChildConfig, Message, Ready, Rest, Resume
+from mapreduce.executor.warm.resting import Resting
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
 from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.processes import killing, sandbox, task_limits, worker_limits
@@ -68,6 +69,7 @@ def main(fd: int, parent_pipe: int, scratch: str) -> None:
         connection: Connection[bytes, bytes] = Connection(fd)
         config = msgspec.msgpack.decode(connection.recv_bytes(), type=ChildConfig)
         Child(config, connection, scratch).serve()
+        _exit(scratch)
     threading.Event().wait()
 
 
@@ -82,6 +84,10 @@ def _end_with_parent(parent_pipe: int, scratch: str) -> None:
     """Wait for the parent to exit, then clean up. Nothing is ever written to the pipe, so the read
     returns only when the parent's end is closed."""
     os.read(parent_pipe, 1)
+    _exit(scratch)
+
+
+def _exit(scratch: str) -> None:
     # A parent that exits normally does this itself; one that was killed can't.
     remove(scratch)
     killing.kill_descendants()
@@ -118,13 +124,17 @@ class Child:
         self._store: Store | None = None
         self._subjob: SubjobSpec | None = None
         installed = Path(sandbox.REQUIREMENTS) if config.allowance.is_sandboxed else None
-        self._code = CodeLoader(config.files, self._scratch, can_restart=True, installed=installed)
+        self._resting = Resting(config.began_ns) if config.began_ns else None
+        keep = self._resting.results.result if self._resting else None
+        self._code = CodeLoader(
+            config.files, self._scratch, can_restart=True, installed=installed, keep=keep
+        )
         self._threads = 0
         """The number of threads before user code has started any."""
         self._updates: deque[MapOutputUpdate] = deque()
 
     def serve(self) -> None:
-        """Carry out the parent's messages until it exits."""
+        """Carry out the parent's messages until it exits. Returns if no further run can follow."""
         while True:
             for message in self._next():
                 match message:
@@ -145,6 +155,32 @@ class Child:
                         self._updates.clear()
                     case MapOutputUpdate():
                         self._updates.append(message)  # it may arrive before its attempt
+                    case Rest():
+                        if not (self._end_run() and self._connection.poll(message.idle_s)):
+                            return
+                    case Resume():
+                        if not self._begin_run(message.config):
+                            return
+
+    def _end_run(self) -> bool:
+        self._store = self._subjob = None
+        self._updates.clear()
+        return self._is_ready(lambda resting: resting.end_run(self._code))
+
+    def _begin_run(self, config: ChildConfig) -> bool:
+        self._config = config
+        return self._is_ready(Resting.begin_run)
+
+    def _is_ready(self, check: Callable[[Resting], bool]) -> bool:
+        assert self._resting is not None
+        try:
+            if not check(self._resting) or killing.kill_descendants():
+                return False
+        except Exception:  # the objects of users and libraries may raise anything
+            return False
+        _flush()
+        self._send(Ready(bool(self._resting.results)))
+        return True
 
     def _next_update(self) -> MapOutputUpdate:
         """The next update for the running attempt. No other messages arrive while it runs."""
@@ -155,7 +191,7 @@ class Child:
     def _next(self) -> list[Message]:
         return _messages.decode(self._connection.recv_bytes())
 
-    def _send(self, message: Outcome | AttemptProgress) -> None:
+    def _send(self, message: Outcome | AttemptProgress | Ready) -> None:
         with self._sending:
             self._connection.send_bytes(msgspec.msgpack.encode(message))
 
@@ -196,7 +232,7 @@ class Child:
             self._store = pickle.loads(self._config.open_store)()
             # Before any user code runs, and after the threads of this package have started.
             worker_limits.apply_rlimits(self._config.allowance)
-            self._threads = threading.active_count()
+            self._threads = self._threads or threading.active_count()
         tell = functools.partial(self._tell_of_installing, task_spec.attempt)
         load = functools.partial(self._code.load, subjob, self._store, tell)
         host = handlers.Host(

@@ -14,6 +14,7 @@ from threading import Lock
 
 import msgspec
 
+from mapreduce.executor.messages import Rest, Resume
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
 
 SMALL_BYTES = 64 << 10
@@ -34,7 +35,7 @@ class ChildChannel:
     def has_queued(self) -> bool:
         return bool(self._waiting)
 
-    def send(self, messages: Sequence[SubjobSpec | Task]) -> None:
+    def send(self, messages: Sequence[SubjobSpec | Task | Rest | Resume]) -> None:
         """Send messages, and block until the socket has accepted them. Raises OSError if the child
         has died."""
         with self._sending:

@@ -28,6 +28,7 @@ from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
 from mapreduce.executor.process import OpenEndpoint
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from mapreduce.executor.slots import Setup, Slot, Slots
+from mapreduce.executor.warm.spares import Spares
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task, TaskSpec, is_early
 from mapreduce.outcomes import Outcome
 from mapreduce.processes import scratch, task_limits
@@ -80,7 +81,7 @@ class Executor:
     `on_done` is called from a thread of the executor, once for each started attempt that was
     neither killed nor returned. `place` names this machine in errors. `allowance` has the limits
     set by the machine's owner. `open_gate` opens a connection to the store for each sandboxed
-    process.
+    process. With `spares` the processes come from there, and go back there at the end.
     """
 
     def __init__(
@@ -93,7 +94,9 @@ class Executor:
         place: str = "this machine",
         allowance: WorkerLimits = UNLIMITED,
         open_gate: OpenEndpoint | None = None,
+        spares: Spares | None = None,
     ) -> None:
+        self._spares = spares
         self._open_gate = open_gate
         allowance = msgspec.structs.replace(allowance, slots=slots)
         self._config = ChildConfig(pickle.dumps(open_store), files, place, allowance=allowance)
@@ -260,13 +263,14 @@ class Executor:
 
     def _serve(self) -> None:
         """The thread of one slot: run one attempt after the other."""
-        slot = Slot(self._config, self._monitor, self._open_gate)
+        slot = Slot(self._config, self._monitor, self._open_gate, self._spares)
         with self._lock:
             self._inboxes[slot] = SimpleQueue()
         try:
             while not self._closed:
-                with contextlib.suppress(OSError):  # the next attempt will report it
-                    slot.ready_process()
+                if not (self._spares and self._spares.has_any):  # else the task chooses one
+                    with contextlib.suppress(OSError):  # the next attempt will report it
+                        slot.ready_process()
                 if task := self._next(slot):
                     outcome = self._outcome(slot, task)
                     if task.installer_output:
@@ -280,6 +284,8 @@ class Executor:
         """Wait for a task. Returns None if the thread was woken without one, or after `IDLE_S`."""
         inbox = self._inboxes[slot]
         with self._lock:
+            if self._closed:  # perhaps before this slot had an inbox
+                return None
             self._slots.release(slot)
             self._dispatch()
         with contextlib.suppress(Empty):

@@ -13,6 +13,7 @@ from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec, SubjobSpec
 from mapreduce.usercode.isolation import pools
+from mapreduce.usercode.isolation.per_process import Keep
 from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
 from mapreduce.usercode.shipping import loading, sidefiles
 from mapreduce.usercode.shipping.ownership import forget_modules
@@ -58,7 +59,7 @@ class CodeLoader:
 
     `files` says whether side files are local or in the store. `scratch` is a folder for them.
     `can_restart` is True if the caller gets a new process after `LoadedOnce`. `installed` is
-    where a sandbox has the requirements of its job.
+    where a sandbox has the requirements of its job. `keep` is as for `TaskCode`.
     """
 
     def __init__(
@@ -68,10 +69,17 @@ class CodeLoader:
         *,
         can_restart: bool = False,
         installed: Path | None = None,
+        keep: Keep | None = None,
     ) -> None:
+        self._keep = keep
+        self._has_earlier_runs = False
+        """True if it has had runs that `end_run` has forgotten."""
+        self.pickled = b""
+        """The stored form of the loaded code."""
         self._installed = installed
         self._can_restart = can_restart
         self._has_shadowed = False
+        self._has_unloaded = False
         self._files = files
         self._scratch = scratch
         self._loaded: Loaded | None = None
@@ -105,12 +113,13 @@ class CodeLoader:
             imports.enter_context(pools.code_importable(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
             try:
-                task_code = TaskCode(spec, lambda: loading.load(spec, code, run))
+                task_code = TaskCode(spec, lambda: loading.load(spec, code, run), keep=self._keep)
             except Exception as error:
-                if run in self._loaded_before:
+                if run in self._loaded_before or self._has_earlier_runs:
                     raise LoadedOnce(str(error)) from error
                 raise
             self._loaded_before.add(run)
+            self.pickled = code
             imports.callback(task_code.close)
             self._loaded, self._imports = Loaded(run, task_code, side_files), imports.pop_all()
         return self._loaded
@@ -120,8 +129,23 @@ class CodeLoader:
         """True if the loaded run has results of `per_process` here."""
         return self._loaded is not None and self._loaded.code.has_results
 
+    @property
+    def is_harmless(self) -> bool:
+        """True if all code that has run since `end_run` is still loaded, and has replaced no
+        package."""
+        return not (self._has_shadowed or self._has_unloaded)
+
+    def end_run(self) -> None:
+        """Unload the code. The next run may have the same name."""
+        self.unload()
+        self._has_earlier_runs |= bool(self._runs)
+        self._has_unloaded = False
+        self._loaded_before.clear()
+        self._runs.clear()
+
     def unload(self) -> None:
-        self._loaded = None
+        self._has_unloaded |= self._loaded is not None
+        self._loaded, self.pickled = None, b""
         self._imports.close()
 
     def _check_versions(self, run: str, modules: list[str]) -> None:
@@ -129,5 +153,6 @@ class CodeLoader:
         Other packages keep the version that they have imported, and C code can't be unloaded."""
         self._runs.add(run)
         self._has_shadowed |= bool(shadowed_by(modules))
-        if self._can_restart and self._has_shadowed and len(self._runs) > 1:
+        has_others = len(self._runs) > 1 or self._has_earlier_runs
+        if self._can_restart and self._has_shadowed and has_others:
             raise LoadedOnce("two jobs need different versions of a package")

@@ -18,9 +18,29 @@ class ChildConfig(msgspec.Struct, frozen=True):
     place: str
     """The name of the machine or worker in error messages."""
     allowance: WorkerLimits = WorkerLimits()
+    began_ns: int = 0
+    """For a process that may get `Rest`: when it was started, by the file system's clock."""
+
+
+class Rest(msgspec.Struct, frozen=True, tag=True):
+    """The run has ended. The child answers `Ready`, and exits if no `Resume` comes in time."""
+
+    idle_s: float
+
+
+class Resume(msgspec.Struct, frozen=True, tag=True):
+    """Another run begins. The child answers `Ready`."""
+
+    config: ChildConfig
+
+
+class Ready(msgspec.Struct, frozen=True):
+    """The child can serve another run. If it can't, it exits instead."""
+
+    has_results: bool
 
 
 AnyTask = MapTask | ReduceTask | SelectedTask | InstallTask | FingerprintTask | LookTask
 """The tasks of the engine, and those of the features. `handlers` has what each kind does."""
-Message = SubjobSpec | AnyTask | MapOutputUpdate
+Message = SubjobSpec | AnyTask | MapOutputUpdate | Rest | Resume
 """All later messages."""

@@ -13,6 +13,7 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping
 from multiprocessing.connection import Connection, Pipe
+from pathlib import Path
 from typing import Protocol
 
 import msgspec
@@ -22,11 +23,12 @@ from mapreduce.diagnostics.usage_watch import UsageWatch
 from mapreduce.environments import masking
 from mapreduce.executor import launching
 from mapreduce.executor.child_channel import ChildChannel
-from mapreduce.executor.messages import ChildConfig
+from mapreduce.executor.messages import ChildConfig, Ready, Rest, Resume
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, SubjobSpec, Task, TaskSpec, slices_of
 from mapreduce.outcomes import Outcome
 from mapreduce.processes import killing, sandbox, scratch, task_limits
+from mapreduce.processes.machine import VISIBLE_DEVICES
 from mapreduce.processes.output_tail import OutputTail
 from mapreduce.processes.worker_limits import BindMount
 from mapreduce.scheduling.events import AttemptId
@@ -44,6 +46,8 @@ _EXIT_WAIT_S = 0.5
 """bubblewrap exits a moment after the sandboxed process, with its exit code."""
 
 _KILL_WAIT_S = 60.0
+_READY_WAIT_S = 10.0
+"""How long a process may take to end a run, or to begin the next."""
 _SIGNALLED = 128
 """bubblewrap exits with this number plus the signal that killed the sandboxed process."""
 
@@ -72,14 +76,19 @@ class TaskProcess:
         config: ChildConfig,
         open_gate: OpenEndpoint | None = None,
         variables: Mapping[str, str] | None = None,
+        *,
+        may_rest: bool = False,
     ) -> None:
         """Start the process and send it `config`, with its own scratch folder. `variables` are
-        added to its environment. Raises OSError."""
+        added to its environment. With `may_rest` it can serve later runs too. Raises OSError."""
         self._endpoint = open_gate() if open_gate else None
         if self._endpoint is not None:
             config = _with_store_sockets(config, self._endpoint.folder)
         self.scratch, self._scratch_lock = scratch.create(config.allowance.scratch_root)
         """The process's own folder, deleted when the process has ended in any way."""
+        if may_rest:
+            began_ns = os.fstat(self._scratch_lock).st_ctime_ns
+            config = msgspec.structs.replace(config, began_ns=began_ns)
         self._connection: Connection[bytes, bytes]
         self._connection, child_end = Pipe()
         for end in (self._connection, child_end):
@@ -110,10 +119,18 @@ class TaskProcess:
         """The last subjob that was sent to the child."""
         self.spent = False
         """True if the process can't run further attempts."""
+        self.has_failed = False
+        """True if an attempt has raised an error in it."""
         self.kept_for = ""
         """The run whose results of `per_process` it has, if any. It runs no task of another."""
         self._fail_reason = ""
         """The reason passed to `fail`, if that has killed the process."""
+        self.is_heavy = VISIBLE_DEVICES in (variables or {})
+        """True if it may occupy a GPU or much memory while it rests."""
+        self._is_resting = False
+        self._is_resumed = False
+        self._unanswered = 0
+        """How many `Ready` are due."""
         with contextlib.suppress(OSError):  # it has died already; the first attempt reports it
             self._connection.send_bytes(msgspec.msgpack.encode(config))
 
@@ -132,6 +149,10 @@ class TaskProcess:
 
     def kill(self) -> None:
         """Kill the process and every process that user code has started from it."""
+        self.spent = True
+        if self._is_resting:  # it has no descendants, and the search for them is slow
+            self._process.kill()
+            return
         has_exited = self._process.returncode is not None
         if self.allowance.is_sandboxed and not has_exited:
             # The kernel kills the whole sandbox with its first process, however fast it forks.
@@ -156,18 +177,70 @@ class TaskProcess:
         """Kill the process and release its resources."""
         self.kill()
         self._process.wait()
+        self._remove_folders()
+        self._close()
+
+    def disown(self) -> None:
+        """In a fork of the parent: leave a resting process to the parent."""
+        self._process.returncode = 0
+        self._close()
+
+    def _close(self) -> None:
         self._selector.close()
         if self._process.stdout is not None:
             self._process.stdout.close()
         os.close(self._parent_pipe)
-        self._remove_folders()
         self._connection.close()
 
     def _remove_folders(self) -> None:
         if self._endpoint is not None:
             self._endpoint.close()
-        scratch.remove(self.scratch)
-        os.close(self._scratch_lock)
+        if not self._is_resting:
+            scratch.remove(self.scratch)
+            os.close(self._scratch_lock)
+
+    def rest(self, idle_s: float) -> None:
+        """Tell the process that its run has ended. Call `has_rested` next."""
+        self._ask(Rest(idle_s))
+
+    def has_rested(self) -> bool:
+        """True if it has dropped all of its run, and waits for the next without a scratch folder.
+        One that has had no task may still be starting, and answers later."""
+        if self._subjob is not None and not self._is_ready():
+            return False
+        self._remove_folders()
+        self._is_resting, self._subjob, self.kept_for = True, None, ""
+        return True
+
+    def resume(self, config: ChildConfig) -> bool:
+        """Let a resting process begin another run. Returns False if it has no scratch folder. If it
+        can't serve the run, its first attempt does not begin."""
+        try:
+            Path(self.scratch).mkdir(0o700)
+            self._scratch_lock = scratch.locked(self.scratch)
+        except OSError:
+            return False
+        self._is_resting, self._is_resumed = False, True
+        self._ask(Resume(config))
+        return True
+
+    def _ask(self, message: Rest | Resume) -> None:
+        self._unanswered += 1
+        with contextlib.suppress(OSError):  # it has exited, and won't answer
+            self._channel.send([message])
+
+    def _is_ready(self) -> bool:
+        """Wait for the answers that are due."""
+        try:
+            while self._unanswered and self._connection.poll(_READY_WAIT_S):
+                ready = msgspec.msgpack.decode(self._connection.recv_bytes(), type=Ready)
+                self.is_heavy |= ready.has_results
+                self._unanswered -= 1
+        except (OSError, EOFError, *UNDECODABLE):
+            return False
+        self._tail.read()
+        self._tail.clear()
+        return not self._unanswered
 
     def may_run(self, run: str) -> bool:
         """False for a sandbox that has run the code of another run: it must not see what that has
@@ -182,6 +255,9 @@ class TaskProcess:
         on_progress: Callable[[AttemptProgress], None],
     ) -> Outcome:
         """Run an attempt, until it ends, the process dies or the time limit is reached."""
+        if self._unanswered and not self._is_ready():
+            self.spent = True
+            return Outcome(attempt=task_spec.attempt, spent=True)
         if self._subjob is not None:
             self._tail.read()  # a thread of an earlier task may have printed something since
             self._tail.clear()
@@ -205,6 +281,9 @@ class TaskProcess:
         self._watch.end(message)
         # The files that a failed attempt has left would count towards the limit of the next one.
         self.spent |= message.spent or bool(message.error and self.allowance.disk_mb)
+        # What an earlier run has left may be the cause of an error.
+        self.spent |= bool(message.error and self._is_resumed)
+        self.has_failed |= bool(message.error)
         self.kept_for = subjob.run if message.keeps_results else ""
         return msgspec.structs.replace(
             message,

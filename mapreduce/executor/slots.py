@@ -18,6 +18,7 @@ from mapreduce.environments.installations import Installation
 from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
+from mapreduce.executor.warm.spares import Spares
 from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.processes import sandbox
 from mapreduce.processes.machine import VISIBLE_DEVICES
@@ -76,8 +77,13 @@ class Slot:
     """A slot with its current process, and what that has of the worker."""
 
     def __init__(
-        self, config: ChildConfig, monitor: ResourceMonitor | None, open_gate: OpenEndpoint | None
+        self,
+        config: ChildConfig,
+        monitor: ResourceMonitor | None,
+        open_gate: OpenEndpoint | None,
+        spares: Spares | None = None,
     ) -> None:
+        self._spares = spares
         self._config = config
         self._monitor = monitor
         self._open_gate = open_gate
@@ -137,7 +143,10 @@ class Slot:
             self.process = self._parked.pop(0)
         if self.process is None:
             config = msgspec.structs.replace(self._config, allowance=self._limits())
-            self.process = TaskProcess(config, self._open_gate, self._variables())
+            if self._spares is None:
+                self.process = TaskProcess(config, self._open_gate, self._variables())
+            else:
+                self.process = self._spares.take(config, self._variables())
             if self._monitor is not None:
                 self._monitor.add(self.process)
         return self.process
@@ -176,6 +185,9 @@ class Slot:
             self.process.kill()
 
     def end(self) -> None:
+        if self._spares and (last := self.process) and not (last.spent or last.has_failed):
+            self._spares.put_back(last)
+            self.process = None
         for process in self._processes():
             self._end(process)
         self._release_libraries()

@@ -23,10 +23,15 @@ def create(root: str) -> tuple[str, int]:
     """A new folder in `root`, or in the system's temporary folder for "". Also returns a file
     descriptor with its lock, to be closed when the folder has been removed."""
     folder = tempfile.mkdtemp(prefix=PREFIX, dir=root or None)
+    return folder, locked(folder)
+
+
+def locked(folder: str) -> int:
+    """A file descriptor with the lock of a new folder."""
     lock = os.open(folder, os.O_RDONLY)
     with contextlib.suppress(OSError):  # a file system without locks: `remove_abandoned` skips it
         fcntl.flock(lock, fcntl.LOCK_EX)
-    return folder, lock
+    return lock
 
 
 def remove_abandoned(root: str) -> None:

@@ -36,4 +36,5 @@ def run(
             return spark.run(spec, code, master=master, settings=settings, progress=tell)
         from mapreduce.runners.local import runner as local
 
-        return local.run(spec, code, processes=processes, progress=tell)
+        shares = spec.code.kind == "pickle"  # a command runs only one job
+        return local.run(spec, code, processes=processes, progress=tell, shares=shares)

@@ -84,11 +84,15 @@ def _for_json(item: Any) -> Any:
 
 _running: list[FunctionContext] = []
 """The last is the current one, in all threads. A task may run a job of its own inline."""
+calls = 0
+"""How often `context` was called."""
 
 
 def context() -> FunctionContext:
     """The context of the task that is calling this function: counters, the item's file, side files
     and rejected items. Raises `JobError` outside of a task."""
+    global calls
+    calls += 1
     if not _running:
         raise JobError(
             "mapreduce.context() works only inside a function that a task calls; to try the "

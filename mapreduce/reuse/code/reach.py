@@ -55,6 +55,8 @@ class Reach:
         """The globals that count: the id of a namespace, and a name."""
         self.factories: set[tuple[int, str]] = set()
         """The globals that have made functions or classes, which count by their values."""
+        self.classes: list[type] = []
+        """The classes that count by their parts, in an order that follows from the ingredients."""
         self._known = modules
         self._with_sources = False
         self._imports: set[str] = set()
@@ -67,6 +69,11 @@ class Reach:
         """The objects whose ids are in `_labels`."""
         self._todo: deque[tuple[str, Callable[[], Any]]] = deque()
         self._digests = Digests(self._refer, self._note_text)
+
+    @property
+    def objects(self) -> list[Any]:
+        """The objects in the values that it reaches."""
+        return self._digests.objects
 
     def add(self, name: str, value: Any) -> None:
         """Make a value an ingredient, with all that it reaches."""
@@ -236,6 +243,7 @@ class Reach:
                 self.add_name(module, name)
 
     def _class(self, kind: type) -> object:
+        self.classes.append(kind)
         return parts.of_class(kind), self._annotations(kind)
 
     def _annotations(self, code: Any) -> object:

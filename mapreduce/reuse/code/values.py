@@ -69,6 +69,11 @@ class Digests:
             raise
         return self._hash.hexdigest()[:32]
 
+    @property
+    def objects(self) -> list[Any]:
+        """Those for which `has` is True."""
+        return [*itertools.chain.from_iterable(self._kept)]
+
     def has(self, value: Any) -> bool:
         """True if this very object is in a value that was digested."""
         return id(value) in self._places

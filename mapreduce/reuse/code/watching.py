@@ -10,6 +10,7 @@ import os
 import sys
 import weakref
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import FrameType
 from typing import Any, Literal
@@ -87,24 +88,15 @@ class Watch:
     def _can_tell(self, path: str) -> bool:
         return files.is_printable(path) and masked_ours(path, self._spec.env) == path
 
-    def hear(self, event: str, arguments: tuple[Any, ...], frame: FrameType) -> None:
-        given = "." if arguments[0] is None else arguments[0]
-        if event == "exec":  # a module is imported, perhaps from a folder that the task has chosen
-            given = getattr(given, "co_filename", "")
-            if not (given.endswith(".py") and is_own_file(given)):
-                return
-        elif isinstance(given, int) or not _is_for_user(frame):
-            return
-        path = os.path.normpath(os.fsdecode(given))
+    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
+        """The user's code opens a file with these flags; None: it lists or imports one."""
         whole = files.absolute(path)
         path = path if current_folder() == self._folder else whole
         if path in self._read or path in self._written or not self._counts(whole):
             return
-        if event == "open" and (
-            arguments[2] & _WRITES or (arguments[2] & os.O_CREAT and not Path(path).exists())
-        ):
+        if _is_written(path, flags):
             self._written[path] = None
-        elif event != "open" or not Path(path).is_dir():
+        elif flags is None or not Path(path).is_dir():
             self._add(path, frame)
 
     def _counts(self, path: str) -> bool:
@@ -122,7 +114,41 @@ class Watch:
             self._shared[path] = version
 
 
-_watches: list[Watch] = []
+@dataclass(eq=False)
+class Opened:
+    """The files that were opened for results of `per_process`, which later runs may use."""
+
+    read: dict[str, str] = field(default_factory=dict)
+    """A path as the code has given it -> its version."""
+    written: set[str] = field(default_factory=set)
+    """Absolute paths."""
+
+    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
+        whole = files.absolute(path)
+        if path in self.read or whole in self.written or not files.is_data(whole):
+            return
+        if _is_written(path, flags):
+            self.written.add(whole)
+        elif flags is None or not Path(path).is_dir():
+            self.read[path] = files.version(path)
+
+    def is_current(self) -> bool:
+        return all(files.version(path) == version for path, version in self.read.items())
+
+    def update(self, other: "Opened") -> None:
+        self.read |= other.read
+        self.written |= other.written
+
+    def copy(self) -> "Opened":
+        return Opened(self.read.copy(), self.written.copy())
+
+
+def _is_written(path: str, flags: int | None) -> bool:
+    flags = flags or 0
+    return bool(flags & _WRITES or (flags & os.O_CREAT and not Path(path).exists()))
+
+
+_watches: list[Watch | Opened] = []
 _shared: "weakref.WeakKeyDictionary[object, Reads]" = weakref.WeakKeyDictionary()
 
 
@@ -140,6 +166,24 @@ def watched(
         _watches.remove(watch)
 
 
+@contextlib.contextmanager
+def noting(opened: Opened) -> Iterator[None]:
+    """Add to `opened` what any thread opens during the block, also outside of a task."""
+    _add_hook()
+    _watches.append(opened)
+    try:
+        yield
+    finally:
+        _watches.remove(opened)
+
+
+def open_again(opened: Opened) -> None:
+    """Let the files of a result from an earlier run count as if this task had made it."""
+    for watch in _watches:
+        for path in opened.read:
+            watch.hear(path, None, sys._getframe())
+
+
 @functools.cache
 def _add_hook() -> None:
     sys.addaudithook(_hear)
@@ -149,8 +193,21 @@ def _hear(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _EVENTS and _watches:
         # The call fails too if its path is wrong, with the error that the user expects.
         with contextlib.suppress(OSError, TypeError, ValueError):
-            for watch in _watches:
-                watch.hear(event, arguments, sys._getframe(1))
+            frame = sys._getframe(1)
+            if path := _users_path(event, arguments[0], frame):
+                for watch in _watches:
+                    watch.hear(path, arguments[2] if event == "open" else None, frame)
+
+
+def _users_path(event: str, given: Any, frame: FrameType) -> str:
+    """The path of an event; "" if it is not for the user."""
+    if event == "exec":  # a module is imported, perhaps from a folder that the task has chosen
+        given = getattr(given, "co_filename", "")
+        if not (given.endswith(".py") and is_own_file(given)):
+            return ""
+    elif isinstance(given, int) or not _is_for_user(frame):
+        return ""
+    return os.path.normpath(os.fsdecode("." if given is None else given))
 
 
 def _files_of(frame: FrameType | None) -> Iterator[str]:

@@ -1,6 +1,8 @@
 """Runs a job on this machine, with tasks in separate processes and pieces in a temporary folder."""
 
+import contextlib
 import functools
+import os
 import tempfile
 from pathlib import Path
 from queue import Empty, SimpleQueue
@@ -12,9 +14,10 @@ from dynamo.store import MemoryStore
 from mapreduce import checks
 from mapreduce.diagnostics import metering
 from mapreduce.executor.executor import Executor
+from mapreduce.executor.warm.spares import Spares
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.outcomes import Outcome
-from mapreduce.processes import machine
+from mapreduce.processes import killing, machine
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local import fingerprinting
 from mapreduce.runners.local.one_worker import WORKER, scheduler
@@ -34,16 +37,20 @@ def run(
     *,
     processes: int | None = None,
     progress: Progress | None = None,
+    shares: bool = False,
 ) -> RunResult:
     """Run a job over local files in `processes` processes, by default one for each usable CPU.
 
     What tasks print appears on stderr. Failed tasks are retried. Raises `JobFailed` with the
-    traceback of user code.
+    traceback of user code. With `shares` the processes are those of the program's other runs.
     """
     here = machine.whole(processes or 0)
     checks.check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
+    # Libraries can't be unloaded, and a task's own children are killed when it ends.
+    shares = shares and not spec.requirements and killing.MARK not in os.environ
     with (
         OneLineInterrupt(),
+        Spares(most=here.cpus + 1) if shares else contextlib.nullcontext() as spares,
         tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder,
     ):
         pieces = Path(folder, "pieces")
@@ -55,11 +62,13 @@ def run(
             slots = _useful(processes or here.cpus, driver.run)
             with (
                 driver.keeping_work(),
-                Executor(slots, open_store, done.put, files="local", allowance=here) as executor,
+                Executor(
+                    slots, open_store, done.put, files="local", allowance=here, spares=spares
+                ) as executor,
             ):
                 worker = events.WorkerReported(WORKER, "", slots, capacity=here.capacity)
                 _run_tasks(driver, executor, done, worker)
-    return driver.result()
+        return driver.result()
 
 
 def preview(spec: JobSpec, code: bytes, *, reuses_tasks: bool = True) -> list[str]:

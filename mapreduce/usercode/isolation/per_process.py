@@ -29,8 +29,9 @@ def per_process(function: Callable[P, T]) -> Callable[P, T]:
 
     Its result is made at the first call in each process of a run, once for equal arguments, which
     must be hashable. Later calls return the same object, also in other tasks and threads, until the
-    run ends. What tasks change in it is not undone. An error is not kept: the next call tries
-    again. The function may be `async`. Outside of a run, a result lives as long as the function.
+    run ends; with the runner "local" also in the program's next runs, while the function is the
+    same. What tasks change in it is not undone. An error is not kept: the next call tries again.
+    The function may be `async`. Outside of a run, a result lives as long as the function.
 
     >>> @per_process
     ... def squares(count):
@@ -99,12 +100,22 @@ _Results = dict[Hashable, _Result]
 """The results of one function, by their arguments."""
 Seeded = Callable[[str], contextlib.AbstractContextManager[object]]
 """Gives a block its own random numbers, which follow from a name."""
+Keep = Callable[..., Any]
+"""Gets a job's specification, a function, its arguments, and a call that makes the result. Returns
+that, or the result of an earlier run."""
 
 
 class Scope:
     """The results of one run in this process."""
 
-    def __init__(self, seeded: Seeded = contextlib.nullcontext, *, is_run: bool = True) -> None:
+    def __init__(
+        self,
+        seeded: Seeded = contextlib.nullcontext,
+        keep: Keep | None = None,
+        *,
+        is_run: bool = True,
+    ) -> None:
+        self._keep = keep
         self.ending = contextlib.ExitStack()
         """What to close before the results are dropped."""
         self._seeded = seeded
@@ -129,7 +140,7 @@ class Scope:
         that happens to make it as they are."""
         name = f"{getattr(function, '__qualname__', '')} {arguments!r}"
         with self._seeded(name), self._noting_imports():
-            value = call()
+            value = self._keep(function, arguments, call) if self._keep else call()
         if not inspect.iscoroutinefunction(function):
             return value
         import asyncio  # most jobs never need it
@@ -167,7 +178,7 @@ class Scope:
         had_results = self.has_results
         self._of_function.clear()
         self._of_definition.clear()
-        if had_results:
+        if had_results and not self._keep:
             gc.collect()  # models have reference cycles
 
     def unlock(self) -> None:
@@ -211,9 +222,9 @@ def result_ids() -> set[int]:
 
 
 @contextlib.contextmanager
-def new_scope(seeded: Seeded = contextlib.nullcontext) -> Iterator[Scope]:
+def new_scope(seeded: Seeded = contextlib.nullcontext, keep: Keep | None = None) -> Iterator[Scope]:
     """Make all results anew inside the `with` block, and drop them at its end."""
-    scope = Scope(seeded)
+    scope = Scope(seeded, keep)
     _scopes.append(scope)
     try:
         yield scope
@@ -240,7 +251,8 @@ def _result(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[st
     if result.value is _MISSING:
         with result.making:
             if result.value is _MISSING:
-                call = functools.partial(function, *args, **kwargs)
+                # A frame of this file tells reuse that the function opens files for the user.
+                call = lambda: function(*args, **kwargs)  # noqa: E731
                 result.value = scope.made(function, call, result.arguments)
     return result
 

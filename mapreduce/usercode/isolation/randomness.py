@@ -6,6 +6,7 @@ A map may run again after some reducers have read its first output. The new outp
 
 import contextlib
 import gc
+import pickle
 import random
 import re
 import sys
@@ -154,6 +155,11 @@ def kept() -> Iterator[None]:
                 _set_state(module, states[module])
             else:
                 module.seed()
+
+
+def states() -> dict[str, bytes]:
+    """The states of the global generators, to be compared."""
+    return {module.__name__: pickle.dumps(_state(module)) for module in _imported()}
 
 
 def is_generator(value: Any) -> bool:

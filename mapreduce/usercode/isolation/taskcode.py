@@ -1,6 +1,7 @@
 """Keeps a job's code loaded for many tasks, and gives each task the same initial state."""
 
 import contextlib
+import functools
 import gc
 import math
 import sys
@@ -31,12 +32,18 @@ class TaskCode:
     """
 
     def __init__(
-        self, spec: JobSpec, load: Callable[[], Program], *, is_running: bool = False
+        self,
+        spec: JobSpec,
+        load: Callable[[], Program],
+        *,
+        is_running: bool = False,
+        keep: per_process.Keep | None = None,
     ) -> None:
         """Load the code. Its errors are raised unchanged.
 
         `is_running` is True if the code belongs to the program of this process. Then tasks get
-        copies of its objects, and it is never loaded again.
+        copies of its objects, and it is never loaded again. `keep` has the results of `per_process`
+        that outlast a run.
         """
         self._load = load
         self._is_running = is_running
@@ -50,7 +57,10 @@ class TaskCode:
         self._before = ProcessState()
         self._resources.callback(self._before.restore)
         self._randomness = self._resources.enter_context(Randomness(spec))
-        self._scope = self._resources.enter_context(per_process.new_scope(self._randomness.apart))
+        scope = per_process.new_scope(
+            self._randomness.apart, keep and functools.partial(keep, spec)
+        )
+        self._scope = self._resources.enter_context(scope)
         with self._resources:
             self._load_code()
             if is_running:

@@ -1,0 +1,10 @@
+"""Keeps the processes of a program's local run for its next one.
+
+A run in such a process must give what it gives in a new one, so in doubt the process ends.
+
+spares           the program's side: the processes that wait, and which may serve a run
+resting          the child's side: what it drops after a run, and checks before the next
+imported         whether a new process would import the same libraries
+library_changes  whether the job's code may have changed a library
+kept_results     the results of `per_process` that later runs may use
+"""

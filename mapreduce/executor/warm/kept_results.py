@@ -1,0 +1,214 @@
+"""Keeps the results of `per_process` in a process for its later runs.
+
+A result is used again if making it would give the same: the function and its arguments have the
+same fingerprint as for reuse, and its files are unchanged. Each run loads the user's classes anew,
+so the objects in a result then become instances of the new classes.
+"""
+
+import gc
+import inspect
+import threading
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+from types import FunctionType, ModuleType
+from typing import TYPE_CHECKING, Any
+
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.reuse.code import files, watching
+from mapreduce.usercode import awaiting, current
+from mapreduce.usercode.isolation import randomness
+from mapreduce.usercode.shipping.ownership import is_own
+
+if TYPE_CHECKING:
+    from mapreduce.reuse.code.reach import Reach
+
+
+@dataclass
+class _Kept:
+    name: str
+    value: Any
+    classes: list[type]
+    """The user's classes that its function reaches."""
+    markers: list[object]
+    """The objects that its function reaches, and that mean something only by their identity."""
+    opened: watching.Opened
+    named: dict[str, str]
+    """The versions of the files that its function names. C code may have read them."""
+    seeds: dict[str, bytes]
+    """The states of the random generators, if it has drawn numbers."""
+    instances: list[Any] | None = None
+    """Its objects of `classes`. None while a run uses it."""
+
+
+class KeptResults:
+    """`is_large` says whether this process has too much memory to keep unused results."""
+
+    def __init__(self, is_large: Callable[[], bool]) -> None:
+        self._is_large = is_large
+        self._kept: dict[object, _Kept] = {}
+        self._lock = threading.Lock()
+        self._has_loop = False
+        self._opened = watching.Opened()
+        """By the results of this run. One may have been made from another."""
+
+    def __bool__(self) -> bool:
+        return bool(self._kept)
+
+    def result(
+        self,
+        spec: JobSpec,
+        function: Callable[..., Any],
+        arguments: object,
+        make: Callable[[], Any],
+    ) -> Any:
+        """The result of an earlier run, or else that of `make`."""
+        self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
+        if self._has_loop or inspect.iscoroutinefunction(function):
+            return self._new(make, "")
+        reach, seeds = _reach(function, arguments), randomness.states()
+        if reach.never or (named := _named(spec, reach)) is None:
+            return self._new(make, "")
+        key = frozenset(reach.ingredients.items())
+        with self._lock:
+            kept = self._kept.pop(key, None)
+        if kept is None or not _adopt(kept, reach.classes, named, seeds):
+            del kept  # its memory is needed now
+            name, calls = f"{getattr(function, '__qualname__', '')}{arguments!r}", current.calls
+            value = self._new(make, name)
+            # A later run would lack what it has changed in the code, or has from the context.
+            if calls != current.calls or _reach(function, arguments).ingredients != dict(key):
+                return value
+            drawn = {} if seeds == randomness.states() else seeds
+            opened = self._opened.copy()
+            kept = _Kept(name, value, reach.classes, _markers(reach), opened, named, drawn)
+        else:
+            watching.open_again(kept.opened)
+            self._opened.update(kept.opened)
+        self._kept[key] = kept
+        return kept.value
+
+    def _new(self, make: Callable[[], Any], name: str) -> Any:
+        """Results of earlier runs make room first: that of this name, or in a large process all."""
+        is_large = self._is_large()
+        if self._drop(lambda one: one.instances is not None and (is_large or one.name == name)):
+            gc.collect()
+        with watching.noting(self._opened):
+            return make()
+
+    def _drop(self, wanted: Callable[[_Kept], bool]) -> bool:
+        with self._lock:
+            keys = [key for key, kept in self._kept.items() if wanted(kept)]
+            for key in keys:
+                del self._kept[key]
+        return bool(keys)
+
+    def end_run(self) -> None:
+        """Drop what no later run can use. Call it while the run's code is loaded."""
+        used = [kept for kept in self._kept.values() if kept.instances is None]
+        for kept in used if not self._has_loop else ():  # else they may belong to its loop
+            kept.instances = _instances(kept) if kept.opened.is_current() else None
+            kept.markers = []
+        self._drop(lambda kept: kept.instances is None)
+        self._has_loop, self._opened = False, watching.Opened()
+
+
+def _reach(function: Callable[..., Any], arguments: object) -> "Reach":
+    from mapreduce.reuse.code.origins import Modules  # slow to import
+    from mapreduce.reuse.code.reach import Reach
+
+    reach = Reach(Modules())
+    reach.add("the call", (function, arguments))
+    try:
+        reach.follow_values()
+    except OSError as error:  # the file of a module has gone
+        reach.never = str(error)
+    return reach
+
+
+def _markers(reach: "Reach") -> list[object]:
+    return [one for one in reach.objects if type(one) is object or type(one) in reach.classes]
+
+
+def _named(spec: JobSpec, reach: "Reach") -> dict[str, str] | None:
+    from mapreduce.reuse.code.named import Files
+
+    try:
+        found = Files(spec).versions(reach.texts, [*reach.paths, *reach.code_files])
+    except OSError:
+        return None
+    return found | {
+        one.path: files.stamp(one.path) for one in spec.files if one.path in reach.texts
+    }
+
+
+def _adopt(
+    kept: _Kept, classes: list[type], named: dict[str, str], seeds: dict[str, bytes]
+) -> bool:
+    """Make a result one of this run. Returns False if it has to be made again."""
+    changed = {path for path, _ in named.items() ^ kept.named.items()}
+    if kept.instances is None or set(map(files.absolute, changed)) - kept.opened.written:
+        return False
+    if not (kept.seeds.items() <= seeds.items() and kept.opened.is_current()):
+        return False
+    twins = dict(zip(kept.classes, classes, strict=True))
+    try:
+        for instance in kept.instances:
+            object.__setattr__(instance, "__class__", twins[type(instance)])
+    except TypeError:  # a class in C is among its bases
+        return False
+    kept.classes, kept.instances = classes, None
+    return True
+
+
+def _instances(kept: _Kept) -> list[Any] | None:
+    """The objects of the user's classes in a result. None if it has more of this run's code, which
+    a later run would not recognise: a class itself, a function, or a constant."""
+    found: list[Any] = []
+    references = Counter[type]()
+    markers = set(map(id, kept.markers))
+    for level in _levels(kept.value):
+        kinds = set(map(type, level))
+        own = {kind for kind in kinds if _is_users(kind)}
+        if not own.issubset(kept.classes) or any(issubclass(kind, Enum) for kind in own):
+            return None
+        if markers and not markers.isdisjoint(map(id, level)):
+            return None
+        if any(issubclass(kind, _CODE) for kind in kinds):
+            references.update(one for one in level if issubclass(type(one), _CODE))
+        found += (one for one in level if type(one) in own) if own else ()
+    instances = list({id(one): one for one in found}.values())
+    references.subtract(map(type, instances))  # each refers to its class
+    return None if any(_is_users(code) for code in +references) else instances
+
+
+_CODE = (type, FunctionType, ModuleType)
+
+
+def _is_users(code: Any) -> bool:
+    from mapreduce.reuse.code import origins
+
+    if isinstance(code, type):
+        return not origins.is_of_library(code) and is_own(str(code.__module__))
+    return origins.is_users(vars(code) if isinstance(code, ModuleType) else code.__globals__)
+
+
+def _levels(value: Any) -> Iterator[list[Any]]:
+    """An object, those that it refers to, and so on. Code is not entered, but its closure is."""
+    seen: set[int] = set()
+    level = [value]
+    while level:
+        yield level
+        new = {id(one): one for one in filter(_may_refer, level) if id(one) not in seen}
+        seen.update(new)
+        level = gc.get_referents(*(one for one in new.values() if not issubclass(type(one), _CODE)))
+        for one in new.values():
+            if type(one) is FunctionType:
+                level += one.__closure__ or ()
+            elif type(one).__name__ == "ndarray" and one.dtype.hasobject:
+                level += one.ravel().tolist()  # numpy hides them from the collector
+
+
+def _may_refer(value: Any) -> bool:
+    return gc.is_tracked(value) or type(value).__name__ in ("dict", "tuple", "ndarray")

@@ -1,0 +1,213 @@
+"""Tells whether a job's code may have changed a library, as `numpy.seterr(...)` does.
+
+Isolation does not undo that, and the next job must not find it. The library's state can't be
+compared: much of it is in C, and its caches change all the time. So the user's code is read. It is
+suspect if it names a library's setter or mutable container, or assigns to a library's attribute.
+A false suspicion costs only a new process.
+"""
+
+import dis
+import functools
+import gc
+import inspect
+import re
+import sys
+from collections import deque
+from collections.abc import Iterable, Iterator, MutableMapping, MutableSequence, MutableSet, Set
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, NamedTuple
+
+from mapreduce.usercode.isolation.namespaces import Parts
+from mapreduce.usercode.shipping.ownership import is_own, is_own_file
+
+_SETTER = re.compile(
+    r"_?(set|reset|(un)?register|install|enable|disable|configure|patch|use_|add_|manual_seed).*"
+    r"|use|seed|field_size_limit"
+)
+_MUTATORS = {"add", "append", "clear", "extend", "insert", "pop", "remove", "setdefault", "update"}
+_CONTAINERS = (MutableMapping, MutableSequence, MutableSet)
+_RESTORED = {
+    *("gc", "locale", "numpy.random", "random", "signal", "warnings"),
+    *("os.environ", "os.environb", "sys.argv", "sys.path", "sys.setrecursionlimit"),
+    *("logging.basicConfig", "socket.setdefaulttimeout"),
+}
+"""Isolation undoes what is changed through these."""
+_IMMUTABLE_TYPE = 1 << 8
+
+
+class LibraryChanges:
+    """Notes the user's modules that run in this process, from its creation on."""
+
+    def __init__(self) -> None:
+        self._bodies: set[CodeType] = set()
+        sys.addaudithook(self._hear)
+
+    def _hear(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "exec":
+            file = getattr(arguments[0], "co_filename", "")
+            if file.endswith(".py") and is_own_file(file):
+                self._bodies.add(arguments[0])
+
+    def suspect(self, pickled: bytes) -> str:
+        """What the loaded job may have changed, or "". `pickled` is its code."""
+        bodies, self._bodies = self._bodies, set()
+        sent = [one for one in gc.get_objects() if type(one) is FunctionType and _is_sent(one)]
+        codes = [code for function in sent for code in _with_inner(function.__code__)]
+        used = _joined(map(_use, [*codes, *bodies, *_called(bodies, codes, pickled)]))
+        roots = [(name, sys.modules.get(name)) for name in used.imports]
+        given = [pair for function in sent for pair in _values_of(function)]
+        roots += ((path, value) for _, value in given if (path := _path_of(value)))
+        aliases = {name for name, value in given if isinstance(value, ModuleType)}
+        return next(_suspects(roots, used._replace(aliases=used.aliases | aliases)), "")
+
+
+class _Use(NamedTuple):
+    """What code does with names."""
+
+    loads: Set[str]
+    stores: Set[str]
+    """The attributes that it sets or deletes, except those of `self`."""
+    imports: Set[str]
+    aliases: Set[str]
+    """The names to which it binds what it imports."""
+    pairs: Set[str]
+    """Its attributes, each after the name before it: "np.info". Imported ones as ".info"."""
+    operations: Set[str]
+
+
+def _joined(uses: Iterable[_Use]) -> _Use:
+    return _Use(*(set[str]().union(*parts) for parts in zip([()] * len(_Use._fields), *uses)))
+
+
+@functools.lru_cache(maxsize=4096)
+def _use(code: CodeType) -> _Use:
+    loads, stores, imports, aliases, pairs, operations = (set[str]() for _ in _Use._fields)
+    previous, has_imported = None, False
+    for one in dis.get_instructions(code):
+        operations.add(one.opname)
+        if one.opname == "IMPORT_NAME":
+            imports |= {one.argval, one.argval.partition(".")[0]}
+        elif one.opname in ("STORE_ATTR", "DELETE_ATTR"):
+            if previous != "self":
+                stores.add(one.argval)
+        elif one.opname.startswith("STORE_"):
+            if has_imported:
+                aliases.update(one.argval if type(one.argval) is tuple else [one.argval])
+        elif one.opcode in dis.hasname:
+            loads.add(one.argval)
+            owner = previous if isinstance(previous, str) else "?"
+            pairs.add(f"{'' if one.opname == 'IMPORT_FROM' else owner}.{one.argval}")
+        if one.opname != "EXTENDED_ARG":
+            previous = one.argval[-1] if type(one.argval) is tuple and one.argval else one.argval
+            has_imported = one.opname.startswith("IMPORT_")
+    if "setattr" in loads:
+        stores.update(text for text in code.co_consts if isinstance(text, str))
+    return _Use(loads, stores, imports, aliases, pairs, operations)
+
+
+def _is_sent(function: FunctionType) -> bool:
+    """True for a function that has come in the job's pickle."""
+    return function.__globals__.get("__name__") == "__main__"
+
+
+def _inner(code: CodeType) -> list[CodeType]:
+    return [part for part in code.co_consts if isinstance(part, CodeType)]
+
+
+def _with_inner(code: CodeType) -> list[CodeType]:
+    return [code, *(deeper for part in _inner(code) for deeper in _with_inner(part))]
+
+
+def _called(bodies: Set[CodeType], sent: list[CodeType], pickled: bytes) -> Iterator[CodeType]:
+    """The functions and classes of the user's modules that the job names, directly or not."""
+    names = set[str]().union(*(_use(code).loads for code in (*bodies, *sent)))
+    rest = {code for body in bodies for code in _inner(body)}
+    named = {code for code in rest if code.co_name[0] == "<" or code.co_name.encode() in pickled}
+    while named := named | {code for code in rest if code.co_name in names}:
+        for code in (one for top in named for one in _with_inner(top)):
+            names |= _use(code).loads
+            yield code
+        rest, named = rest - named, set()
+
+
+def _values_of(function: FunctionType) -> Iterator[tuple[str, Any]]:
+    """The names that it has got, with their values."""
+    yield from function.__globals__.items()
+    yield from Parts(function).items()
+    yield from (("", value) for value in function.__defaults__ or ())
+
+
+def _path_of(value: Any) -> str:
+    """The full name of a module, a class or a function. "" for other values, which are copies."""
+    if isinstance(value, ModuleType):
+        return value.__name__
+    if not (inspect.isroutine(value) or isinstance(value, type)):
+        return ""
+    module = getattr(value, "__module__", None) or type(getattr(value, "__self__", 0)).__module__
+    return f"{module}.{getattr(value, '__name__', '')}"
+
+
+def _suspects(roots: Iterable[tuple[str, Any]], used: _Use) -> Iterator[str]:
+    """Follow the code's names from modules to their classes and objects."""
+    todo, seen = deque(roots), {id(None)}
+    given = {path for path, _ in todo}
+    while todo:
+        path, value = todo.popleft()
+        if id(value) in seen or _is_restored(path) or _is_users(value):
+            continue
+        seen.add(id(value))
+        if inspect.isroutine(value) or isinstance(value, classmethod | staticmethod):
+            *_, owner, name = f".{path}".split(".")
+            # The `info` of a logger is not that of numpy.
+            is_meant = any(f"{one}.{name}" in used.pairs for one in ("", owner, *used.aliases))
+            if _SETTER.fullmatch(name) or (
+                (is_meant or path in given) and _changes_its_module(value)
+            ):
+                yield path
+        elif isinstance(value, _CONTAINERS) or _is_changed(value, used):
+            yield path
+        else:
+            todo += ((f"{path}.{name}", part) for name, part in _parts(value, used.loads))
+
+
+def _is_restored(path: str) -> bool:
+    return any(f"{path}.".startswith(f"{name}.") for name in _RESTORED)
+
+
+def _is_users(value: Any) -> bool:
+    if isinstance(value, ModuleType):
+        return is_own(value.__name__)
+    return isinstance(value, type | FunctionType) and is_own(str(value.__module__))
+
+
+def _changes_its_module(function: Any) -> bool:
+    function = getattr(function, "__func__", function)
+    if not isinstance(function, FunctionType):
+        return False
+    use, space = _use(function.__code__), function.__globals__
+    mutates = "STORE_SUBSCR" in use.operations or not _MUTATORS.isdisjoint(use.loads)
+    has_container = any(isinstance(space.get(name), _CONTAINERS) for name in use.loads)
+    return "STORE_GLOBAL" in use.operations or (mutates and has_container)
+
+
+def _is_changed(value: Any, used: _Use) -> bool:
+    """For a module, a class or another object of a library."""
+    if not used.stores.isdisjoint(getattr(value, "__dict__", ())):
+        return not (isinstance(value, type) and value.__flags__ & _IMMUTABLE_TYPE)
+    if isinstance(value, ModuleType | type) or type(value).__flags__ & _IMMUTABLE_TYPE:
+        return False
+    own = {name for kind in type(value).__mro__[:-1] for name in vars(kind)}
+    if used.stores & own or (used.stores and "__setattr__" in own):
+        return True
+    return any(name in _MUTATORS or _SETTER.fullmatch(name) for name in own & used.loads)
+
+
+def _parts(value: Any, names: Set[str]) -> Iterator[tuple[str, Any]]:
+    """The attributes with these names. The plain methods of a class change only its objects."""
+    is_class = isinstance(value, type)
+    for space in map(vars, value.__mro__) if is_class else [getattr(value, "__dict__", {})]:
+        for name in names & space.keys():
+            part = space[name]
+            is_method = inspect.isroutine(part) and not isinstance(part, classmethod | staticmethod)
+            if not (is_class and is_method) and not name.startswith("__"):
+                yield name, part

@@ -1,0 +1,96 @@
+"""Which results of `per_process` a later action gets."""
+
+import pytest
+
+from tests.mapreduce.executor.warm.notebook import Notebook
+
+MODELS = """
+    import dataclasses, enum, sqlite3, time
+    MISSING = object()
+    @dataclasses.dataclass(frozen=True)
+    class Row:
+        name: str
+    class Colour(enum.Enum):
+        RED = 1
+    class Model:
+        def __init__(self):
+            self.rows = [Row("a")]
+    def remember():
+        global LAST
+        LAST = 1
+    def count(path):
+        return sqlite3.connect(path).execute("select count(*) from t").fetchone()[0]
+    LAST = 0
+"""
+
+
+def define(notebook: Notebook, value: str) -> None:
+    notebook.cell(f"@per_process\ndef load(*given): return time.monotonic_ns(), ({value})")
+
+
+def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recognise(
+    notebook: Notebook,
+) -> None:
+    notebook.cell(MODELS)
+    for value, check, is_kept in [
+        ("{'a': [1]}", "True", True),
+        ("Model()", "type(load()[1]) is Model and type(load()[1].rows[0]) is Row", True),
+        ("Model", "load()[1] is Model", False),
+        ("[Model(), Model]", "load()[1][1] is Model", False),
+        ("Colour.RED", "load()[1] is Colour.RED", False),
+        ("{'a': MISSING}", "load()[1]['a'] is MISSING", False),
+        ("lambda: Model()", "type(load()[1]()) is Model", False),
+        ("remember(), LAST", "LAST == 1", False),
+        ("context().params", "True", False),
+    ]:
+        define(notebook, value)
+        runs = [notebook.run(f"load()[0], {check}, {n}") for n in range(3)]
+        assert len({process for process, _ in runs}) == 1, value
+        assert all(is_right for _, (_, is_right, _) in runs), value
+        assert len({made for _, (made, _, _) in runs}) == (1 if is_kept else 3), value
+
+
+def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Notebook) -> None:
+    text = """
+        import time
+        from mapreduce import per_process
+        class Model:
+            def __init__(self): self.made = time.monotonic_ns()
+            def answer(self): return {}
+        load = per_process(lambda: Model())
+        def ask(): return load().made, load().answer(), isinstance(load(), Model)
+    """
+    notebook.write(notebook.home / "models.py", text.format(1))
+    notebook.cell("import models")
+    first = notebook.run("models.ask()")
+    notebook.run("'another action'")
+    assert notebook.run("models.ask()") == first
+    notebook.write(notebook.home / "models.py", text.format(2))
+    process, (made, *rest) = notebook.run("models.ask()")
+    assert (process, rest) == (first[0], [2, True])
+    assert made != first[1][0]
+
+
+def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None:
+    notebook.cell(MODELS)
+    notebook.cell(
+        "db = sqlite3.connect('a.db', isolation_level=None); db.execute('create table t(a)')"
+    )
+    define(notebook, "count(*given)")
+    first = notebook.run("load('a.db')")
+    assert notebook.run("load('a.db')") == first
+    notebook.cell("db.execute('insert into t values (1)'); db.close()")
+    assert notebook.run("load('a.db')[1]") == (first[0], 1)
+
+
+def test_reuse_learns_of_the_files_of_a_result_from_an_earlier_action(
+    notebook: Notebook, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(notebook.home.with_name("cache")))
+    notebook.cell("import time")
+    define(notebook, "open(bytes.fromhex('7461626c65').decode()).read()")  # no text names it
+    notebook.write(notebook.home / "table", "old")
+    first = notebook.run("load()")
+    assert notebook.run("load()", reuse=True) == first
+    notebook.write(notebook.home / "table", "new")
+    assert notebook.run("load()", reuse=True)[1][1] == "new"

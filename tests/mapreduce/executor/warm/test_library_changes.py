@@ -1,0 +1,51 @@
+"""Code that uses libraries keeps its process; code that changes them does not."""
+
+import psutil
+import pytest
+
+from tests.mapreduce.executor.warm.notebook import Notebook
+
+USES = """
+import collections, datetime, hashlib, json, logging, math, random, re, time
+from pathlib import Path
+import numpy as np, pandas as pd, pyarrow.compute as pc
+
+class Point:
+    def __init__(self):
+        self.name = self.path = 1
+
+def act():
+    logging.getLogger("a").info(re.sub("a", "b", json.dumps(Point().name)))
+    random.seed(1); np.random.seed(1); os.environ["A"] = "b"
+    counts = collections.Counter(); counts.update("ab"); [].append(hashlib.md5(b"").digest())
+    frame = pd.DataFrame({"a": np.arange(3)}).set_index("a").reset_index()
+    frame["b"] = pd.to_datetime([datetime.date.today()] * 3)
+    return math.sqrt(pc.sum([1]).as_py()), time.time(), Path("a").exists(), os.path.join("a")
+
+def never_called():
+    np.seterr(all="raise")
+"""
+
+
+@pytest.mark.parametrize("is_module", [False, True])
+def test_the_usual_use_of_libraries_keeps_the_process(notebook: Notebook, is_module: bool) -> None:
+    notebook.write(notebook.home / "uses.py", f"import os{USES}")
+    notebook.cell("from uses import act" if is_module else USES)
+    assert notebook.run("act()")[0] == notebook.run("act()")[0]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "import json; json.JSONEncoder.default = str",
+        "import string as s; setattr(s, 'digits', '')",
+        "from mimetypes import types_map; types_map['.a'] = 'b'",
+        "import library; library.options.level += 1",
+    ],
+)
+def test_a_change_by_a_module_of_the_user_ends_it(notebook: Notebook, statement: str) -> None:
+    notebook.write(notebook.site / "library.py", "class O: level = 0\noptions = O()")
+    text = f"def inner(): {statement}\ndef act(): inner()"
+    notebook.write(notebook.home / "changes.py", text)
+    notebook.cell("from changes import act")
+    assert not psutil.pid_exists(notebook.run("act()")[0])

@@ -1,0 +1,124 @@
+"""Whatever happens between two actions, the second gives what it gives in a new process."""
+
+import contextlib
+import os
+import random
+import resource
+import shutil
+import signal
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from mapreduce.errors import JobFailed
+from tests.mapreduce.executor.warm.notebook import Notebook
+
+SEED = int(os.environ.get("FUZZ_SEED", "1"))
+LIBRARY = """
+    VERSION = {}
+    LEVEL = 0
+    SEEN = []
+    try:
+        import optional
+    except ImportError:
+        optional = None
+    def choose(level):
+        global LEVEL
+        LEVEL = level
+"""
+OBSERVER = """
+    import csv, random, resource
+    class Model:
+        def __init__(self):
+            self.weights = open(TABLE).read(), FACTOR, random.random()
+    @per_process
+    def model():
+        return Model()
+    def observed():
+        import helper, library
+        os.umask(umask := os.umask(0))
+        return (
+            (helper.VALUE, helper.CALLS, own(), hasattr(Model, "extra")),
+            (library.VERSION, library.LEVEL, bool(library.optional)),
+            eval("library.SEEN, csv.field_size_limit()", {"library": library, "csv": csv}),
+            (model().weights, type(model()) is Model, random.random()),
+            (os.getcwd(), os.listdir(), os.environ.get("COLOUR"), sys.path[:2], umask),
+            resource.getrlimit(resource.RLIMIT_NOFILE),
+        )
+"""
+Change = Callable[[Notebook, int], object]
+
+
+def in_a_task(statement: str) -> Change:
+    def change(notebook: Notebook, n: int) -> None:
+        notebook.cell(f"def act(n={n}):\n import helper, library\n {statement}")
+        with contextlib.suppress(JobFailed):
+            notebook.run("act()")
+
+    return change
+
+
+def in_a_new_folder(notebook: Notebook, n: int) -> None:
+    folder = notebook.home.with_name("work")
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    (folder / str(n)).touch()
+    os.chdir(folder)
+
+
+def limit_files(notebook: Notebook, n: int) -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft - 1, hard))
+
+
+def edit_helper(notebook: Notebook, n: int) -> None:
+    notebook.write(notebook.home / "helper.py", f"VALUE = {n}\nCALLS = []")
+
+
+CHANGES: dict[str, Change] = {
+    "an edited module": edit_helper,
+    "a redefined function": lambda one, n: one.cell(f"def own(): return {n}"),
+    "a value of a model": lambda one, n: one.cell(f"FACTOR = {n}"),
+    "a file of a model": lambda one, n: one.write(Path(one.names["TABLE"]), str(n)),
+    "a class": lambda one, n: one.cell("del Model.extra"),
+    "a folder": in_a_new_folder,
+    "a variable": lambda one, n: one.patch.setenv("COLOUR", str(n)),
+    "the module path": lambda one, n: one.patch.syspath_prepend(one.home / str(n)),
+    "the umask": lambda one, n: os.umask(0o027),
+    "a limit": limit_files,
+    "an upgrade": lambda one, n: one.write(one.site / "library.py", LIBRARY.format(n)),
+    "a missing module": lambda one, n: one.write(one.home / "optional.py", ""),
+    "a killed process": lambda one, n: os.kill(one.run("0")[0], signal.SIGKILL),
+    "state in a module": in_a_task("helper.CALLS.append(n)"),
+    "an attribute of a library": in_a_task("library.LEVEL = n"),
+    "a list of a library": in_a_task("library.SEEN.append(n)"),
+    "a function of a library": in_a_task("library.choose(n)"),
+    "a setting in C": in_a_task("csv.field_size_limit(n)"),
+    "a task's surroundings": in_a_task("os.environ['COLOUR'] = 'red'; os.chdir('/')"),
+    "a failure": in_a_task("exec('library.LEVEL = n'); 1 / 0"),
+    "a crash": in_a_task("os._exit(1)"),
+}
+
+
+@pytest.fixture
+def restored() -> Iterator[None]:
+    umask, limit = os.umask(0o022), resource.getrlimit(resource.RLIMIT_NOFILE)
+    yield
+    os.umask(umask)
+    resource.setrlimit(resource.RLIMIT_NOFILE, limit)
+
+
+def test_after_each_change_a_warm_action_gives_what_a_cold_one_gives(
+    notebook: Notebook, restored: None
+) -> None:
+    notebook.cell(f"{OBSERVER}\n    TABLE = {str(notebook.home / 'table.txt')!r}")
+    for name in (*list(CHANGES)[:4], "an upgrade"):
+        CHANGES[name](notebook, 100)
+    notebook.cell("Model.extra = 1")
+    names = random.Random(SEED).sample(list(CHANGES), len(CHANGES))
+    for number, name in enumerate(names, 101):
+        before = notebook.run("observed()")
+        assert notebook.run("observed()") == before, "the process is not kept"
+        CHANGES[name](notebook, number)
+        assert notebook.run("observed()")[1] == notebook.run("observed()", is_warm=False)[1], name

@@ -1,0 +1,123 @@
+"""The life of the processes that a program's actions share."""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import psutil
+import pytest
+
+from mapreduce import Dataset, end_processes
+from mapreduce.executor.warm import resting, spares
+from tests.mapreduce.executor.warm.notebook import Notebook
+from tests.waiting import wait_until
+
+PROGRAM = """
+import multiprocessing, os, signal, sys, threading
+from mapreduce import Dataset
+
+def process():
+    return Dataset.range(1).map(lambda _: os.getpid()).collect()[0]
+
+first = process()
+assert not multiprocessing.active_children()
+if not (fork := os.fork()):
+    sys.exit(process() == first)
+assert os.waitpid(fork, 0)[1] == 0
+assert process() == first
+print(first, flush=True)
+if sys.argv[1] == "killed":
+    os.kill(os.getpid(), signal.SIGKILL)
+"""
+
+
+def has_ended(process: int) -> bool:
+    try:
+        return bool(psutil.Process(process).status() == psutil.STATUS_ZOMBIE)
+    except psutil.NoSuchProcess:
+        return True
+
+
+@pytest.mark.parametrize(("end", "code"), [("exits", 0), ("killed", -signal.SIGKILL)])
+def test_they_end_with_the_program_and_a_fork_has_its_own(
+    tmp_path: Path, end: str, code: int
+) -> None:
+    done = subprocess.run(
+        [sys.executable, "-W", "error", "-c", PROGRAM, end],
+        env={**os.environ, "TMPDIR": str(tmp_path)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, done.stderr) == (code, "")
+    wait_until(lambda: has_ended(int(done.stdout)), what="the end of the process")
+    assert not list(tmp_path.iterdir())
+
+
+def test_they_end_at_a_call_and_when_idle(
+    notebook: Notebook, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, _ = notebook.run("0")
+    end_processes()
+    assert not psutil.pid_exists(first)
+    monkeypatch.setattr(spares, "IDLE_S", 0.01)
+    second, _ = notebook.run("0")
+    wait_until(lambda: has_ended(second), what="the end of the idle process")
+    assert notebook.run("0")[0] != second
+
+
+def test_between_actions_there_is_no_file_and_no_thread(
+    notebook: Notebook, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    temporary = notebook.home.with_name("temporary")
+    monkeypatch.setattr(tempfile, "tempdir", str(temporary))
+    threads, processes = threading.active_count(), set()
+    for _ in range(2):
+        temporary.mkdir()
+        processes.add(notebook.run("0")[0])
+        wait_until(lambda: threading.active_count() <= threads, what="the end of the threads")
+        temporary.rmdir()
+    assert len(processes) == 1
+
+
+def test_a_process_that_still_has_a_file_open_or_is_large_ends(notebook: Notebook) -> None:
+    notebook.write(notebook.site / "hoard.py", "KEPT = []")
+    notebook.cell("def keep(value): eval('__import__(\"hoard\").KEPT.append(value)')")
+    first, _ = notebook.run(f"keep(0), len(b'x' * {resting.LARGE_BYTES})")
+    assert notebook.run("keep(open('log', 'w'))")[0] == first
+    assert not psutil.pid_exists(first)
+    assert not psutil.pid_exists(notebook.run(f"keep(b'x' * {resting.LARGE_BYTES})")[0])
+
+
+def test_an_interrupted_action_keeps_no_process(tmp_path: Path) -> None:
+    begun = tmp_path / "begun"
+
+    def interrupt(status: object) -> None:
+        if begun.exists():
+            raise KeyboardInterrupt
+
+    (first,) = Dataset.range(1).map(lambda _: os.getpid()).collect()
+    with pytest.raises(KeyboardInterrupt):
+        Dataset.range(1).map(lambda _: begun.touch() or signal.pause()).collect(progress=interrupt)
+    assert Dataset.range(1).map(lambda _: os.getpid()).collect() != [first]
+
+
+def test_threads_run_actions_at_the_same_time() -> None:
+    def sums(factor: int) -> list[int]:
+        numbers = Dataset.range(4, per_task=1).map(lambda n: n * factor)
+        return [sum(numbers.collect(processes=2)) for _ in range(3)]
+
+    with ThreadPoolExecutor(2) as threads:
+        assert list(threads.map(sums, [1, 10])) == [[6] * 3, [60] * 3]
+
+
+def test_a_job_gets_no_process_with_the_variables_of_another(notebook: Notebook) -> None:
+    ask = "os.environ.get('TOKEN')"
+    first = notebook.run(ask, env={"TOKEN": "a long secret"})
+    assert notebook.run(ask, env={"TOKEN": "a long secret"}) == first
+    assert notebook.run(ask)[1] is None
