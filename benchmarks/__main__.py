@@ -24,6 +24,7 @@ BENCHMARKS = {
     "tasks": "10,000 empty tasks on a warm cluster, and what each process does for them",
     "dashboard": "its pages with 100 nodes and 100,000 tasks, and what they cost the master",
     "tiny": "a tiny job on a warm cluster, beside PySpark, Dask and Ray",
+    "actions": "a trivial local action after the first, beside inline and Dask",
     "jobs": "word count and sort on a cluster of three nodes, beside the local runner",
     "deaths": "a word count in whose middle a worker, a node or the leading master is killed",
     "promises": "the time until another master leads, and until a killed job is gone",

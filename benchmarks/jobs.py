@@ -23,6 +23,7 @@ from benchmarks.sort import RECORDS
 from benchmarks.tasks import processor_seconds
 from benchmarks.words import SIZE_BYTES
 from dynamo import files
+from mapreduce import end_processes
 from mapreduce.runners.cluster.client import Cluster
 
 ROUNDS = 3
@@ -112,6 +113,7 @@ def rounds(running: Running, load: Workload) -> tuple[list[Took], list[Took]]:
 def locally(load: Workload, source: Path, output: Path) -> Took:
     before, began = _processor_s(), time.perf_counter()
     our_jobs.run(load.job, output, source, processes=PROCESSES)
+    end_processes()  # only then does their time count
     return Took(time.perf_counter() - began, {"all": _processor_s() - before})
 
 

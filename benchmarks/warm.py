@@ -16,6 +16,8 @@ from benchmarks.measured import measure
 PROCESSES = 2
 LINES = ["to be or not to be"] * 10
 """What a tiny job counts the words of."""
+NUMBERS = 4
+"""What a trivial action maps, each in its own task."""
 WARM = 5
 """So many tiny jobs before those that count."""
 OTHERS = (

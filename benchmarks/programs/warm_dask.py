@@ -6,7 +6,7 @@ import sys
 from dask import bag
 from distributed import Client
 
-from benchmarks.warm import LINES, PROCESSES, say_seconds
+from benchmarks.warm import LINES, NUMBERS, PROCESSES, say_seconds
 
 
 def nothing(number: int) -> None:
@@ -23,7 +23,15 @@ def main(*arguments: str) -> None:
         def tasks(number: int) -> None:
             client.gather(client.map(nothing, range(number), pure=False))
 
-        say_seconds(tiny, tasks, *arguments)
+        def action() -> None:
+            numbers = bag.range(NUMBERS, npartitions=NUMBERS).map(lambda number: number + 1)
+            assert len(numbers.compute()) == NUMBERS
+
+        what, number = arguments
+        if what == "action":
+            say_seconds(action, tasks, "tiny", number)
+        else:
+            say_seconds(tiny, tasks, what, number)
 
 
 if __name__ == "__main__":

@@ -30,6 +30,7 @@ _RESTORED = {
     *("gc", "locale", "numpy.random", "random", "signal", "warnings"),
     *("os.environ", "os.environb", "sys.argv", "sys.path", "sys.setrecursionlimit"),
     *("logging.basicConfig", "socket.setdefaulttimeout"),
+    *("mapreduce.context", "mapreduce.usercode.current"),
 }
 """Isolation undoes what is changed through these."""
 _IMMUTABLE_TYPE = 1 << 8
