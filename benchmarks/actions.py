@@ -11,8 +11,8 @@ from benchmarks.tiny import row
 
 ACTIONS = 60
 OURS = (
-    Contestant("ours, local", [*python("warm_ours"), "local"]),
-    Contestant("ours, inline", [*python("warm_ours"), "inline"]),
+    Contestant("ours, local", python("warm_ours", "local")),
+    Contestant("ours, inline", python("warm_ours", "inline")),
 )
 DASK = Contestant("Dask, distributed", python("warm_dask"), ("dask", "distributed"))
 
