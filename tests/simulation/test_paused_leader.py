@@ -54,7 +54,7 @@ class View(Store):
 @pytest.fixture
 def masters(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.002)
-    monkeypatch.setattr("mapreduce.cluster.master.calls.client_service.POLL_S", 0.002)
+    monkeypatch.setattr("mapreduce.cluster.master.calls.queries.POLL_S", 0.002)
     monkeypatch.setattr("mapreduce.cluster.master.stored.journal.LINGER_S", 0.002)
     monkeypatch.setattr("mapreduce.cluster.master.stored.runs.COMMIT_TRIES", 1)
     monkeypatch.setattr("mapreduce.runs.lifecycle.CLEANUP_RETRY_S", 0)

@@ -7,7 +7,7 @@ import pytest
 
 from mapreduce.cluster import records
 from mapreduce.cluster.master import live_record
-from mapreduce.cluster.master.calls import client_service
+from mapreduce.cluster.master.calls import queries
 from mapreduce.cluster.master.calls.client_service import ClientService
 from mapreduce.data.inputs import Split
 from mapreduce.outcomes import FullResult
@@ -33,7 +33,7 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Any:
     """The job wc has three tasks, which count lines. `win` ends one of them."""
     clock = SimpleNamespace(now=100.0, worked_s=0.0, time=lambda: 0.0)
     clock.monotonic, clock.thread_time = lambda: clock.now, lambda: clock.worked_s
-    monkeypatch.setattr(client_service, "time", clock)
+    monkeypatch.setattr(queries, "time", clock)
     summed = live_record.summed
 
     def slowly(*args: Any) -> dict[str, Any]:
@@ -78,10 +78,10 @@ def test_readers_share_the_sums_for_a_while(service: Any) -> None:
     service.win(0)
     assert seen(service) == (1, 10)
     service.win(1)
-    service.clock.now += 0.9 * SUMMING_S / client_service.SUMS_SHARE
+    service.clock.now += 0.9 * SUMMING_S / queries.SUMS_SHARE
     assert seen(service) == (2, 10)
     assert service.clock.worked_s == SUMMING_S
-    service.clock.now += 0.2 * SUMMING_S / client_service.SUMS_SHARE
+    service.clock.now += 0.2 * SUMMING_S / queries.SUMS_SHARE
     assert seen(service) == (2, 20)
 
 
