@@ -110,6 +110,7 @@ class Job:
         reuse: bool = _DEFAULT.reuse,
         reuse_despite_changes: bool = _DEFAULT.reuse_despite_changes,
         reuse_check: bool = _DEFAULT.reuse_check,
+        labels: Mapping[str, str] | None = None,
         priority: float = _DEFAULT.priority,
         max_running: int = _DEFAULT.max_running,
         slow_start: float = _DEFAULT.slow_start,
@@ -146,6 +147,7 @@ class Job:
         self.reuse = reuse
         self.reuse_despite_changes = reuse_despite_changes
         self.reuse_check = reuse_check
+        self.labels = {} if labels is None else options.checked_labels(labels)
         self.priority = priority
         self.max_running = max_running
         self.slow_start = slow_start

@@ -6,7 +6,7 @@ import heapq
 import itertools
 import re
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 import click
@@ -71,6 +71,8 @@ def status(
 @click.option(
     "--name", "pattern", default="*", metavar="GLOB", help="Only jobs whose name matches."
 )
+@click.option("--label", "labels", multiple=True, metavar="KEY[=VALUE]",
+              help="Only jobs with this label; if repeated, with all of them.")  # fmt: skip
 @click.option("--limit", type=click.IntRange(1), help="Only the newest N.")
 @click.option("--all", "everything", is_flag=True, help="Also the actions that have succeeded.")
 @json_option
@@ -78,6 +80,7 @@ def status(
 def jobs(
     states: tuple[str, ...],
     pattern: str,
+    labels: tuple[str, ...],
     limit: int | None,
     everything: bool,
     as_json: bool,
@@ -86,12 +89,13 @@ def jobs(
     """List jobs, the newest first.
 
     Actions of a Dataset that have succeeded, and have neither a name nor an output of their own,
-    are listed only with --all, --name or --json.
+    are listed only with --all, --name, --label or --json.
 
     \b
     Examples:
       mapreduce jobs
       mapreduce jobs --state running --state failed
+      mapreduce jobs --label team=search
       mapreduce jobs --name 'wc-*' --limit 10 --json
     """
     newest_first = reversed(open_master(config).jobs())
@@ -100,12 +104,18 @@ def jobs(
         for record in newest_first
         if fnmatch.fnmatchcase(record["name"], pattern)
         and (not states or record["state"] in states)
+        and all(_has_label(record.get("labels", {}), label) for label in labels)
     ]
-    hides = not (everything or as_json) and pattern == "*"
+    hides = not (everything or as_json or labels) and pattern == "*"
     listed = [record for record in found if not (hides and unnamed.is_hidden(of_reply(record)))]
     show.answer(as_json, listed[:limit], [job_view.table(list(map(of_reply, listed[:limit])))])
     if hidden := len(found) - len(listed):
         click.echo(f"and {show.number_of(hidden, 'finished action')}: see --all", err=True)
+
+
+def _has_label(labels: Mapping[str, str], wanted: str) -> bool:
+    key, equals, value = wanted.partition("=")
+    return labels.get(key) == value if equals else key in labels
 
 
 @click.command()

@@ -42,9 +42,14 @@ CELLS: show.Cells = {
 
 
 def table(records: Sequence[JobRecord]) -> show.Table:
-    """A row for each job, with its owner if any has one."""
-    cells = {**CELLS, "owner": owner} if any(map(owner, records)) else CELLS
-    return show.table(cells, records)
+    """A row for each job, with its owner and its labels if any has some."""
+    optional: show.Cells = {"owner": owner, "labels": lambda record: ", ".join(labels(record))}
+    used = {title: cell for title, cell in optional.items() if any(map(cell, records))}
+    return show.table({**CELLS, **used}, records)
+
+
+def labels(record: JobRecord) -> list[str]:
+    return [f"{key}={value}" for key, value in record.labels.items()]
 
 
 def owner(record: JobRecord) -> str:

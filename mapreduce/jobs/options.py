@@ -9,7 +9,9 @@ without it get its default. An option counts in the fingerprints of tasks unless
 
 import functools
 import numbers
+import re
 import typing
+from collections.abc import Callable, Mapping
 from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
@@ -18,6 +20,8 @@ from mapreduce.errors import JobError
 
 MIB = 1 << 20
 REDUCERS_LIMIT = 10_000
+LABELS_LIMIT = 20
+LABEL_CHARACTERS = 100
 CONCURRENCY = 16
 """The default of `concurrency` for async mappers."""
 
@@ -50,6 +54,32 @@ class Option(NamedTuple):
     """True: `Step` has a class or function there, and the specification has its name."""
     word: str = ""
     """A word that may stand in the place of a number."""
+    check: Callable[[Any], object] = lambda value: None
+    """Raises `JobError` for a value that is not valid."""
+
+
+def checked_labels(given: object) -> dict[str, str]:
+    """A copy of a job's labels. Raises `JobError` if they are not valid."""
+    if not isinstance(given, Mapping):
+        raise JobError(f'labels must be a dict such as {{"team": "search"}}, not {given!r:.80}')
+    if len(given) > LABELS_LIMIT:
+        raise JobError(f"a job has at most {LABELS_LIMIT} labels, not {len(given)}")
+    for key, value in given.items():
+        if not (_is_short_line(key) and re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]*", key)):
+            raise JobError(
+                f"{key!r:.120} is not a valid key of a label: use 1 to {LABEL_CHARACTERS} letters, "
+                "digits, '.', '_' or '-', and begin with a letter or digit"
+            )
+        if not _is_short_line(value):
+            raise JobError(
+                f"the label {key} must be a text of at most {LABEL_CHARACTERS} printable "
+                f"characters, not {value!r:.120}"
+            )
+    return dict(given)
+
+
+def _is_short_line(text: object) -> bool:
+    return isinstance(text, str) and text.isprintable() and len(text) <= LABEL_CHARACTERS
 
 
 def _code(topic: str, metavar: str, help: str, default_text: str = "") -> Option:
@@ -130,6 +160,10 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         REUSE, "Like --reuse, but run a sample of those tasks again, and fail if a result differs.",
     )] = False
 
+    labels: Annotated[dict[str, str], Option(
+        SHARING, "Labels, by which `mapreduce jobs` finds the job.",
+        flag="--label", metavar="KEY=VALUE", check=checked_labels,
+    )] = {}
     priority: Annotated[float, Option(
         SHARING, "The job's share of the slots: with 2 it gets twice as many as one with 1.",
         (0.001, 1000),
@@ -269,9 +303,10 @@ def _kind(hint: Any) -> Any:
 
 
 def check(options: type[msgspec.Struct], values: object) -> None:
-    """Raise `JobError` if an attribute of `values` is not in the range of its option."""
+    """Raise `JobError` if an attribute of `values` is not valid for its option."""
     for name, _, default, about in declared(options):
         value = getattr(values, name)
+        about.check(value)
         is_word = bool(about.word) and value == about.word
         if about.range is not None and not (is_word or (value is None and default is None)):
             check_range(name, value, *about.range)

@@ -115,6 +115,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The only one, beside administrators, who may change the job; "": everyone may."""
     login: str = ""
     """The name of its creator's account, as the client has told it: see `records.person`."""
+    labels: dict[str, str] = {}
     revision: str = ""
     """In the keys of the specification and code of a job that has replaced another one. So the put
     of its record replaces all of the old job at once."""

@@ -1,0 +1,67 @@
+"""Labels of jobs: given by commands and programs, shown and selected by `mapreduce jobs`."""
+
+import json
+
+import pytest
+
+from examples import wordcount
+from mapreduce import Cluster, Dataset, Job
+from mapreduce.errors import JobError
+from tests.cli.conftest import done, failed
+
+
+def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
+    def names(*labels):
+        options = [word for label in labels for word in ("--label", label)]
+        return [
+            one["name"] for one in json.loads(done(mapreduce("jobs", "--json", *options)).stdout)
+        ]
+
+    job = wordcount.__file__, "--input", "/texts", "--output", "/out/labelled"
+    done(mapreduce("new_job", "labelled", *job, "--label", "team=search", "--label", "sum=a=b"))
+    assert names("team=search", "sum=a=b") == ["labelled"]
+    done(mapreduce("run_job", "labelled", "--wait", "--update"))
+    with Cluster(config.path) as cluster:
+        Dataset.read("/texts").count(cluster=cluster, labels={"team": "maps"})
+    [action] = names("team=maps")
+    try:
+        assert names("team") == [action, "labelled"]
+        assert names("team=maps", "sum") == names("team=") == []
+        table = done(mapreduce("jobs", "--label", "team")).stdout
+        assert "team=search, sum=a=b" in table
+        assert action in table
+    finally:
+        done(mapreduce("rm", "labelled", action, "--output", "--yes"))
+
+
+def test_other_labels_do_not_keep_tasks_from_being_reused(tmp_path):
+    (tmp_path / "in").write_text("to be\n")
+    for day in ("monday", "tuesday"):
+        job = Job("wc", mapper=wordcount.MyMapper, reducers=0, reuse=True, labels={"day": day})
+        result = job.run(tmp_path / "in", processes=1)
+    assert result.summary["steps"][0]["map"]["reused"] == 1
+
+
+@pytest.mark.parametrize(
+    ("labels", "says"),
+    [
+        (["team=search"], "must be a dict"),
+        ({"": "x"}, "not a valid key"),
+        ({"a b": "x"}, "not a valid key"),
+        ({1: "x"}, "not a valid key"),
+        ({"k" * 101: "x"}, "not a valid key"),
+        ({"day": 3}, "the label day must be a text"),
+        ({"day": "a\nb"}, "printable"),
+        ({"day": "x" * 101}, "at most 100"),
+        ({f"k{number}": "" for number in range(21)}, "at most 20 labels, not 21"),
+    ],
+)
+def test_a_program_with_bad_labels_is_told_why(labels, says):
+    with pytest.raises(JobError, match=says):
+        Job("wc", labels=labels)
+
+
+@pytest.mark.parametrize(("label", "says"), [("team", "=VALUE"), ("a b=c", "not a valid key")])
+def test_a_command_with_a_bad_label_is_told_why(mapreduce, label, says):
+    job = wordcount.__file__, "--input", "/texts", "--output", "/out/x", "--label", label
+    failed(mapreduce("new_job", "x", *job), 2, says)
