@@ -34,6 +34,8 @@ class Contestant(NamedTuple):
     name: str
     command: tuple[str, ...]
     needs: tuple[str, ...] = ()
+    rounds: int | None = None
+    """The most that it has, if that is fewer than the others."""
 
     @property
     def missing(self) -> list[str]:
@@ -123,9 +125,7 @@ def hold(
     check: Check = any_order,
 ) -> Results:
     """Let all contestants that are installed run, and print the table. Ratios are to the first."""
-    for path in inputs:
-        for file in sorted(path.iterdir()) if path.is_dir() else [path]:
-            _checksum([file])
+    read_once(inputs)
     results = play([each for each in contestants if not each.missing], inputs, check)
     print("| | seconds | ratio | processor seconds | without its start | largest process |")
     print("|---|---:|---:|---:|---:|---:|")
@@ -137,13 +137,21 @@ def hold(
     return results
 
 
-def play(contestants: Sequence[Contestant], inputs: Sequence[Path], check: Check) -> Results:
+def read_once(inputs: Sequence[Path]) -> None:
+    """Bring files, and those in folders, into the page cache."""
+    for path in inputs:
+        _checksum(sorted(path.iterdir()) if path.is_dir() else [path])
+
+
+def play(
+    contestants: Sequence[Contestant], inputs: Sequence[Path], check: Check, rounds: int = 0
+) -> Results:
     """All rounds, in turn; the quick contestants have more of them."""
     results: Results = {each: [] for each in contestants}
     expected = None
-    for number in range(ROUNDS):
+    for number in range(rounds or ROUNDS):
         for each, measures in results.items():
-            if number and measures[0].seconds > QUICK_S:
+            if number and (measures[0].seconds > QUICK_S or len(measures) == each.rounds):
                 continue
             found, answer = one_round(each, inputs, check)
             expected = expected or answer
@@ -178,7 +186,7 @@ def _row(contestant: Contestant, measures: Sequence[Measure], by_hand: Sequence[
         return f"| {contestant.name} | not installed: {lacks} ({how}) | | | | |"
     seconds = statistics.median(each.seconds for each in measures)
     times = ratio(measures, by_hand)
-    ready = [since for each in measures if (since := _since_ready(each.said)) is not None]
+    ready = [since for each in measures if (since := since_ready(each.said)) is not None]
     without = f"{statistics.median(ready):.1f}" if ready else ""
     peak = max(each.peak_bytes for each in measures) >> 20
     memory = f"{peak} MiB" if peak else ""
@@ -188,7 +196,8 @@ def _row(contestant: Contestant, measures: Sequence[Measure], by_hand: Sequence[
     )
 
 
-def _since_ready(said: str) -> float | None:
+def since_ready(said: str) -> float | None:
+    """What a program says that it took without its start, if it does."""
     _, found, rest = said.rpartition(SINCE_READY)
     return float(rest.split()[0]) if found else None
 

@@ -1,0 +1,61 @@
+"""Everyday work as pipelines, on the `local` runner."""
+
+import sys
+
+from benchmarks.programs import everyday_functions as user
+from mapreduce import Dataset
+
+PROCESSES = 2
+
+
+def shares(joined: tuple[int, tuple[list[int], float]]) -> list[tuple[int, float]]:
+    _, (targets, rank) = joined
+    share = rank / len(targets)
+    return [(target, share) for target in targets]
+
+
+def link(line: str) -> tuple[int, int]:
+    page, target = line.split()
+    return int(page), int(target)
+
+
+def pagerank(output: str, path: str, **options) -> None:
+    """Each round is an action, as in a loop that looks at the ranks to decide when to stop."""
+    links = Dataset.read(path).map(link).group_by_key().persist(**options)
+    ranks = links.map_values(lambda _: 1.0)
+    for _ in range(user.ROUNDS):
+        received = links.join(ranks).flat_map(shares).reduce_by_key("sum")
+        ranks = received.map_values(user.damped).persist(**options)
+    ranks.map(lambda pair: user.rank_line(*pair)).write(output, **options)
+
+
+def parquet(output: str, folder: str, **options) -> None:
+    Dataset.read(folder).map(user.priced).write(output, format="parquet", **options)
+
+
+def distinct(output: str, folder: str, **options) -> None:
+    Dataset.read(folder).distinct(user.digest).write(output, format="jsonlines", **options)
+
+
+def words(output: str, folder: str, **options) -> None:
+    Dataset.read(folder).flat_map(str.split).count_by().write(output, **options)
+
+
+def sort(output: str, path: str, **options) -> None:
+    Dataset.read(path).sort().write(output, **options)
+
+
+def sums(output: str, folder: str, **options) -> None:
+    sales = Dataset.read(folder).map(lambda row: (row["shop"], int(row["cents"])))
+    sales.reduce_by_key("sum").write(output, **options)
+
+
+def clean(output: str, folder: str, **options) -> None:
+    served = Dataset.read(folder).filter(user.is_served)
+    served.map(user.cleaned).write(output, format="jsonlines", **options)
+
+
+PROGRAMS = {one.__name__: one for one in (pagerank, parquet, distinct, words, sort, sums, clean)}
+
+if __name__ == "__main__":
+    PROGRAMS[sys.argv[1]](*sys.argv[2:], processes=PROCESSES)

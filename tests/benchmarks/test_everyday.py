@@ -1,0 +1,18 @@
+"""On a small input, each everyday pipeline writes what the program by hand writes."""
+
+import pytest
+
+from benchmarks import everyday
+from benchmarks.contest import one_round
+from benchmarks.programs import our_everyday
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", everyday.WORKS)
+def test_our_pipeline_writes_what_the_program_by_hand_writes(name, tmp_path):
+    work = everyday.WORKS[name]
+    source = work.make(work.size // 1000, folder=tmp_path)
+    _, expected = one_round(everyday.contestants(name)["hand"], [source], work.check)
+    our_everyday.PROGRAMS[name](str(tmp_path / "ours"), str(source), runner="inline")
+    assert expected[0] >= 40
+    assert work.check(tmp_path / "ours") == expected
