@@ -20,6 +20,9 @@ from mapreduce.partials import Partial, PartialTotal, exact_sums
 
 PLAIN_NUMBERS = frozenset([bool, int, float])
 """For these types `add` is the operator +."""
+_FEW_FLOATS = 256
+"""Up to so many floats of a key are added in one call."""
+_are_floats = frozenset([float]).issuperset
 _EXACT = decimal.Context(decimal.MAX_PREC, Emin=decimal.MIN_EMIN, Emax=decimal.MAX_EMAX, traps=[])
 """Never rounds a sum. Python's default context rounds to 28 digits."""
 
@@ -65,10 +68,13 @@ def total(values: Iterable[Any]) -> Any:
     >>> total([2, None, 0.5]), total([None])
     (2.5, None)
     """
-    rest, integers = iter(values), None
+    rest, integers = itertools.chain(values), None  # it begins only one pass over them
     for value in rest:
         if type(value) is not int:
-            return _mixed_total(itertools.chain((value,), rest), integers)
+            ahead = [value, *itertools.islice(rest, _FEW_FLOATS if type(value) is float else 0)]
+            if integers is None and len(ahead) <= _FEW_FLOATS and _are_floats(map(type, ahead)):
+                return sum(ahead)
+            return _mixed_total(itertools.chain(ahead, rest), integers)
         integers = value if integers is None else integers + value
     return integers
 

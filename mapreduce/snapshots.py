@@ -75,6 +75,11 @@ def taken(pairs: Iterator[Any], count: int) -> list[Any]:
 
 
 def _of_tuple(value: tuple[Any, ...]) -> tuple[Any, ...]:
+    if len(value) == 2:  # most are pairs, and this takes a third of the time
+        one, other = value
+        first = one if type(one) in IMMUTABLE else snapshot(one)
+        second = other if type(other) in IMMUTABLE else snapshot(other)
+        return value if first is one and second is other else (first, second)
     parts = tuple(map(snapshot, value))
     return value if all(map(operator.is_, parts, value)) else parts
 

@@ -17,9 +17,10 @@ from mapreduce.api import Input, Step
 from mapreduce.dataset import positions, records, sizes, sources
 from mapreduce.dataset.batches import FromFile, TablesToParquet, ToRows, ToTables
 from mapreduce.dataset.chains import Chain
+from mapreduce.dataset.groups import OwnValues
 from mapreduce.dataset.joins import LookupJoin, MergeJoin, SmallSide, Tag, UsesSmallSide
 from mapreduce.dataset.nodes import Apply, Join, Node, Placed, Shuffle, Source, in_order
-from mapreduce.dataset.operations import Operation
+from mapreduce.dataset.operations import Filter, KeyBy, Operation, OwnKeys
 from mapreduce.dataset.writers import Rows
 
 
@@ -88,6 +89,8 @@ class _Compiler:
             case Apply(operations=operations, needs=needs):
                 return [one.then(*operations) for one in self._needing(parents[0], needs)]
             case Shuffle(before=before, after=after, options=options):
+                if before == KeyBy("sort", None) and all(map(_is_as_read, parents[0])):
+                    before, after = OwnKeys("sort", None), OwnValues()
                 groups = _Groups(self._keyed(parents[0], before), options, node.keeps_tasks)
                 return [_Stream(groups, (after,))]
             case Placed(place=place, measure=measure):
@@ -151,6 +154,12 @@ class _Compiler:
             step = _step(streams, None, {**streams[0].needs, "stable_splits": stable_splits})
         self.steps.append(step)
         return step
+
+
+def _is_as_read(stream: _Stream) -> bool:
+    """True if a format has made the items, so that none is of a user's class."""
+    reader, *others = stream.operations
+    return type(reader) is records.Values and all(type(one) is Filter for one in others)
 
 
 def _tasks_of(stream: _Stream) -> tuple[bool, Mapping[str, Any]]:

@@ -12,6 +12,7 @@ import mapreduce.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
+from mapreduce.data.once import Once
 from mapreduce.dataset.operations import Call, Items, Operation, fail, items_in
 from mapreduce.errors import JobError
 from mapreduce.partials import Partial
@@ -56,7 +57,7 @@ class MapGroups(Call):
     def apply(self, items: Items, context: Context) -> Items:
         for key, values in items:
             try:
-                results = self.function(key, values)
+                results = self.function(key, Once(values))
                 yield from results if type(results) in SAFE_TYPES else _items_of_group(results)
             except Exception as error:
                 fail(self.function, error, key, context, "key")
@@ -79,6 +80,20 @@ class Keys(Operation):
 class AllValues(Operation):
     def apply(self, items: Items, context: Context) -> Items:
         return itertools.chain.from_iterable(map(operator.itemgetter(1), items))
+
+    def of_pairs(self, pairs: Iterator[Pair]) -> Items:
+        """The same results, from pairs that are sorted but not grouped."""
+        return map(operator.itemgetter(1), pairs)
+
+
+class OwnValues(AllValues):
+    """The items of which `OwnKeys` has made pairs."""
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return self.of_pairs((key, value) for key, values in items for value in values)
+
+    def of_pairs(self, pairs: Iterator[Pair]) -> Items:
+        return (key if value is None else value for key, value in pairs)
 
 
 class FirstValues(Operation):

@@ -365,6 +365,14 @@ class CountBy(KeyBy):
             yield key, 1
 
 
+class OwnKeys(KeyBy):
+    """Like `KeyBy` without a function, but a text is not sent twice: its value is None. Only for
+    items of which nothing but a text equals a text, because a group keeps only its first key."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((item, None if type(item) is str else item) for item in items)
+
+
 class OneKey(Operation):
     """Pairs that all meet in one group."""
 

@@ -1,7 +1,6 @@
 """The last operation of a job that writes files: it makes of items what their format takes."""
 
 import functools
-import itertools
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
@@ -32,9 +31,16 @@ class Rows(Operation):
     """True if a table can be written as it is, instead of its rows."""
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return Copies(self._records(items))
+
+    def _records(self, items: Items) -> Iterator[Pair]:
         convert = self.convert
-        rows = items if convert is None else (convert(item) for item in items)
-        return Copies(zip(itertools.repeat(None), map(plain, rows)))
+        keeps_dicts = convert is None or convert is as_row
+        for item in items:
+            if keeps_dicts and type(item) is dict and are_plain(map(type, item.values())):
+                yield None, item.copy()  # the same as below, without two calls
+            else:
+                yield None, plain(item if convert is None else convert(item))
 
 
 @dataclass(frozen=True)

@@ -224,7 +224,7 @@ def reduced(task: AttemptContext) -> Iterator[Pair]:
             return _reduced_in_columns(groups.pairs, task.subjob)
         return calling.reduce_pairs(reducer, groups, task.counters)
     # While pieces are on their way, `setup` can run, unless the reducer does nothing.
-    read = shuffle_io.gathered if calling.returns_values(reducer) else shuffle_io.reduce_groups
+    read = shuffle_io.gathered if calling.takes_pairs(reducer) else shuffle_io.reduce_groups
     return calling.reduce_pairs(reducer, read(task, gather), task.counters)
 
 

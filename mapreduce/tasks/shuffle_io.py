@@ -1,5 +1,6 @@
 """The shuffle in a task: a map task writes pairs as pieces, a reduce task reads them as groups."""
 
+import contextlib
 import dataclasses
 import functools
 from collections import Counter
@@ -36,8 +37,10 @@ def store_map_output(
     sink = PieceSink(store, attempt, for_reuse=task.subjob.spec.reuses)
     writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _collector(task, pairs, writer, partitioning, combiner)
-    collector.collect(pairs)
-    pieces = _with_types(collector.finish(), task.context.output_types, writer)
+    stays_here = task.environment.files == "local" and not task.subjob.spec.reuses
+    with blocks.for_one_machine() if stays_here else contextlib.nullcontext():
+        collector.collect(pairs)
+        pieces = _with_types(collector.finish(), task.context.output_types, writer)
     pieces = sink.finish(pieces, task.subjob.attached_bytes)
     output_bytes = sum(piece.size_bytes for piece in pieces)
     task.counters.update(map_output_bytes=output_bytes, shuffle_bytes=sink.stored_bytes)

@@ -49,6 +49,16 @@ BATCHES_PER_CALL = 4
 """How many batches, of 1 MiB of text each, one call of `map_batch` gets."""
 
 
+class OwnMethod:
+    """A `map_all` or `reduce_all` of ours, as in a `Dataset`. It reads the values of a key once, so
+    they need no guard. It may offer the same for input that is cheaper to make."""
+
+    of_values: Callable[[Iterator[Any]], Iterable[Pair]] | None = None
+    """For records without their keys."""
+    of_pairs: Callable[[Iterator[Pair]], Iterable[Pair]] | None = None
+    """For sorted pairs instead of groups."""
+
+
 def instantiate(make: Callable[[], Any], context: Context) -> Any:
     """Create the user's mapper or reducer for one task."""
     check_takes(make)
@@ -75,7 +85,9 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
     context.where = functools.partial(where_in_batch, method, context, current)
     _set_up(mapper)
 
-    content = operator.attrgetter("table" if maps_tables(mapper) else "pairs")
+    of_values = method.of_values if isinstance(method, OwnMethod) else None
+    records = "values" if of_values else "pairs"
+    content = operator.attrgetter("table" if maps_tables(mapper) else records)
 
     def each_batch() -> Iterator[Any]:
         for batch in batches:
@@ -84,12 +96,13 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
             _check_yielded(method, context)
         current.clear()
 
-    call = _as_iterable_method(method, context)
+    call = _as_iterable_method(of_values or method, context)
     each, flat = each_batch(), itertools.chain.from_iterable
     results: Iterator[Iterable[Pair]]
     match name:
         case "map_all" | "map_tables":
-            returned = call(Once.from_iterable(each) if name == "map_all" else each)
+            joined = flat if isinstance(method, OwnMethod) else Once.from_iterable
+            returned = call(joined(each) if name == "map_all" else each)
             if _is_whole_output(returned, mapper):
                 return returned
             results = iter((returned,))
@@ -129,6 +142,12 @@ def returns_values(reducer: Any) -> bool:
     return getattr(method, "__func__", None) is Reducer.reduce
 
 
+def takes_pairs(reducer: Any) -> bool:
+    """True if a reducer needs its pairs only sorted, and not grouped."""
+    method = getattr(reducer, method_of(reducer, REDUCE_METHODS))
+    return returns_values(reducer) or (isinstance(method, OwnMethod) and bool(method.of_pairs))
+
+
 def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) -> Iterator[Pair]:
     """All pairs that a reducer yields, returns or emits for `groups`."""
     name = check_methods(reducer, Reducer)
@@ -138,7 +157,7 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
     current: list[Any] = []
     context.where = functools.partial(where_in_group, method, current)
     _set_up(reducer)
-    is_default = returns_values(reducer)
+    is_default, is_own = returns_values(reducer), isinstance(method, OwnMethod)
 
     def each_group() -> Generator[Group, None, None]:
         count = 0
@@ -146,7 +165,7 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
             for group in groups:
                 current[:] = key, values = group
                 count += 1
-                yield group if is_default else (key, Once(values))
+                yield group if is_default or is_own else (key, Once(values))
         finally:
             counters["reduce_input_groups"] += count
         current.clear()
@@ -157,7 +176,13 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
     if is_default and isinstance(groups, SortedGroups):
         results = groups.pairs(counters)
     elif name == "reduce_all":
-        results = [returned := call(Once(each))]
+        if is_own and method.of_pairs and isinstance(groups, SortedGroups):
+            context.where = lambda _: where_in_group(method, current, with_record=False)
+            pairs = itertools.chain.from_iterable(groups.pairs(counters))
+            returned = _as_iterable_method(method.of_pairs, context)(pairs)
+        else:
+            returned = call(each if is_own else Once(each))
+        results = [returned]
         if _is_whole_output(returned, reducer):
             return returned
     else:

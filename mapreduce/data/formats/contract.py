@@ -64,6 +64,12 @@ class Batch:
             self._pairs = self._with_keys(self._unread)
         return self._pairs
 
+    @property
+    def values(self) -> Iterator[Any]:
+        """The records without their keys, instead of `pairs`."""
+        self._unread = unread = iter(self._values)
+        return map(operator.itemgetter(1), unread) if self._keys is None else unread
+
     def with_types(self, column_types: str) -> "Batch":
         self.column_types = column_types
         return self

@@ -13,6 +13,7 @@ lines of executables, sorted by key.
 """
 
 import bisect
+import contextlib
 import itertools
 import pickle
 import struct
@@ -40,6 +41,8 @@ CUT_VALUES = 1024
 _TABLE = b"\xff\xff\xff\xff"
 """The first bytes of a serialized table. Every pickle begins with 0x80."""
 _CHECKSUM = struct.Struct(">I")
+_HURRIED_BYTES = range(128 << 10, MAX_BLOCK_BYTES // 2)
+"""Smaller blocks would save little. Whether a larger one fits must not depend on the runner."""
 _FIRST_KEYS = 256
 _are_scalars = {type(None), bool, int, float, str, bytes}.issuperset
 _LARGEST = 8
@@ -59,10 +62,21 @@ class _Zstd(threading.local):
     def __init__(self) -> None:
         self.compress = zstandard.ZstdCompressor(level=1).compress
         self.compress_quickly = zstandard.ZstdCompressor(level=-5).compress
+        self.is_for_one_machine = False
         self.decompress = zstandard.ZstdDecompressor().decompress
 
 
 _zstd = _Zstd()
+
+
+@contextlib.contextmanager
+def for_one_machine() -> Iterator[None]:
+    """Meanwhile, this thread compresses large blocks in a hurry: no network will carry them."""
+    before, _zstd.is_for_one_machine = _zstd.is_for_one_machine, True
+    try:
+        yield
+    finally:
+        _zstd.is_for_one_machine = before
 
 
 class Block(NamedTuple):
@@ -339,7 +353,8 @@ def _encoded_lines(lines: Lines) -> list[Block]:
 def encoded_content(content: bytes, records: int, key: Any) -> Block | None:
     """A block of serialized records, the first of which has the key `key`. None if they should be
     divided because the block would be too large for the store."""
-    packed = _zstd.compress(content)
+    is_hurried = _zstd.is_for_one_machine and len(content) in _HURRIED_BYTES
+    packed = (_zstd.compress_quickly if is_hurried else _zstd.compress)(content)
     if len(packed) > MAX_BLOCK_BYTES:
         if records > 1:
             return None

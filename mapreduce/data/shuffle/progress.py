@@ -56,7 +56,7 @@ class ReduceProgress:
 
     def unread_pairs(self, pairs: list[Pair]) -> Iterator[Pair]:
         """`unread` for sorted pairs."""
-        if pairs and pairs[0][0] == pairs[-1][0]:
+        if pairs and pairs[0][0] is pairs[-1][0]:
             self._count(pairs[0][0], len(pairs))
         return self.unread(pairs)
 
@@ -68,7 +68,9 @@ class ReduceProgress:
             yield text
 
     def _count(self, key: Any, values: int) -> None:
-        self._size = values + (self._size if key is self._key or key == self._key else 0)
+        """The parts of a group have one object as key, except in lines. A user's `==` may fail."""
+        is_same = key is self._key or (type(key) is type(self._key) is bytes and key == self._key)
+        self._size = values + (self._size if is_same else 0)
         self._key = key
         if self._size > self.largest_size:
             self.largest_key, self.largest_size = key, self._size

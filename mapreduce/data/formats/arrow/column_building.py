@@ -12,6 +12,7 @@ from collections.abc import Sequence, ValuesView
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from itertools import chain
+from operator import attrgetter
 from types import NoneType
 from typing import Any
 
@@ -44,7 +45,7 @@ def array(values: Sequence[Any], kind: Any = None, *, declared: bool = False) ->
     [[1.0, 2.5], None]
     """
     classes = set(map(type, values)) - {NoneType}
-    if len(classes) == 1 and classes <= _UNIFORM:
+    if (len(classes) == 1 and classes <= _UNIFORM) or _are_alike_moments(values, classes):
         return _of_one_variant(values, kind, declared)
     positions = defaultdict(list)
     for at, variant in enumerate(map(type if classes <= _UNIFORM else _variant, values)):
@@ -58,6 +59,14 @@ def array(values: Sequence[Any], kind: Any = None, *, declared: bool = False) ->
     kind = functools.reduce(common_type, (part.type for part in parts))
     joined = pyarrow.concat_arrays([column_casts.cast(part, kind) for part in parts])
     return joined.take(pyarrow.compute.sort_indices(pyarrow.array(chain(*positions.values()))))
+
+
+def _are_alike_moments(values: Sequence[Any], classes: set[type]) -> bool:
+    """True for `datetime`s of which all or none have a zone."""
+    if classes != {datetime}:
+        return False
+    zones = set(map(type, map(attrgetter("tzinfo"), filter(None, values))))
+    return len(zones) == 1 or NoneType not in zones
 
 
 def _variant(value: Any) -> object:

@@ -5,8 +5,10 @@ Arrow's times may have nanoseconds, and years that Python's types don't support.
 as texts (`mapreduce.data.formats.arrow.times`). `parse_time` reads such texts.
 """
 
+import operator
+import sys
 from collections.abc import Callable
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pyarrow
@@ -57,9 +59,27 @@ def values(column: Any, *, times_as_text: bool = False) -> list[Any]:
         return [_value(scalar, _text) for scalar in column]
     if types.is_temporal(column.type):
         column = column.cast(_python_type(column.type))
+    if types.is_timestamp(column.type):
+        return _moments(column)
     if is_plain(column.type):
         return column.to_pylist()  # type: ignore[no-any-return]
     return [_value(scalar, _time) for scalar in column]
+
+
+def _moments(column: Any) -> list[Any]:
+    """The same as `to_pylist` of timestamps. With numpy it takes a tenth of the time."""
+    kind, numpy = column.type, sys.modules.get("numpy")
+    if numpy is None or column.null_count == len(column):
+        return column.to_pylist()  # type: ignore[no-any-return]
+    counts = column.cast(pyarrow.int64()).to_pylist()
+    moments: list[Any] = numpy.array(counts, f"datetime64[{kind.unit}]").tolist()
+    # For a year that `datetime` lacks, numpy returns a number or None. pyarrow raises an error.
+    if operator.countOf(map(type, moments), datetime) != len(column) - column.null_count:
+        return column.to_pylist()  # type: ignore[no-any-return]
+    if kind.tz is None:
+        return moments
+    zone = pyarrow.scalar(0, kind).as_py().tzinfo
+    return [moment and moment.replace(tzinfo=UTC).astimezone(zone) for moment in moments]
 
 
 def _value(scalar: Any, time_of: Callable[[Any], Any]) -> Any:

@@ -180,6 +180,8 @@ class ReadCsv(ReadRows):
             raise _bad_row(part, state.starts[lines[len(rows)]], reason)
         if state.has_lone_cr:
             rows = [[text.replace(_CR, "\r") for text in row] for row in rows]
+        if simple:
+            return rows, state.starts[: len(rows)]
         return rows, [state.starts[line] for line in lines[: len(rows)]]
 
 

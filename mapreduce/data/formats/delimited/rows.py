@@ -30,6 +30,7 @@ from mapreduce.data.formats.contract import (
 )
 from mapreduce.data.formats.delimited.headers import Header, Row, find_header
 from mapreduce.data.formats.delimited.sampled_lines import sampled_lines
+from mapreduce.data.formats.dicts import dicts_of
 from mapreduce.data.formats.ranges import Lookahead
 from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter_name
 from mapreduce.data.formats.text import binary_files
@@ -99,7 +100,7 @@ class ReadRows(LineFormat):
             if self.pairs:
                 yield Batch(self._as_pairs(part, rows, positions))
             elif self.header:
-                yield Batch([dict(zip(names, row)) for row in rows], positions.__iter__)
+                yield Batch(dicts_of(names, rows), positions.__iter__)
             else:
                 yield Batch(rows, positions.__iter__)
 

@@ -12,6 +12,7 @@ arrays, bytes to base64, dates to ISO 8601, NaN and infinity to null. numpy valu
 those of Python.
 """
 
+import io
 import itertools
 import json
 from collections.abc import Callable, Iterable, Iterator
@@ -35,7 +36,7 @@ from mapreduce.data.formats.text.textfile import LineFormat, TextBlock, decoded,
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
-Values = tuple[list[Any], list[int]]
+Values = tuple[list[Any], Iterable[int]]
 """JSON values, and their positions in the file."""
 
 _DECODER = msgspec.json.Decoder()
@@ -109,33 +110,42 @@ class ReadJsonLines(LineFormat):
     def _lines(self, part: Slice, reader: Reader) -> Iterator[Values]:
         return (_values(block, self.max_depth) for block in self.blocks(part, reader))
 
-    def _objects(self, parsed: Values) -> Values:
+    def _objects(self, parsed: Values) -> tuple[list[Any], list[int]]:
         found, positions = parsed
         if self.values:
             found = [one if type(one) is dict else {"value": one} for one in found]
-        return found, positions
+        return found, list(positions)
+
+
+@dataclass(frozen=True)
+class _Positions:
+    """Where the first lines of a block begin. They are computed only if something asks."""
+
+    block: TextBlock
+    count: int
+
+    def __iter__(self) -> Iterator[int]:
+        return itertools.islice(self.block.positions(), self.count)
 
 
 def _values(block: TextBlock, max_depth: int) -> Values:
     """The values of the lines in a block, and their positions."""
-    lines = block.utf8().split(b"\n")
-    if not lines[-1]:
-        lines.pop()
-    positions = list(itertools.islice(block.positions(), len(lines)))
+    lines = io.BytesIO(block.utf8()).readlines()  # for long lines far faster than `split`
+    positions = _Positions(block, len(lines))
     _check_depth(block.part, lines, positions, max_depth)
     try:
         return list(map(_DECODER.decode, lines)), positions
     except (ValueError, RecursionError):  # or a blank line, or NaN
-        return _one_by_one(block, lines, positions)
+        return _one_by_one(block, [line.removesuffix(b"\n") for line in lines], positions)
 
 
-def _check_depth(part: Slice, lines: list[bytes], positions: list[int], max_depth: int) -> None:
+def _check_depth(part: Slice, lines: list[bytes], positions: Iterable[int], max_depth: int) -> None:
     short_bytes = 2 * max_depth  # each level takes two brackets
     if max(map(len, lines), default=0) <= short_bytes:
         return
-    for line, position in zip(lines, positions):
+    for at, line in enumerate(lines):
         if len(line) > short_bytes and is_deeper(line, max_depth):
-            raise too_deep(part, position, max_depth)
+            raise too_deep(part, list(positions)[at], max_depth)
 
 
 def too_deep(part: Slice, position: int, max_depth: int) -> BadRecord:
@@ -146,7 +156,7 @@ def too_deep(part: Slice, position: int, max_depth: int) -> BadRecord:
     )
 
 
-def _one_by_one(block: TextBlock, lines: list[bytes], positions: list[int]) -> Values:
+def _one_by_one(block: TextBlock, lines: list[bytes], positions: Iterable[int]) -> Values:
     values = [
         (_value(block.part, at, decoded(block.part, at, line, UTF8, block.errors)), at)
         for line, at in zip(lines, positions)
@@ -190,7 +200,7 @@ def _value(part: Slice, position: int, line: str) -> Any:
     )
 
 
-def _as_pairs(part: Slice, values: list[Any], positions: list[int]) -> list[Pair]:
+def _as_pairs(part: Slice, values: list[Any], positions: Iterable[int]) -> list[Pair]:
     if set(map(type, values)) <= {list} and set(map(len, values)) <= {2}:
         return list(map(tuple, values))
     value, position = next(

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import itertools
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
@@ -9,6 +10,7 @@ from typing import Any, ClassVar, Literal, NamedTuple
 from dynamo.errors import DynamoError
 from mapreduce.api import Pair
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, as_pair, check_pyarrow
+from mapreduce.data.formats.dicts import dicts_of
 from mapreduce.data.formats.parquet import hive
 from mapreduce.data.formats.separators import check_key_fields
 from mapreduce.data.slices import Reader, Slice
@@ -264,11 +266,16 @@ def _start(row_group: Any) -> Any:
     return min((start for starts in pages for start in starts if start), default=0)
 
 
+def _rows(batch: Any, texts: set[str]) -> Iterator[tuple[Any, ...]]:
+    """The rows of a batch. The columns `texts` have their times as texts."""
+    from mapreduce.data.formats.arrow.columns import values
+
+    named = zip(batch.schema.names, batch.columns)
+    columns = [values(column, times_as_text=name in texts) for name, column in named]
+    return zip(*columns) if columns else itertools.repeat((), batch.num_rows)
+
+
 def _as_dicts(part: Slice, batch: Any, texts: set[str]) -> list[dict[str, Any]]:
-    import pyarrow
-
-    from mapreduce.data.formats.arrow import columns
-
     names = batch.schema.names
     if len(set(names)) != len(names):
         duplicate = next(name for name in names if names.count(name) > 1)
@@ -276,35 +283,16 @@ def _as_dicts(part: Slice, batch: Any, texts: set[str]) -> list[dict[str, Any]]:
             f"{part.path!r} has two columns called {duplicate!r}; read the columns by position, "
             "with pairs=yes"
         )
-    # pyarrow creates dicts fastest. Columns that it would convert differently are filled in later.
-    others = {
-        field.name: columns.values(column, times_as_text=field.name in texts)
-        for field, column in zip(batch.schema, batch.columns)
-        if field.name in texts or not columns.is_plain(field.type)
-    }
-    for name in others:
-        batch = batch.set_column(names.index(name), name, pyarrow.nulls(batch.num_rows))
-    rows: list[dict[str, Any]] = batch.to_pylist()
-    for name, column in others.items():
-        for row, value in zip(rows, column):
-            row[name] = value
-    return rows
+    return dicts_of(names, _rows(batch, texts))
 
 
 def _as_pairs(part: Slice, batch: Any, texts: set[str], count: int) -> list[Pair]:
-    from mapreduce.data.formats.arrow.columns import values
-
     if batch.num_columns <= count:
         raise BadRecord(
             f"{part.path!r} has {batch.num_columns} columns, and pairs=yes needs at least "
             f"{'two' if count == 1 else count + 1}"
         )
-    rows = zip(
-        *(
-            values(column, times_as_text=name in texts)
-            for name, column in zip(batch.schema.names, batch.columns)
-        )
-    )
+    rows = _rows(batch, texts)
     if batch.num_columns == 2:
         return list(rows)
     return [as_pair(row, count) for row in rows]

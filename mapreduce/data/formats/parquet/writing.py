@@ -1,8 +1,10 @@
 """Writes Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
+import contextlib
 import io
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from operator import itemgetter
 from typing import Any
 
 import pyarrow
@@ -95,7 +97,7 @@ class ParquetEncoder:
         if not self._form.has_open_columns:
             return zip(self._form.names, zip(*map(self._form.fields, pairs)))
         rows = [value if isinstance(value, dict) else {"value": value} for _, value in pairs]
-        return ((name, [row.get(name) for row in rows]) for name in field_names(rows))
+        return _columns(rows).items()
 
     def _columns_of(self, keys: Any, values: Any) -> Columns:
         """Like `_fields`, for Arrow arrays; empty if they must be taken apart row by row."""
@@ -130,6 +132,14 @@ class ParquetEncoder:
                     f"{self._file.schema.get(name, 'no type')}: {reason}; {REMEDY}"
                 )
         return BadRecord(f"a column has values of several types: {error}; {REMEDY}")
+
+
+def _columns(rows: list[dict[str, Any]]) -> dict[str, list[Any]]:
+    """The values of each field, with None where a row lacks it."""
+    if set(map(type, rows)) == {dict} and len(set(map(len, rows))) == 1:
+        with contextlib.suppress(KeyError):  # usually all have the fields of the first
+            return {name: list(map(itemgetter(name), rows)) for name in field_names(rows[:1])}
+    return {name: [row.get(name) for row in rows] for name in field_names(rows)}
 
 
 class _File:
