@@ -34,7 +34,11 @@ from benchmarks.measured import Measure
 
 MB = 10**6
 PEERS = {"polars": "Polars", "ray": "Ray Data"}
-_WITHOUT_NETWORK = ("unshare", "-rn", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh")
+_RAY_ALONE = (
+    *("unshare", "-rn", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh", "env"),
+    "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0",  # on Linux too: it takes the loopback address
+    "RAY_worker_niceness=0",
+)
 
 
 def same_json(folder: Path) -> Answer:
@@ -45,10 +49,11 @@ def same_json(folder: Path) -> Answer:
 
 
 def same_rows(folder: Path) -> Answer:
-    """What the Parquet files in a folder hold, in any order of rows."""
+    """What the Parquet files in a folder hold, in any order of rows and any unit of time."""
     import pandas
 
-    frames = map(pandas.read_parquet, folder.glob("part-*"))
+    parts = map(pandas.read_parquet, folder.glob("part-*"))
+    frames = (part.astype({"began": "datetime64[us]"}) for part in parts)
     hashes = [pandas.util.hash_pandas_object(frame, index=False) for frame in frames]
     return sum(map(len, hashes)), sum(int(one.sum()) for one in hashes) % (1 << 64)
 
@@ -80,7 +85,7 @@ WORKS = {
 
 def contestants(name: str) -> dict[str, Contestant]:
     """The program by hand, ours, and the peers."""
-    ray = (*_WITHOUT_NETWORK, *python("with_ray_data", name))
+    ray = (*_RAY_ALONE, *python("with_ray_data", name))
     return {
         "hand": Contestant("by hand", WORKS[name].by_hand or python("handwritten_everyday", name)),
         "ours": Contestant("ours", python("our_everyday", name)),
