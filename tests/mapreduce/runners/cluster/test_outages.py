@@ -187,10 +187,11 @@ def test_a_command_repeats_the_creation_of_a_job(near, link, call):
 @pytest.mark.parametrize("call", ["submit_job", "await_job"])
 def test_ctrl_c_ends_a_command_in_an_outage_and_the_job_goes_on(near, link, call):
     link.fails_after = call.encode()
-    with command("submit", *of_source(call), "--name", call) as client:
+    name = call.replace("_", "-")  # the link would fail at the first call with this name
+    with command("submit", *of_source(name), "--name", name) as client:
         assert link.has_failed.wait(DEADLINE_S)
         client.send_signal(signal.SIGINT)
-        assert f"`mapreduce status {call}" in client.communicate(timeout=DEADLINE_S)[0]
+        assert f"`mapreduce status {name}" in client.communicate(timeout=DEADLINE_S)[0]
     assert client.returncode == 1
     Path("gate").touch()
-    assert list(near.job(call).results()) == EXPECTED
+    assert list(near.job(name).results()) == EXPECTED
