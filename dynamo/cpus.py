@@ -5,6 +5,7 @@ Sources: sched_getaffinity(2), cgroups(7), and proc(5) for the format of mountin
 """
 
 import contextlib
+import functools
 import math
 import os
 from collections.abc import Iterator
@@ -44,21 +45,28 @@ def cgroup_quota(process: Path) -> float:
         return math.inf
 
 
-def _folders(process: Path, controller: str = "cpu") -> Iterator[tuple[str, Path]]:
+def _folders(process: Path, controller: str = "cpu") -> list[tuple[str, Path]]:
     """The type and the folder of each cgroup that may limit a process."""
-    groups = dict(_groups(process, controller))
-    for line in (process / "mountinfo").read_text(errors="replace").splitlines():
+    texts = ((process / name).read_text(errors="replace") for name in ("cgroup", "mountinfo"))
+    return _folders_in(*texts, controller=controller)
+
+
+@functools.lru_cache(maxsize=2)  # each local run asks
+def _folders_in(cgroups: str, mounts: str, controller: str) -> list[tuple[str, Path]]:
+    groups, folders = dict(_groups(cgroups, controller)), []
+    for line in mounts.splitlines():
         mount, _, file_system = line.partition(" - ")
         kind = file_system.partition(" ")[0]
         if kind in groups:
             root, mount_point = mount.split()[3:5]  # a container mounts only its own subtree
             for group in (groups[kind], *groups[kind].parents):
                 if group.is_relative_to(root):
-                    yield kind, mount_point / group.relative_to(root)
+                    folders.append((kind, mount_point / group.relative_to(root)))
+    return folders
 
 
-def _groups(process: Path, controller: str) -> Iterator[tuple[str, Path]]:
-    for line in (process / "cgroup").read_text(errors="replace").splitlines():
+def _groups(cgroups: str, controller: str) -> Iterator[tuple[str, Path]]:
+    for line in cgroups.splitlines():
         _, controllers, group = line.split(":", 2)
         if not controllers:
             yield "cgroup2", Path(group)

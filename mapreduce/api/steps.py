@@ -321,4 +321,6 @@ def _in_place_of_one(given: Any) -> list[Any]:
 
 
 def _is_origin(given: object) -> bool:
+    if type(given) in (tuple, list):  # the check of a protocol is slow
+        return False
     return isinstance(given, (str, os.PathLike, Items, Step, JobInputs, Result))

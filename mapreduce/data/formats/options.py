@@ -9,6 +9,7 @@ format are the fields of its dataclass. Their type hints determine the valid val
 
 import contextlib
 import dataclasses
+import functools
 import types
 import typing
 from collections.abc import Mapping
@@ -81,7 +82,8 @@ def _text(value: Any) -> str:
     return {True: "yes", False: "no"}[value] if isinstance(value, bool) else str(value)
 
 
-def _option_types(format_type: type) -> dict[str, Any]:
+@functools.cache  # each task asks
+def _option_types(format_type: type) -> Mapping[str, Any]:
     """Option -> its type."""
     hints = typing.get_type_hints(format_type)
     return {field.name: hints[field.name] for field in dataclasses.fields(format_type)}

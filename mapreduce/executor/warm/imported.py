@@ -3,8 +3,11 @@
 import os
 import sys
 from pathlib import Path
+from types import ModuleType
 
 from mapreduce.usercode.shipping.ownership import is_own_file
+
+_PYTHON = f"{Path(os.__file__).parent}/"
 
 
 class Imported:
@@ -12,7 +15,8 @@ class Imported:
 
     def __init__(self, began_ns: int) -> None:
         self._began_ns = began_ns
-        self._folders = {folder: _Listing(folder or ".") for folder in sys.path}
+        self._folders = {folder: _Listing(folder or ".", began_ns) for folder in sys.path}
+        self._files: dict[str, str] = {}
         self._missed: set[str] = set()
         sys.meta_path.append(self)
 
@@ -22,9 +26,11 @@ class Imported:
 
     def is_current(self) -> bool:
         """Call it while no module of a job is loaded."""
-        return all(map(self._is_alike, self._folders.values())) and not any(
-            map(self._has_changed, _module_files())
-        )
+        for name in sys.modules.keys() - self._files.keys():
+            self._files[name] = _file_of(sys.modules[name])
+        if any(map(self._has_changed, filter(None, self._files.values()))):
+            return False
+        return all(map(self._is_alike, self._folders.values()))
 
     def _is_alike(self, listing: "_Listing") -> bool:
         """The user's folders get new files all the time. Only those matter that would be imported
@@ -46,27 +52,39 @@ class Imported:
             return os.path.isabs(file)  # noqa: PTH117 - some libraries make up a name
 
 
-def _module_files() -> set[str]:
-    """Lazy modules would be loaded by `getattr`."""
-    spaces = (object.__getattribute__(one, "__dict__") for one in _modules())
-    return {file for space in spaces if isinstance(file := space.get("__file__"), str)}
-
-
-def _modules() -> list[object]:
-    return [one for one in list(sys.modules.values()) if issubclass(type(one), type(sys))]
+def _file_of(module: object) -> str:
+    """Empty for a module of Python itself, whose upgrade shows in the listing of its library."""
+    if not issubclass(type(module), ModuleType):
+        return ""
+    file = object.__getattribute__(module, "__dict__").get("__file__")  # loads no lazy module
+    if not isinstance(file, str) or (file.startswith(_PYTHON) and "-packages/" not in file):
+        return ""
+    return file
 
 
 class _Listing:
     """The names in a folder of the module path."""
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, began_ns: int) -> None:
         self.folder = folder
+        self._began_ns = began_ns
+        self._inode = self._old_inode()
         self._names = self._read()
 
     def changes(self) -> set[str]:
         """The names that have come or gone since the last call."""
+        if self._inode and self._inode == self._old_inode():
+            return set()
         before, self._names = self._names, self._read()
         return {name for name, _ in before ^ self._names}
+
+    def _old_inode(self) -> int:
+        """0 unless the folder is as it was before this process began."""
+        try:
+            status = Path(self.folder).stat()
+        except OSError:
+            return 0
+        return status.st_ino if status.st_ctime_ns < self._began_ns else 0
 
     def _read(self) -> set[tuple[str, int]]:
         """With their inodes, as the folder may be a link that now leads elsewhere."""

@@ -17,8 +17,9 @@ from collections.abc import Iterable, Iterator, MutableMapping, MutableSequence,
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
+from mapreduce.reuse.code import watching
 from mapreduce.usercode.isolation.namespaces import Parts
-from mapreduce.usercode.shipping.ownership import is_own, is_own_file
+from mapreduce.usercode.shipping.ownership import is_own
 
 _SETTER = re.compile(
     r"_?(set|reset|(un)?register|install|enable|disable|configure|patch|use_|add_|manual_seed).*"
@@ -41,17 +42,12 @@ class LibraryChanges:
 
     def __init__(self) -> None:
         self._bodies: set[CodeType] = set()
-        sys.addaudithook(self._hear)
-
-    def _hear(self, event: str, arguments: tuple[Any, ...]) -> None:
-        if event == "exec":
-            file = getattr(arguments[0], "co_filename", "")
-            if file.endswith(".py") and is_own_file(file):
-                self._bodies.add(arguments[0])
+        watching.note_modules(self._bodies)
 
     def suspect(self, pickled: bytes) -> str:
         """What the loaded job may have changed, or "". `pickled` is its code."""
-        bodies, self._bodies = self._bodies, set()
+        bodies = self._bodies.copy()
+        self._bodies.clear()
         sent = [one for one in gc.get_objects() if type(one) is FunctionType and _is_sent(one)]
         codes = [code for function in sent for code in _with_inner(function.__code__)]
         used = _joined(map(_use, [*codes, *bodies, *_called(bodies, codes, pickled)]))

@@ -154,7 +154,8 @@ def of_object(value: Any) -> object:
     if isinstance(value, PurePath):
         return str(value)
     # The pickle of a wrapper may have only the name of the function in it.
-    is_wrapper = callable(value) and kind.__module__ not in sys.stdlib_module_names
+    package = str(kind.__module__).partition(".")[0]
+    is_wrapper = callable(value) and package not in sys.stdlib_module_names
     return _reduced(value), getattr(value, "__dict__", None) if is_wrapper else None
 
 

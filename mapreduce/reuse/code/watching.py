@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import FrameType
+from types import CodeType, FrameType
 from typing import Any, Literal
 
 from mapreduce.api import Context
@@ -149,6 +149,7 @@ def _is_written(path: str, flags: int | None) -> bool:
 
 
 _watches: list[Watch | Opened] = []
+_bodies: list[set[CodeType]] = []
 _shared: "weakref.WeakKeyDictionary[object, Reads]" = weakref.WeakKeyDictionary()
 
 
@@ -189,8 +190,19 @@ def _add_hook() -> None:
     sys.addaudithook(_hear)
 
 
+def note_modules(bodies: set[CodeType]) -> None:
+    """From now on, add the code of each module of the user that runs to `bodies`."""
+    _add_hook()
+    _bodies.append(bodies)
+
+
 def _hear(event: str, arguments: tuple[Any, ...]) -> None:
-    if event in _EVENTS and _watches:
+    if event not in _EVENTS:
+        return
+    if event == "exec" and _bodies and _users_path(event, arguments[0], sys._getframe()):
+        for bodies in _bodies:
+            bodies.add(arguments[0])
+    if _watches:
         # The call fails too if its path is wrong, with the error that the user expects.
         with contextlib.suppress(OSError, TypeError, ValueError):
             frame = sys._getframe(1)

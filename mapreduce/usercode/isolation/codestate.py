@@ -208,18 +208,12 @@ class CodeState:
         return issubclass(kind, _SHARED_IF_NAMED) or self._is_shared(value)
 
     @functools.cached_property
-    def _installed(self) -> frozenset[int]:
-        """The ids of all objects in installed modules, such as settings and registries."""
-        return frozenset(
-            id(value)
-            for name, module in list(sys.modules.items())
-            if isinstance(module, ModuleType) and not is_own(name)
-            for value in list(vars(module).values())
-        )
+    def _installed(self) -> "_Installed":
+        return _Installed()
 
     def _is_foreign(self, value: Any) -> bool:
         """True if the object is no part of the job's data, whoever refers to it."""
-        return is_shared(value) or id(value) in self._made or id(value) in self._installed
+        return is_shared(value) or id(value) in self._made or value in self._installed
 
     def _is_shared(self, value: Any) -> bool:
         """True if all tasks share the object. Code among them is followed."""
@@ -281,6 +275,26 @@ class CodeState:
                 done.add(id(space))
                 self._save(space, None if "globals" in names else names)
                 spaces += _modules(space, names)
+
+
+class _Installed:
+    """The objects in installed modules, such as settings and registries. There are tens of
+    thousands, and `id` calls the audit hooks: so only those of a type in question get one."""
+
+    def __init__(self) -> None:
+        self._values: list[Any] = []
+        for name, module in list(sys.modules.items()):
+            if isinstance(module, ModuleType) and not is_own(name):
+                self._values += vars(module).values()
+        self._kinds = set(map(type, self._values))
+        self._ids: dict[type, set[int]] = {}
+
+    def __contains__(self, value: object) -> bool:
+        if (kind := type(value)) not in self._kinds:
+            return False
+        if kind not in self._ids:
+            self._ids[kind] = {id(one) for one in self._values if type(one) is kind}
+        return id(value) in self._ids[kind]
 
 
 def _modules(space: Mapping[str, Any], names: Set[str]) -> Iterator[dict[str, Any]]:

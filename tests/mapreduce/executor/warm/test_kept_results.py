@@ -71,6 +71,18 @@ def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Noteboo
     assert made != first[1][0]
 
 
+def test_the_object_of_a_class_in_map_batches_is_kept(notebook: Notebook) -> None:
+    notebook.cell("""
+        import mapreduce, numpy, time
+        class Embed:
+            def __init__(self): self.weights = numpy.array([time.monotonic_ns()])
+            def __call__(self, batch): return self.weights.tolist()
+        made = [mapreduce.Dataset.range(1).map_batches(Embed).collect() for _ in range(2)]
+    """)
+    first, second = notebook.names["made"]
+    assert first == second
+
+
 def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     notebook.cell(
