@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from mapreduce.reuse.code import watching
 from mapreduce.usercode.isolation.namespaces import Parts
-from mapreduce.usercode.shipping.ownership import is_own
+from mapreduce.usercode.shipping.ownership import is_own, is_own_file
 
 _SETTER = re.compile(
     r"_?(set|reset|(un)?register|install|enable|disable|configure|patch|use_|add_|manual_seed).*"
@@ -42,7 +42,11 @@ class LibraryChanges:
 
     def __init__(self) -> None:
         self._bodies: set[CodeType] = set()
-        watching.note_modules(self._bodies)
+        watching.listen("exec", self._note)
+
+    def _note(self, code: Any) -> None:
+        if (file := getattr(code, "co_filename", "")).endswith(".py") and is_own_file(file):
+            self._bodies.add(code)
 
     def suspect(self, pickled: bytes) -> str:
         """What the loaded job may have changed, or "". `pickled` is its code."""

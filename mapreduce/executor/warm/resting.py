@@ -57,6 +57,9 @@ class Resting:
     def begin_run(self) -> bool:
         """Returns True if a new process would find the same modules as this one."""
         importlib.invalidate_caches()
+        if self._imported.variables:  # isolation has removed them
+            os.environb.update(self._imported.variables)
+            self._surroundings = surroundings()
         return self._imported.is_current()
 
     def _free_memory(self) -> None:

@@ -9,10 +9,10 @@ import functools
 import os
 import sys
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import CodeType, FrameType
+from types import FrameType
 from typing import Any, Literal
 
 from mapreduce.api import Context
@@ -149,7 +149,7 @@ def _is_written(path: str, flags: int | None) -> bool:
 
 
 _watches: list[Watch | Opened] = []
-_bodies: list[set[CodeType]] = []
+_listeners: dict[str, Callable[..., None]] = {}
 _shared: "weakref.WeakKeyDictionary[object, Reads]" = weakref.WeakKeyDictionary()
 
 
@@ -190,19 +190,17 @@ def _add_hook() -> None:
     sys.addaudithook(_hear)
 
 
-def note_modules(bodies: set[CodeType]) -> None:
-    """From now on, add the code of each module of the user that runs to `bodies`."""
+def listen(event: str, listener: Callable[..., None]) -> None:
+    """From now on, call `listener` with the arguments of an audit event. A second hook would slow
+    down all events."""
     _add_hook()
-    _bodies.append(bodies)
+    _listeners[event] = listener
 
 
 def _hear(event: str, arguments: tuple[Any, ...]) -> None:
-    if event not in _EVENTS:
-        return
-    if event == "exec" and _bodies and _users_path(event, arguments[0], sys._getframe()):
-        for bodies in _bodies:
-            bodies.add(arguments[0])
-    if _watches:
+    if event in _listeners:
+        _listeners[event](*arguments)
+    if event in _EVENTS and _watches:
         # The call fails too if its path is wrong, with the error that the user expects.
         with contextlib.suppress(OSError, TypeError, ValueError):
             frame = sys._getframe(1)

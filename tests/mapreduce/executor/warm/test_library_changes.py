@@ -34,6 +34,18 @@ def test_the_usual_use_of_libraries_keeps_the_process(notebook: Notebook, is_mod
     assert notebook.run("act()")[0] == notebook.run("act()")[0]
 
 
+def test_a_library_keeps_the_variables_that_it_has_set_when_it_was_imported(
+    notebook: Notebook,
+) -> None:
+    notebook.write(notebook.site / "library.py", "import os; os.environ['OF_LIBRARY'] = '1'")
+    notebook.write(notebook.home / "own.py", "import os, library; os.environ['OWN'] = '2'")
+    notebook.cell("import own; del os.environ['OF_LIBRARY'], os.environ['OWN']")
+    ask = "own.__name__, os.environ['OF_LIBRARY']"
+    process, value = notebook.run(ask)
+    assert notebook.run(ask) == (process, value)
+    assert notebook.run("'OWN' in os.environ") == (process, False)
+
+
 @pytest.mark.parametrize(
     "statement",
     [
