@@ -36,7 +36,7 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
     first, *parts = _separated(name)
     if first not in known:
         raise JobError(f"no {kind} format {first!r}; there are {', '.join(known)}")
-    format_type = known[first]
+    format_type: type = known[first]
     hints = _option_types(format_type)
     options = {}
     for option in parts:
@@ -45,7 +45,7 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
             raise JobError(_no_such_option(kind, first, option, hints))
         options[field] = _value(f"{kind} format {first}", field, value, hints[field])
     try:
-        return format_type(**options)
+        return known[first](**options)
     except (TypeError, ValueError) as error:
         raise JobError(f"the {kind} format {name!r} is not valid: {error}") from None
 
