@@ -7,6 +7,9 @@ from tests.simulation.files.broken import BROKEN, Hasty, broken_run
 from tests.simulation.files.run import Run
 
 CAUGHT_BY = {
+    "the scan reads one replica": 7,
+    "the scan reads no backups": 14,
+    "an upload has no heartbeat": 2,
     "an upload does not confirm its lease": 17,
     "a copy does not confirm its source": 128,
     "an unsettled record frees chunks": 42,
