@@ -20,6 +20,9 @@ needs_spark = pytest.mark.skipif(
     reason="Spark needs PySpark (the extra `spark`) and Java",
 )
 
+QUICK_JAVA = {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
+"""Variables for a JVM that lives for seconds: it would spend most of them on optimizing itself."""
+
 
 def stop_java() -> None:
     """End the JVM that PySpark keeps in this process after its context has stopped."""
@@ -42,7 +45,9 @@ def standalone_cluster(folder: Path) -> Iterator[str]:
     log = folder / "spark.log"
 
     def start(host: str, kind: str, *arguments: str) -> subprocess.Popen[bytes]:
-        environment = os.environ | {"SPARK_LOCAL_IP": host, "SPARK_LOCAL_DIRS": str(folder)}
+        environment = (
+            os.environ | QUICK_JAVA | {"SPARK_LOCAL_IP": host, "SPARK_LOCAL_DIRS": str(folder)}
+        )
         spark_class = Path(pyspark.__file__).with_name("bin") / "spark-class"
         command = [str(spark_class), f"org.apache.spark.deploy.{kind}", "--host", host]
         with log.open("ab") as file:

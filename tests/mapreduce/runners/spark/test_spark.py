@@ -155,6 +155,7 @@ def run_command(folder: Path, *words: str | Path) -> str:
     """Run a command in `folder`, which also has its temporary files. Returns its stderr."""
     (folder / "tmp").mkdir()
     environment = os.environ | {
+        **spark.QUICK_JAVA,
         "PATH": f"{COMMAND.parent}:{os.environ['PATH']}",  # as in an activated environment
         "SPARK_LOCAL_IP": "127.0.0.1",
         "TMPDIR": str(folder / "tmp"),
