@@ -276,7 +276,7 @@ def test_a_job_that_has_never_run_has_a_status(term):
 
 def test_the_status_says_that_a_commit_waits_for_the_lock_of_its_folder(term, tmp_path):
     def text():
-        return state_text(msgspec.to_builtins(term.requests.job_status("locked")))
+        return state_text(term.requests.job_status("locked"))
 
     folder = FolderOutput(tmp_path / "out")
     term.requests.new_job(job_spec("locked", reducers=0, output=f"file://{folder}"), SOURCE)
