@@ -33,12 +33,11 @@ from dynamo.config import ClusterConfig
 from dynamo.ending import held_back
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.cluster.connection import Record
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from mapreduce.report.record import of_reply
+from mapreduce.report.record import JobRecord
 from mapreduce.runners.cluster import polling, transfers
 
 WORDCOUNT = EXAMPLES / "wordcount.py"
@@ -104,8 +103,8 @@ def count_words(config: ClusterConfig) -> bool:
             lambda: transfers.upload(store, uploads),
         )
         record = run_job(config)
-        show.echo(job_view.details(of_reply(record)))
-        if record["state"] != "succeeded":
+        show.echo(job_view.details(record))
+        if record.state != "succeeded":
             return False
         expected = sequential_count(one.source for one in uploads)
         return compare(output_lines(store), expected)
@@ -130,7 +129,7 @@ def library_uploads() -> list[transfers.Upload]:
     ]
 
 
-def run_job(config: ClusterConfig, during: Callable[[], None] = lambda: None) -> Record:
+def run_job(config: ClusterConfig, during: Callable[[], None] = lambda: None) -> JobRecord:
     """Create and start the job, and wait for its end. Calls `during` while it is running."""
     to = options.open_cluster(config)
     sizes = {"reducers": 4, "split_mib": 1}  # many tasks from little data

@@ -38,8 +38,8 @@ def main() -> None:
             with options.open_store(config) as store:
                 transfers.upload(store, demo.library_uploads())
             record = demo.run_job(config, during=lambda: kill_worker(config, cluster))
-            if record["state"] != "succeeded":
-                raise SystemExit(f"the job has not succeeded: {record['error']}")
+            if record.state != "succeeded":
+                raise SystemExit(f"the job has not succeeded: {record.error}")
             photograph(f"http://{config.ui}/jobs/{demo.JOB}", chromium)
     print(f"wrote {PICTURE}")
 

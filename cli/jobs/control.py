@@ -98,17 +98,18 @@ def jobs(
       mapreduce jobs --label team=search
       mapreduce jobs --name 'wc-*' --limit 10 --json
     """
-    newest_first = reversed(open_master(config).jobs())
+    replies = {reply["name"]: reply for reply in reversed(open_master(config).jobs())}
     found = [
         record
-        for record in newest_first
-        if fnmatch.fnmatchcase(record["name"], pattern)
-        and (not states or record["state"] in states)
-        and all(_has_label(record.get("labels", {}), label) for label in labels)
+        for record in map(of_reply, replies.values())
+        if fnmatch.fnmatchcase(record.name, pattern)
+        and (not states or record.state in states)
+        and all(_has_label(record.labels, label) for label in labels)
     ]
     hides = not (everything or as_json or labels) and pattern == "*"
-    listed = [record for record in found if not (hides and unnamed.is_hidden(of_reply(record)))]
-    show.answer(as_json, listed[:limit], [job_view.table(list(map(of_reply, listed[:limit])))])
+    listed = [record for record in found if not (hides and unnamed.is_hidden(record))]
+    shown = listed[:limit]
+    show.answer(as_json, [replies[record.name] for record in shown], [job_view.table(shown)])
     if hidden := len(found) - len(listed):
         click.echo(f"and {show.number_of(hidden, 'finished action')}: see --all", err=True)
 
@@ -147,17 +148,17 @@ def logs(name: str, task: str | None, follow: bool, servers: bool, config: Clust
     from mapreduce.runners.cluster import logs as tasklogs
 
     master = open_master(config)
-    record = master.job_status(name)
+    record = of_reply(master.job_status(name))
     last = None
     with open_store(config) as store:
         if follow:
-            found = tasklogs.follow(store, lambda: master.job_status(name), task)
+            found = tasklogs.follow(store, lambda: of_reply(master.job_status(name)), task)
         else:
-            found = tasklogs.read(store, record["run"] or name, task)
+            found = tasklogs.read(store, record.run or name, task)
         for log in found:
             if log[:2] != last:
                 last = log[:2]
-                step = f" of step {log.step}" if record["steps"] > 1 else ""
+                step = f" of step {log.step}" if record.steps > 1 else ""
                 click.echo(f"== {log.attempt}{step}")
             click.echo(safe_text(log.text), nl=not log.text.endswith("\n"))
     if last is None:
@@ -169,7 +170,7 @@ def logs(name: str, task: str | None, follow: bool, servers: bool, config: Clust
 def _print_server_lines(name: str, task: str | None, config: ClusterConfig) -> None:
     from mapreduce.cluster import serverlog
 
-    run = open_master(config).job_status(name)["run"]
+    run = of_reply(open_master(config).job_status(name)).run
     names_it = re.compile(rf"\b{re.escape(task)}\b" if task else "").search
     with open_store(config) as store:
         found = [line for line in serverlog.read(store, run) if names_it(line.text)]
@@ -322,7 +323,7 @@ def rm(
 
 
 def _remove(master: Connection, names: Sequence[str], with_output: bool, yes: bool) -> None:
-    found = _matching(names, [record["name"] for record in master.jobs()])
+    found = _matching(names, [record.name for record in map(of_reply, master.jobs())])
     if not found:
         click.echo("no job has a name like that", err=True)
         return
@@ -344,7 +345,7 @@ def _remove(master: Connection, names: Sequence[str], with_output: bool, yes: bo
 def _delete_uploads(config: ClusterConfig, master: Connection) -> None:
     from mapreduce.runners.cluster import input_copies  # slow to import
 
-    inputs = [path for record in master.jobs() for path in record["inputs"]]
+    inputs = [path for record in map(of_reply, master.jobs()) for path in record.inputs]
     with open_store(config) as store:
         deleted = input_copies.delete_unused(store, inputs)
     click.echo(f"deleted {show.number_of(deleted, 'uploaded file')} that no job uses")

@@ -22,6 +22,7 @@ from mapreduce.data.locations import is_uploaded
 from mapreduce.environments import variables
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.report.record import of_reply
 from mapreduce.runners.cluster import input_copies, outages, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.submission import Submission
@@ -184,10 +185,11 @@ def run_and_wait(to: Connections, name: str, details: bool, start: Start) -> Non
 
 def _how_to_update(to: Connections, name: str) -> str:
     with contextlib.suppress(DynamoError):  # it would hide how the job ended
-        record, command = to.master.job_status(name), f"mapreduce run_job {name} --wait --update"
-        if record["state"] != "failed" or not _arguments(to, name):
+        record = of_reply(to.master.job_status(name))
+        command = f"mapreduce run_job {name} --wait --update"
+        if record.state != "failed" or not _arguments(to, name):
             return ""
-        if record["has_kept_work"]:
+        if record.has_kept_work:
             return f"its finished work is kept: `{command} --reuse` continues with corrected files"
         return f"`{command}` runs it again with corrected files"
     return ""

@@ -16,6 +16,7 @@ from dynamo.errors import RequestError
 from dynamo.files import Progress
 from mapreduce.data import formats, merging, outputs
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.report.record import of_reply
 from mapreduce.runners.bars import copy_bar
 from mapreduce.runners.output_decoder import OutputDecoder, decoder_for
 
@@ -70,7 +71,8 @@ def output(
 
             spec, _ = read_spec(store, name)
             check_mergeable(spec)
-            decoder = decoder_for(store, master.job_status(name), keyfiles.person(), trust)
+            record = of_reply(master.job_status(name))
+            decoder = decoder_for(store, record, keyfiles.person(), trust)
             decoder.check_names(chosen)
             blocks = partial(_merged, folder, chosen, spec, decoder)
         if to is None:

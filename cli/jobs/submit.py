@@ -28,12 +28,11 @@ from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
-from mapreduce.cluster.connection import Record
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.environments import masking
 from mapreduce.environments.masked_output import data_output, masked_output
-from mapreduce.report.record import of_reply
+from mapreduce.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import local_inputs, outages
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.scheduling.tasknames import parse_task
@@ -133,7 +132,7 @@ def run_job(
     """
     to = open_cluster(config)
     if update and not trust:
-        record = to.master.job_status(name)
+        record = of_reply(to.master.job_status(name))
         _check_own(record, "--update runs and sends the local files that it names")
     reuse_options = [option for option, is_given in reuse.items() if is_given]
     if dry_run and update:
@@ -184,14 +183,14 @@ def replay(
     from mapreduce.runners.cluster.replay import replay as pairs_of
     from mapreduce.runners.cluster.replay import variables_here
 
-    record = open_master(config).job_status(name)
+    record = of_reply(open_master(config).job_status(name))
     if not trust:
         _check_own(record, "replay runs its code in this process, with your key")
     task_name, count = parse_task(task), 0
     env: dict[str, str] = {}
     try:
         with open_store(config) as store, data_output() as output:
-            env = variables_here(records.read_spec(store, record["name"])[0])
+            env = variables_here(records.read_spec(store, record.name)[0])
             # The masking ends before the debugger begins.
             with (
                 masked_output(env),
@@ -216,11 +215,11 @@ def replay(
     click.echo(f"task {task} of job {name} returned {count:,} pairs without an error", err=True)
 
 
-def _check_own(record: Record, danger: str) -> None:
+def _check_own(record: JobRecord, danger: str) -> None:
     """Raise if a job is another person's."""
-    if job_view.owner(of_reply(record)) not in ("", keyfiles.person()):
+    if job_view.owner(record) not in ("", keyfiles.person()):
         raise RequestError(
-            f"job {record['name']} belongs to {record['owner']}, and {danger}; add --trust if you "
+            f"job {record.name} belongs to {record.owner}, and {danger}; add --trust if you "
             "accept that"
         )
 
@@ -332,16 +331,16 @@ def _check_fetch(output: str, target: Path, replace: bool) -> None:
 
 
 def _fetch(to: Connections, name: str, target: Path) -> None:
-    record = to.master.job_status(name)
-    if record["state"] != "succeeded":
-        if record["state"] == "running":
-            command = f"dynamo get -r {record['output']} -o {target}"
+    record = of_reply(to.master.job_status(name))
+    if record.state != "succeeded":
+        if record.state == "running":
+            command = f"dynamo get -r {record.output} -o {target}"
             click.echo(f"`{command}` fetches its output when it has succeeded", err=True)
         return
     target.mkdir(parents=True, exist_ok=True)
     # An older output stays until all of the new one is here.
     with tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
-        downloads = file_transfer.plan_downloads(to.store, record["output"], Path(new))
+        downloads = file_transfer.plan_downloads(to.store, record.output, Path(new))
         file_transfer.download(to.store, downloads)
         names = [download.target.relative_to(new) for download in downloads]
         with ending.held_back():

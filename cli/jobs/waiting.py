@@ -36,10 +36,9 @@ def wait_and_tell(to: Connections, name: str, details: bool, start: Start | None
 
         if start:
             start(lambda lost_s: detached())
-        reply = polling.wait(
+        record = polling.wait(
             to, name, progress=True, printed=True, detached=detached, is_known=start is not None
         )
-        record = of_reply(reply)
         if not record.state.ended:
             _print_how_to_return(name)
             again = not signals and _pressed_again(presses)

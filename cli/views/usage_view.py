@@ -1,7 +1,6 @@
 """What attempts have used, and the profile of a job, as text."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from dynamo.cli.views import show
 from mapreduce.outcomes import HotLine
@@ -12,11 +11,6 @@ COLUMNS = "cpu", "memory", "records"
 LINES_SHOWN = 10
 LEAST_SHARE = 0.005
 """Lines with less of the time are left out."""
-
-
-class ProfileRow(NamedTuple):
-    line: HotLine
-    share: float
 
 
 def text(usage: Usage) -> str:
@@ -37,12 +31,12 @@ def cells(usage: Usage | None) -> tuple[str, str, str]:
     return cpu, memory, f"{usage.records:,}"
 
 
-def profile_rows(lines: Sequence[HotLine]) -> list[ProfileRow]:
+def profile_rows(lines: Sequence[HotLine]) -> list[tuple[HotLine, float]]:
     """The user's hottest lines with their shares of all sampled time, then the engine's time."""
     total_s = sum(line.seconds for line in lines) or 1.0
-    rows = [ProfileRow(line, line.seconds / total_s) for line in lines]
-    own = [row for row in rows if row.line.file and row.share >= LEAST_SHARE]
-    return own[:LINES_SHOWN] + [row for row in rows if not row.line.file]
+    rows = [(line, line.seconds / total_s) for line in lines]
+    own = [(line, share) for line, share in rows if line.file and share >= LEAST_SHARE]
+    return own[:LINES_SHOWN] + [(line, share) for line, share in rows if not line.file]
 
 
 def profile(lines: Sequence[HotLine]) -> list[str]:

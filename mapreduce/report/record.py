@@ -9,12 +9,13 @@ from collections.abc import Mapping
 from typing import Any
 
 import msgspec
+from msgspec.structs import asdict
 
 from mapreduce.jobs.notes import Note
 from mapreduce.outcomes import HotLine
 from mapreduce.report.summary import SkippedRecord, StepSummary, Summary
 from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import StageStatus
+from mapreduce.scheduling.status import JobStatus, StageStatus
 from mapreduce.scheduling.usage import Usage
 
 TASKS_LIMIT = 100
@@ -165,6 +166,13 @@ def seconds(record: JobRecord) -> float | None:
     if record.started_at is None:
         return None
     return (time.time() if record.ended_at is None else record.ended_at) - record.started_at
+
+
+def as_status(record: JobRecord) -> JobStatus:
+    job = asdict(record) | {"job": record.name, "parallel": ()}
+    # The record of a parallel step has only what differs from the job's.
+    parallel = [job | asdict(step) for step in record.parallel]
+    return msgspec.convert(job | {"parallel": parallel}, JobStatus)
 
 
 def as_summary(record: JobRecord) -> Summary:

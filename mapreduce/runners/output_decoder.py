@@ -1,7 +1,7 @@
 """Decodes the files of a job's output for a reader. Pickles are checked first."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from dynamo.store import Store
 from mapreduce.api import Pair
@@ -10,6 +10,7 @@ from mapreduce.data.digests import Verifier
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.errors import OutputChanged
 from mapreduce.jobs import provenance, store_keys
+from mapreduce.report.record import JobRecord
 
 
 class OutputDecoder(NamedTuple):
@@ -39,14 +40,14 @@ class OutputDecoder(NamedTuple):
             raise OutputChanged(self.folder)
 
 
-def decoder_for(store: Store, record: Mapping[str, Any], reader: str, trust: bool) -> OutputDecoder:
+def decoder_for(store: Store, record: JobRecord, reader: str, trust: bool) -> OutputDecoder:
     """The decoder for a job that has succeeded on a cluster. `reader` is the name of the key that
     reads; with `trust` they accept any objects from another person."""
-    decoder = OutputDecoder(record["output"], record["output_format"])
+    decoder = OutputDecoder(record.output, record.output_format)
     if not isinstance(formats.writing(decoder.output_format), WritePickle):
         return decoder
-    prefix = store_keys.output_digests(record["run"])
-    digests = provenance.read_digests(store, prefix, record.get("output_parts", ()))
-    is_own = bool(digests) and record["owner"] == reader
+    prefix = store_keys.output_digests(record.run)
+    digests = provenance.read_digests(store, prefix, record.output_parts)
+    is_own = bool(digests) and record.owner == reader
     trust = trust or is_own or not provenance.has_other_writers(store, reader)
     return decoder._replace(digests=digests, trust=trust)

@@ -41,10 +41,10 @@ def test_a_worker_and_a_node_killed_in_the_middle_change_nothing(
         orphans: list[Process] = []
         killing = partial(kill_in_the_middle, config, cluster, worker, node, orphans)
         record = demo.run_job(config, during=killing)
-        assert record["state"] == "succeeded", record["error"]
+        assert record.state == "succeeded", record.error
         lines = sorted(demo.output_lines(store))
         assert lines == sorted(f"{word}\t{count}" for word, count in expected.items())
-        counters = record["counters"]
+        counters = record.counters
         assert counters["map_input_bytes"] == sum(one.size_bytes for one in uploads)
         assert counters["map_output_records"] == sum(expected.values())
         wait_until(

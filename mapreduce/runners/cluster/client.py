@@ -19,11 +19,10 @@ from dynamo.catalog import calls
 from dynamo.errors import DynamoError, RequestError
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce import checks
-from mapreduce.cluster.connection import Record
 from mapreduce.data.locations import is_uploaded
 from mapreduce.errors import JobFailed
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.report.record import of_reply
+from mapreduce.report.record import JobRecord, of_reply
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import connections, notebook, outages, unnamed
 from mapreduce.runners.cluster.connections import Connections
@@ -184,7 +183,7 @@ class Cluster:
     def jobs(self, name: str = "*", state: str | None = None) -> list[JobHandle]:
         """The jobs whose names match the pattern `name`, the oldest first. `state` selects those in
         one state."""
-        return [self._handle(record["name"]) for record in self._records(name, state)]
+        return [self._handle(record.name) for record in self._records(name, state)]
 
     def workers(self) -> list[dict[str, Any]]:
         """The live workers, each with the fields of `mapreduce.scheduling.status.WorkerStatus`."""
@@ -200,11 +199,11 @@ class Cluster:
         reverses this."""
         self._master.drain_worker(worker, not undo)
 
-    def _records(self, name: str = "*", state: str | None = None) -> list[Record]:
+    def _records(self, name: str = "*", state: str | None = None) -> list[JobRecord]:
         return [
             record
-            for record in self._master.jobs()
-            if fnmatch.fnmatchcase(record["name"], name) and state in (None, record["state"])
+            for record in map(of_reply, self._master.jobs())
+            if fnmatch.fnmatchcase(record.name, name) and state in (None, record.state)
         ]
 
     def _handle(self, name: str) -> JobHandle:
@@ -214,8 +213,7 @@ class Cluster:
         return f"<Cluster {self.config.path}>"
 
     def _repr_html_(self) -> str:
-        newest_first = map(of_reply, reversed(self._records()))
-        return notebook.jobs(one for one in newest_first if not unnamed.is_hidden(one))
+        return notebook.jobs(one for one in self._records()[::-1] if not unnamed.is_hidden(one))
 
 
 def cluster_of(given: Cluster | str | os.PathLike[str] | None) -> Cluster:

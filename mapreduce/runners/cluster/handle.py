@@ -16,11 +16,10 @@ from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.errors import JobFailed
-from mapreduce.report.record import as_summary, of_reply
+from mapreduce.report.record import as_status, as_summary, of_reply
 from mapreduce.runners.cluster import logs, notebook, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
-from mapreduce.runners.cluster.polling import as_status
 from mapreduce.runners.output_decoder import decoder_for
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.scheduling.events import JobState
@@ -48,14 +47,13 @@ class JobHandle:
 
     def status(self) -> JobStatus:
         """The status of the job. Times are in seconds since 1970."""
-        return as_status(self.record())
+        return as_status(of_reply(self.record()))
 
     @property
     def counters(self) -> dict[str, int]:
         """The total counters of all finished tasks, including those of the user. Each task counts
         once."""
-        counters: dict[str, int] = self.record()["counters"]
-        return counters
+        return of_reply(self.record()).counters
 
     def wait(
         self,
@@ -77,7 +75,7 @@ class JobHandle:
     @OneLineInterrupt()
     def _awaited(
         self, progress: Progress | bool | None, printed: bool = False, timeout_s: float = math.inf
-    ) -> Record:
+    ) -> JobRecord:
         try:
             return polling.wait(self._to, self.name, progress, printed=printed, timeout_s=timeout_s)
         except KeyboardInterrupt as interrupt:
@@ -90,22 +88,22 @@ class JobHandle:
     def run(self, *, reuse: bool = False) -> JobStatus:
         """Start the job again after it has failed or was killed. With `reuse`, the finished work
         that was kept does not run again."""
-        return as_status(self._master.run_job(self.name, ["reuse"] if reuse else []))
+        return as_status(of_reply(self._master.run_job(self.name, ["reuse"] if reuse else [])))
 
     def kill(self, task: str | None = None) -> JobStatus:
         """Kill the job: end its processes and delete its intermediate data. With `task`, such as
         "map-00003", kill only the running attempts of that task, which then starts again."""
         if task is None:
-            return as_status(self._master.kill_job(self.name))
-        return as_status(self._master.kill_task(self.name, task))
+            return as_status(of_reply(self._master.kill_job(self.name)))
+        return as_status(of_reply(self._master.kill_task(self.name, task)))
 
     def pause(self) -> JobStatus:
         """Start no further tasks of the job. Running tasks continue."""
-        return as_status(self._master.pause_job(self.name))
+        return as_status(of_reply(self._master.pause_job(self.name)))
 
     def resume(self) -> JobStatus:
         """Continue a paused job."""
-        return as_status(self._master.resume_job(self.name))
+        return as_status(of_reply(self._master.resume_job(self.name)))
 
     def remove(self, output: bool = False) -> None:
         """Delete everything about the job, including its logs and history, and with `output` also
@@ -122,28 +120,28 @@ class JobHandle:
         """
         return self._results(self._awaited(progress=False), trust)
 
-    def _results(self, record: Record, trust: bool = False) -> RunResult:
-        if record["state"] != JobState.SUCCEEDED:
-            raise JobFailed(self.name, record["state"], record["error"])
-        output = outputs.open_output("store", record["output"], self._store)
-        parts = record.get("output_parts") or list(filter(outputs.holds_output, output.names()))
+    def _results(self, record: JobRecord, trust: bool = False) -> RunResult:
+        if record.state != JobState.SUCCEEDED:
+            raise JobFailed(self.name, record.state, record.error)
+        output = outputs.open_output("store", record.output, self._store)
+        parts = record.output_parts or list(filter(outputs.holds_output, output.names()))
         decoder = decoder_for(self._store, record, self._to.person, trust)
         decoder.check_names(parts)
         return RunResult(
-            record["output"],
-            record["output_format"],
-            msgspec.to_builtins(as_summary(of_reply(record))),
+            record.output,
+            record.output_format,
+            msgspec.to_builtins(as_summary(record)),
             parts,
-            functools.partial(_read, self._to, record["output"]),
+            functools.partial(_read, self._to, record.output),
             # The record counts the pairs of named outputs too.
-            None if record["counters"].get("named_output_records") else record["output_records"],
+            None if record.counters.get("named_output_records") else record.output_records,
             decoder,
         )
 
     def logs(self, task: str | None = None) -> list[Log]:
         """The task logs of the latest run: what its attempts printed. `task` selects a kind, a task
         or an attempt, such as "map", "map-00003" or "map-00003.1"."""
-        run = self.record()["run"]
+        run = of_reply(self.record()).run
         return list(logs.read(self._store, run, task)) if run else []
 
     def history(self) -> list[JobRecord]:

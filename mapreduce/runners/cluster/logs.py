@@ -4,15 +4,14 @@ import contextlib
 import itertools
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.cluster.connection import Record
 from mapreduce.jobs import store_keys
+from mapreduce.report.record import JobRecord, StepRecord
 from mapreduce.runners.printed import Printed, news
-from mapreduce.scheduling.events import JobState
 
 READ_AT_ONCE = 50
 POLL_S = 0.5
@@ -42,7 +41,7 @@ def read(store: Store, run: str, task: str | None = None) -> Iterator[Log]:
     return read_keys(store, run, _keys(store, run, task))
 
 
-def follow(store: Store, ask: Callable[[], Record], task: str | None = None) -> Iterator[Log]:
+def follow(store: Store, ask: Callable[[], JobRecord], task: str | None = None) -> Iterator[Log]:
     """The logs of the current run, first the existing text and then new text, until the job has
     ended.
 
@@ -50,7 +49,7 @@ def follow(store: Store, ask: Callable[[], Record], task: str | None = None) -> 
     """
     changing = _ChangingLogs(store)
     record = ask()
-    run, ended = record["run"], False
+    run, ended = record.run, False
     while True:
         record = ask()
         for log, before in changing.read(record, run, _keys(store, run, task)):
@@ -58,7 +57,7 @@ def follow(store: Store, ask: Callable[[], Record], task: str | None = None) -> 
                 yield log._replace(text=new)
         if ended:
             return
-        ended = record["run"] != run or JobState(record["state"]).ended
+        ended = record.run != run or record.state.ended
         time.sleep(POLL_S)
 
 
@@ -71,11 +70,9 @@ class _ChangingLogs:
         self._complete: set[str] = set()
         self._running: set[str] = set()
 
-    def read(
-        self, record: Mapping[str, Any], run: str, keys: Iterable[str]
-    ) -> Iterator[tuple[Log, str]]:
+    def read(self, record: JobRecord, run: str, keys: Iterable[str]) -> Iterator[tuple[Log, str]]:
         """The logs under `keys`, each with its text at the last call."""
-        now_running = {task["attempt"] for task in record["tasks"]}
+        now_running = {task.attempt for task in record.tasks}
         running, self._running = now_running | self._running, now_running
         keys = [key for key in keys if key not in self._complete]
         for key, log in zip(keys, read_keys(self._store, run, keys), strict=True):
@@ -103,16 +100,15 @@ class ShownLogs:
         """How much of the log of each attempt was there while it ran."""
         self._has_cut = False
 
-    def __call__(self, record: Mapping[str, Any]) -> None:
-        has_ended = JobState(record["state"]).ended
-        is_silent = record.get("is_silent", False)
-        if is_silent and self._printed is None:  # most short jobs: the store need not be asked
+    def __call__(self, record: JobRecord) -> None:
+        has_ended = record.state.ended
+        if record.is_silent and self._printed is None:  # most short jobs need not ask the store
             return
         if self._printed is None:
-            self._printed = Printed(record["steps"], f"see `mapreduce logs {record['name']}`")
-        if not record["run"] or self._printed.is_full:
+            self._printed = Printed(record.steps, f"see `mapreduce logs {record.name}`")
+        if not record.run or self._printed.is_full:
             return
-        if has_ended and not is_silent:
+        if has_ended and not record.is_silent:
             time.sleep(LAST_LOG_S)
         began = time.monotonic()
         if began < self._next_read and not has_ended:
@@ -122,24 +118,25 @@ class ShownLogs:
         now = time.monotonic()
         self._next_read = now + max(READ_AGAIN_S, PAUSE_FACTOR * (now - began))
 
-    def _show(self, record: Mapping[str, Any], printed: Printed, has_ended: bool) -> None:
-        run = record["run"]
-        may_have_errors = not has_ended or bool(record["first_error"])
+    def _show(self, record: JobRecord, printed: Printed, has_ended: bool) -> None:
+        run = record.run
+        may_have_errors = not has_ended or bool(record.first_error)
         if self._has_cut and not may_have_errors:
             # No attempt has failed, so the tasks themselves have printed these tracebacks.
             self._changing = _ChangingLogs(self._store)
         keys = _keys(self._store, run) if has_ended else self._current_keys(record)
-        running = {task["attempt"] for task in record["tasks"]}
+        running = {task.attempt for task in record.tasks}
         for log, before in self._changing.read(record, run, keys):
             if log.attempt in running:
                 self._own_characters[log[:2]] = len(before)
             output = self._without_error(log) if may_have_errors else log.text
             printed.show(log.step, log.attempt, output, has_ended=has_ended)
 
-    def _current_keys(self, record: Mapping[str, Any]) -> Iterator[str]:
+    def _current_keys(self, record: JobRecord) -> Iterator[str]:
         """A running job may have many other keys, so only the logs of current steps are listed."""
-        for step in (record, *record.get("parallel", ())):
-            subjob = store_keys.subjob(record["run"], step["step"] - 1, step["sampling"])
+        steps: list[JobRecord | StepRecord] = [record, *record.parallel]
+        for step in steps:
+            subjob = store_keys.subjob(record.run, step.step - 1, step.sampling)
             yield from self._store.list(store_keys.logs(subjob))
 
     def _without_error(self, log: Log) -> str:

@@ -14,33 +14,23 @@ STAGE_COLUMNS = ("stage", "done", "running", "waiting", "tasks", "failed attempt
 JOB_COLUMNS = ("job", "state", "map", "reduce", "created", "seconds", "output")
 
 
-class View:
-    """HTML for IPython's `display`."""
-
-    def __init__(self, html: str) -> None:
-        self._html = html
-
-    def _repr_html_(self) -> str:
-        return self._html
-
-
 @contextmanager
 def live(record: JobRecord) -> Iterator[Callable[[JobRecord], object]]:
     """Show a job below the cell. Yields a function that updates the view from a newer record."""
-    from IPython.display import display
+    from IPython.display import HTML, display
 
-    shown = display(View(job(record)), display_id=True)
+    shown = display(HTML(job(record)), display_id=True)
 
     def update(newer: JobRecord) -> None:
         nonlocal record
         record = newer
-        shown.update(View(job(record)))
+        shown.update(HTML(job(record)))
 
     try:
         yield update
     finally:
         if record.state is JobState.RUNNING:
-            shown.update(View(job(record, "no longer followed, and may still run")))
+            shown.update(HTML(job(record, "no longer followed, and may still run")))
 
 
 def job(record: JobRecord, state: str = "") -> str:

@@ -5,16 +5,11 @@ import math
 import time
 from collections.abc import Callable, Iterator
 
-import msgspec
-
-from mapreduce.cluster.connection import Record
-from mapreduce.report.record import of_reply
+from mapreduce.report.record import JobRecord, as_status, of_reply
 from mapreduce.runners import bars, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.result import Progress
-from mapreduce.scheduling.events import JobState
-from mapreduce.scheduling.status import JobStatus
 
 
 def wait(
@@ -26,7 +21,7 @@ def wait(
     timeout_s: float = math.inf,
     detached: Callable[[], bool] = lambda: False,
     is_known: bool = True,
-) -> Record:
+) -> JobRecord:
     """Wait as `JobHandle.wait` does, or until `detached` returns True. Returns the last record.
 
     Unless the job `is_known` to exist, an outage before the first answer ends the wait soon, and
@@ -34,8 +29,8 @@ def wait(
     """
     deadline, show_logs = time.monotonic() + timeout_s, logs.ShownLogs(to.store)
 
-    def ask() -> Record:
-        return to.master.await_job(name, max(0.0, deadline - time.monotonic()))
+    def ask() -> JobRecord:
+        return of_reply(to.master.await_job(name, max(0.0, deadline - time.monotonic())))
 
     def gives_up(lost_s: float) -> bool:
         is_patient = is_known and to.is_open and time.monotonic() <= deadline
@@ -44,7 +39,7 @@ def wait(
     with _shown(to, name, progress) as show_progress:
         for record in records(name, ask, gives_up):
             show_progress(record)
-            is_known = is_known or not JobState(record["state"]).ended
+            is_known = is_known or not record.state.ended
             if printed and is_known:
                 show_logs(record)
             if detached() or time.monotonic() > deadline:
@@ -53,8 +48,8 @@ def wait(
 
 
 def records(
-    name: str, ask: Callable[[], Record], gives_up: outages.GivesUp = outages.never
-) -> Iterator[Record]:
+    name: str, ask: Callable[[], JobRecord], gives_up: outages.GivesUp = outages.never
+) -> Iterator[JobRecord]:
     """Call `ask` repeatedly until the job `name` has ended, and yield the records.
 
     `ask` should itself wait for the job's end for a short time, as `Connection.await_job` does.
@@ -63,25 +58,18 @@ def records(
     while True:
         record = outages.about_job(name, ask, gives_up)
         yield record
-        if JobState(record["state"]).ended:
+        if record.state.ended:
             return
 
 
 @contextlib.contextmanager
 def _shown(
     to: Connections, name: str, progress: Progress | bool | None
-) -> Iterator[Callable[[Record], object]]:
+) -> Iterator[Callable[[JobRecord], object]]:
     """Yields the function that shows the progress of the job."""
     if notebook_bar.is_here() and not callable(progress) and progress is not False:
         with notebook.live(of_reply(to.master.job_status(name))) as show:
-            yield lambda record: show(of_reply(record))
+            yield show
     else:
         with bars.progress_callback(progress) as show_status:
             yield lambda record: show_status(as_status(record))
-
-
-def as_status(record: Record) -> JobStatus:
-    job = {**record, "job": record["name"], "parallel": ()}
-    # The record of a parallel step has only what differs from the job's.
-    parallel = [job | step for step in record.get("parallel", ())]
-    return msgspec.convert(job | {"parallel": parallel}, JobStatus)

@@ -16,7 +16,6 @@ from typing import Any, Literal, NamedTuple
 from dynamo.store import Store
 from mapreduce.api import Pair
 from mapreduce.cluster import records
-from mapreduce.cluster.connection import Record
 from mapreduce.cluster.master.stored import saved_subjobs
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
@@ -25,6 +24,7 @@ from mapreduce.executor.loaded_code import with_requirements
 from mapreduce.jobs import auto_reducers, store_keys
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec, MapTask, ReduceTask, SubjobSpec, TaskSpec
+from mapreduce.report.record import JobRecord
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.runs.run import step_folder
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -40,7 +40,7 @@ from mapreduce.usercode.shipping import loading, sidefiles
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 
-def replay(store: Store, record: Record, task: TaskName) -> Generator[Pair, None, None]:
+def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, None, None]:
     """The output of a task of the job's latest run. Errors of user code are raised while the pairs
     are read.
 
@@ -48,23 +48,23 @@ def replay(store: Store, record: Record, task: TaskName) -> Generator[Pair, None
     if its input was deleted: the store keeps the input of the latest run, and for later steps only
     if the run failed.
     """
-    spec, code = records.read_spec(store, record["name"])
+    spec, code = records.read_spec(store, record.name)
     splits = _plan(store, record, spec, task)
     with contextlib.ExitStack() as resources:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
-        side_files = SideFiles(spec, record["run"], "store", store, scratch)
+        side_files = SideFiles(spec, record.run, "store", store, scratch)
         resources.enter_context(with_requirements(spec, side_files))
         resources.enter_context(sidefiles.importable(side_files.modules()))
-        resources.enter_context(pools.code_importable(spec, code, record["run"], scratch))
-        load = functools.partial(loading.load, spec, code, record["run"])
+        resources.enter_context(pools.code_importable(spec, code, record.run, scratch))
+        load = functools.partial(loading.load, spec, code, record.run)
         task_code = resources.enter_context(contextlib.closing(TaskCode(spec, load)))
         pieces = PackStore(scratch / "pieces")
         (scratch / "pieces").mkdir()
-        key = store_keys.split_points(record["run"], task.step)  # tasks read them from `pieces`
+        key = store_keys.split_points(record.run, task.step)  # tasks read them from `pieces`
         if (split_points := store.get(key).value) is not None:
             pieces.put(key, split_points)
         environment = AttemptEnvironment(store, pieces, "store", scratch, side_files)
-        replayed = _Replay(spec, record["run"], task, splits, task_code, environment)
+        replayed = _Replay(spec, record.run, task, splits, task_code, environment)
         yield from replayed.mapped() if task.kind == "map" else replayed.reduced()
 
 
@@ -143,22 +143,22 @@ def _reducers(spec: JobSpec, step: int, splits: list[Split]) -> int:
     return auto_reducers.for_splits(splits) if wanted == "auto" else wanted
 
 
-def _plan(store: Store, record: Record, spec: JobSpec, task: TaskName) -> list[Split]:
+def _plan(store: Store, record: JobRecord, spec: JobSpec, task: TaskName) -> list[Split]:
     """The splits of the task's step. Raises `JobError` if the task does not exist."""
-    if not record["run"]:
-        raise JobError(f"job {record['name']!r} has not run yet; `mapreduce run_job` starts it")
+    if not record.run:
+        raise JobError(f"job {record.name!r} has not run yet; `mapreduce run_job` starts it")
     if task.step >= len(spec.steps):
-        raise JobError(f"job {record['name']!r} has {len(spec.steps)} steps, not {task.step + 1}")
-    splits = saved_subjobs.find_splits(store, store_keys.subjob(record["run"], task.step))
+        raise JobError(f"job {record.name!r} has {len(spec.steps)} steps, not {task.step + 1}")
+    splits = saved_subjobs.find_splits(store, store_keys.subjob(record.run, task.step))
     if not splits:
         raise JobError(
-            f"step {task.step + 1} of job {record['name']!r} has not been planned in its latest "
-            f"run, {record['run']}: there is nothing to replay"
+            f"step {task.step + 1} of job {record.name!r} has not been planned in its latest "
+            f"run, {record.run}: there is nothing to replay"
         )
     count = len(splits) if task.kind == "map" else _reducers(spec, task.step, splits)
     if task.number >= count:
         raise JobError(
-            f"step {task.step + 1} of job {record['name']!r} has {count} {task.kind} tasks, "
+            f"step {task.step + 1} of job {record.name!r} has {count} {task.kind} tasks, "
             f"numbered from 0; there is no {task.number}"
         )
     return splits

@@ -11,6 +11,7 @@ from dynamo import config, files
 from mapreduce import Cluster, Items, Job, Mapper, Step
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.errors import JobError
+from mapreduce.report.record import of_reply
 from mapreduce.runners.cluster.replay import replay
 from mapreduce.scheduling.tasknames import parse_task
 from tests.mapreduce.runners.cluster.test_cluster import INI
@@ -92,7 +93,7 @@ def test_on_a_cluster_only_the_output_stays(cluster):
 def test_a_task_over_items_is_replayed(cluster):
     handle = cluster.submit(Job("again", reducer=sum, reducers="auto"), [5, 6])
     handle.wait()
-    pairs = replay(cluster.store, handle.record(), parse_task("reduce-00000"))
+    pairs = replay(cluster.store, of_reply(handle.record()), parse_task("reduce-00000"))
     assert list(pairs) == [(0, 5), (1, 6)]
     handle.remove(output=True)
     assert not list(cluster.store.list("/_jobs/"))

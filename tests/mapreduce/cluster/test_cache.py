@@ -7,7 +7,6 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 import gevent
-import msgspec
 import pytest
 
 from dynamo import files
@@ -24,13 +23,14 @@ from mapreduce.data import outputs
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
 from mapreduce.outcomes import FullResult
+from mapreduce.report.record import as_status
 from mapreduce.reuse.cluster import eviction
 from mapreduce.reuse.cluster.entries import DAY_S, Limits
 from mapreduce.reuse.cluster.store_cache import StoreCache
 from mapreduce.reuse.contract import KEPT_S, Finished, Wanted
 from mapreduce.reuse.requests import UseCache
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import notebook, polling
+from mapreduce.runners.cluster import notebook
 from mapreduce.runs.run import End
 from mapreduce.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.scheduling.scheduler import Scheduler
@@ -200,7 +200,7 @@ def test_users_see_how_much_reused_output_is_verified(
     assert job_page.headline(record) == "Checking the output that is reused."
     assert "2 of 4" in notebook.job(record)
     with bars.job_bars() as show:
-        show(polling.as_status(msgspec.to_builtins(record)))
+        show(as_status(record))
     assert re.search("verify .*2/4", capsys.readouterr().err)
     assert second.run.verified_bytes == (4 << 20, 4 << 20)
 

@@ -9,6 +9,7 @@ from mapreduce.runners import printed
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.printed import Printed
 from mapreduce.scheduling.events import AttemptId, TaskId
+from tests.mapreduce.report.records import record
 
 
 class Talkative(Mapper):
@@ -64,10 +65,7 @@ def test_tasks_of_a_local_run_are_heard(tmp_path, capsys):
     assert shown(capsys) == ["map-00000: mapping a", "map-00000: mapping b"]
 
 
-RECORD = {
-    "name": "wc", "run": "wc-1", "state": "running", "step": 1, "steps": 1, "sampling": False,
-    "first_error": "", "tasks": [{"attempt": "map-00000.1"}],
-}  # fmt: skip
+RECORD = record("running", "map-00000.1")
 LOG = store_keys.log(AttemptId(TaskId("wc-1.1", "map", 0), 1))
 TRACEBACK = b"Traceback (most recent call last):\n  File\nValueError: no\n"
 
@@ -86,7 +84,7 @@ def test_the_output_of_a_cluster_job_is_shown_from_its_logs_up_to_the_last(capsy
         show(RECORD)
     assert shown(capsys) == ["map-00000: one", "map-00000: two"]
     store.put(LOG, b"one\ntwo\nthree")
-    show({**RECORD, "state": "succeeded", "tasks": []})
+    show(record("succeeded"))
     assert shown(capsys) == ["map-00000: three"]
 
 
@@ -94,8 +92,8 @@ def test_the_error_of_a_failed_attempt_is_left_to_the_summary(capsys, store):
     show = logs.ShownLogs(store)
     store.put(LOG, b"one\n" + TRACEBACK)
     show(RECORD)
-    show({**RECORD, "tasks": []})
-    show({**RECORD, "state": "failed", "tasks": [], "first_error": "map-00000 on w1: ..."})
+    show(record("running"))
+    show(record("failed", first_error="map-00000 on w1: ..."))
     assert shown(capsys) == ["map-00000: one"]
 
 
@@ -107,6 +105,6 @@ def test_a_traceback_that_the_task_itself_prints_is_shown(capsys, store):
     show(RECORD)  # the attempt still runs, so it has not failed
     assert shown(capsys) == [f"map-00000: {line}" for line in lines]
     show = logs.ShownLogs(store)
-    show({**RECORD, "tasks": []})
-    show({**RECORD, "state": "succeeded", "tasks": []})  # and no attempt has failed
+    show(record("running"))
+    show(record("succeeded"))  # and no attempt has failed
     assert shown(capsys) == [f"map-00000: {line}" for line in lines]

@@ -3,7 +3,6 @@
 import io
 import re
 
-import msgspec
 import pytest
 
 from dynamo import files
@@ -16,8 +15,9 @@ from mapreduce.data.outputs import keys
 from mapreduce.errors import BadRecord, JobError
 from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.report import stages
+from mapreduce.report.record import as_status
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import notebook, polling
+from mapreduce.runners.cluster import notebook
 from mapreduce.scheduling.events import AttemptId, JobState
 from tests.mapreduce.cluster.master.stored.test_takeover import begin, state
 from tests.mapreduce.cluster.master.succession import (
@@ -107,7 +107,7 @@ def test_users_see_how_many_keys_are_written(store, tmp_path, monkeypatch, capsy
         assert job_page.stages(record())[-1][:2] == ("keys", 50.0)
         assert "2 of 4" in notebook.job(record())
         with bars.job_bars() as show:
-            show(polling.as_status(msgspec.to_builtins(record())))
+            show(as_status(record()))
         assert re.search("keys .*2/4", capsys.readouterr().err)
         store.open()
         yield_until(lambda: state(term) is JobState.SUCCEEDED, "the end")

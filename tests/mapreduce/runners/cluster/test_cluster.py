@@ -22,6 +22,7 @@ from mapreduce import Cluster, Job, Mapper, Reducer, checks
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs.specs import JobSpec
+from mapreduce.report.record import of_reply
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.replay import replay
 from mapreduce.scheduling.events import JobState
@@ -360,7 +361,7 @@ def test_a_task_that_failed_can_be_replayed_on_its_own_split(cluster):
     record = job.record()
     seen = []
     with pytest.raises(ValueError, match="no 'not to be'") as caught:
-        seen += replay(cluster.store, record, parse_task("map-00000.1"))
+        seen += replay(cluster.store, of_reply(record), parse_task("map-00000.1"))
     assert caught.traceback[-1].name == "map"
     assert job.record() == record
 
@@ -369,7 +370,7 @@ def test_every_task_of_a_job_can_be_replayed(cluster, monkeypatch):
     job = submit(cluster, "replayed", Words)
     assert job.wait(DEADLINE_S).state is JobState.SUCCEEDED
     wait_until(job.history, "the end to be written down")
-    record, store = job.record(), cluster.store
+    record, store = of_reply(job.record()), cluster.store
     # The servers write meanwhile, so the keys of the store would not show who has changed it.
     for write in ("put", "put_async", "multi_put", "delete", "multi_delete"):
         monkeypatch.setattr(
@@ -390,7 +391,7 @@ def test_a_replay_names_the_record_of_what_is_seen_late(cluster):
     assert job.wait(DEADLINE_S).state is JobState.FAILED
     for task in ("map-0", "reduce-0"):
         with pytest.raises(JobError, match=r"pickle(?s:.*)at the record \(\d+, 'not to be'\)"):
-            list(replay(cluster.store, job.record(), parse_task(task)))
+            list(replay(cluster.store, of_reply(job.record()), parse_task(task)))
 
 
 def test_what_can_not_be_replayed_is_named(cluster):
@@ -403,7 +404,7 @@ def test_what_can_not_be_replayed_is_named(cluster):
         ("reduce-1", "has 1 reduce tasks"),
     ):
         with pytest.raises(JobError, match=says):
-            list(replay(cluster.store, job.record(), parse_task(task)))
+            list(replay(cluster.store, of_reply(job.record()), parse_task(task)))
 
 
 PATCHED = """

@@ -6,17 +6,15 @@ import pytest
 
 from dynamo.store import MemoryStore
 from mapreduce.jobs import store_keys
+from mapreduce.report.record import JobRecord
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.scheduling.events import AttemptId, TaskId
+from tests.mapreduce.report.records import record
 
 
 def key(kind: str, index: int, step: int = 1) -> str:
     return store_keys.log(AttemptId(TaskId(f"wc-1.{step}", kind, index), 1))
-
-
-def record(state: str, *running: str) -> dict:
-    return {"run": "wc-1", "state": state, "tasks": [{"attempt": name} for name in running]}
 
 
 def test_logs_are_read_in_order_and_other_keys_are_not(monkeypatch):
@@ -40,7 +38,7 @@ def test_who_follows_gets_each_line_once_up_to_the_last(monkeypatch):
     monkeypatch.setattr(logs, "POLL_S", 0)
     store = MemoryStore()
 
-    def steps() -> Iterator[dict]:
+    def steps() -> Iterator[JobRecord]:
         yield record("running", "map-00000.1")  # which run it is
         store.put(key("map", 0), b"one\n")
         yield record("running", "map-00000.1")

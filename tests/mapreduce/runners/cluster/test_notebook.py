@@ -69,13 +69,13 @@ def test_a_running_job_is_followed_in_one_place(monkeypatch):
 
     class Handle:
         def update(self, view):
-            shown.append(view._repr_html_())
+            shown.append(view)
 
     def display(view, display_id):
-        shown.append(view._repr_html_())
+        shown.append(view)
         return Handle()
 
-    module = types.SimpleNamespace(display=display)
+    module = types.SimpleNamespace(display=display, HTML=str)
     monkeypatch.setitem(sys.modules, "IPython.display", module)
     monkeypatch.setitem(sys.modules, "IPython", types.SimpleNamespace(display=module))
     with notebook.live(RECORD) as show:

@@ -6,6 +6,7 @@ import pytest
 
 from dynamo.errors import BatchFailed, Unreachable
 from mapreduce.runners.cluster import outages, polling
+from tests.mapreduce.report.records import record
 from tests.waiting import FOREVER_S
 
 
@@ -13,9 +14,9 @@ def asker(*answers: str):
     """Asks a master that gives these states; for "" none answers."""
     states: Iterator[str] = iter(answers)
 
-    def ask() -> dict:
+    def ask():
         if state := next(states):
-            return {"state": state}
+            return record(state)
         raise Unreachable("no master answers")
 
     return ask
@@ -29,7 +30,7 @@ def no_pauses(monkeypatch):
 def test_a_master_that_is_away_for_a_moment_is_waited_for_in_silence(monkeypatch, capsys):
     monkeypatch.setattr(outages, "BRIEF_S", FOREVER_S)
     ask = asker("running", "", "", "running", "succeeded", "never asked")
-    states = [record["state"] for record in polling.records("wc", ask)]
+    states = [one.state for one in polling.records("wc", ask)]
     assert states == ["running", "running", "succeeded"]
     assert capsys.readouterr().err == ""
 
