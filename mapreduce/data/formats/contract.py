@@ -32,7 +32,8 @@ _SHORT.maxstring = _SHORT.maxother = 80
 
 class Batch:
     """Some records of one slice, to be read once. The records are `values` with the keys from
-    `keys()`. Without `keys` the values are already pairs.
+    `keys()`. Without `keys` the values are already pairs. With `make` they are only the raw material:
+    it makes a value of each while they are read, which keeps the processor's cache warm.
 
     After a failure, `current` returns the record that was being processed. This costs nothing for
     each record, because an iterator over a list knows how many items are left.
@@ -42,11 +43,15 @@ class Batch:
     ((0, 'to'), (0, 'to'), 2, 0)
     """
 
-    __slots__ = ("_keys", "_pairs", "_unread", "_values", "column_types", "size")
+    __slots__ = ("_keys", "_make", "_pairs", "_unread", "_values", "column_types", "size")
 
     def __init__(
-        self, values: Sequence[Any], keys: Callable[[], Iterable[Any]] | None = None
+        self,
+        values: Sequence[Any],
+        keys: Callable[[], Iterable[Any]] | None = None,
+        make: Callable[[Iterable[Any]], Iterator[Any]] = iter,
     ) -> None:
+        self._make = make
         self._values = values
         self._keys = keys
         self._unread: Iterator[Any] | None = None
@@ -67,8 +72,9 @@ class Batch:
     @property
     def values(self) -> Iterator[Any]:
         """The records without their keys, instead of `pairs`."""
-        self._unread = unread = iter(self._values)
-        return map(operator.itemgetter(1), unread) if self._keys is None else unread
+        self._unread = iter(self._values)
+        values = self._make(self._unread)
+        return map(operator.itemgetter(1), values) if self._keys is None else values
 
     def with_types(self, column_types: str) -> "Batch":
         self.column_types = column_types
@@ -78,7 +84,7 @@ class Batch:
         """The records from `start` up to `stop`, or to the last one if there are fewer."""
         keys = self._keys
         part = None if keys is None else lambda: islice(keys(), start, stop)
-        return Batch(self._values[start:stop], part if start else keys)
+        return Batch(self._values[start:stop], part if start else keys, self._make)
 
     def chosen(self, flags: Sequence[bool]) -> Iterator[Pair]:
         """The records for which `flags` is true."""
@@ -102,7 +108,8 @@ class Batch:
         return 0 if unread is None else self.size - operator.length_hint(unread)
 
     def _with_keys(self, values: Iterable[Any]) -> Iterator[Pair]:
-        return iter(values) if self._keys is None else zip(self._keys(), values)
+        made = self._make(values)
+        return made if self._keys is None else zip(self._keys(), made)
 
 
 class TableBatch(Batch):

@@ -112,7 +112,7 @@ def test_a_timestamp_that_python_lacks_becomes_no_number_and_no_null(count):
 def test_dicts_have_any_names_in_their_order(count):
     names = [*["", "'}", "rows", "value0", None], *map(str, range(count))][:count]
     rows = [list(range(count)), [None] * count]
-    assert repr(dicts_of(names, rows)) == repr([dict(zip(names, row)) for row in rows])
+    assert repr(list(dicts_of(names, rows))) == repr([dict(zip(names, row)) for row in rows])
 
 
 def test_rows_of_csv_are_those_of_the_csv_module(tmp_path):

@@ -11,6 +11,7 @@ Blank lines are not rows.
 """
 
 import dataclasses
+import functools
 import itertools
 import re
 from abc import abstractmethod
@@ -100,7 +101,7 @@ class ReadRows(LineFormat):
             if self.pairs:
                 yield Batch(self._as_pairs(part, rows, positions))
             elif self.header:
-                yield Batch(dicts_of(names, rows), positions.__iter__)
+                yield Batch(rows, positions.__iter__, functools.partial(dicts_of, names))
             else:
                 yield Batch(rows, positions.__iter__)
 

@@ -283,7 +283,7 @@ def _as_dicts(part: Slice, batch: Any, texts: set[str]) -> list[dict[str, Any]]:
             f"{part.path!r} has two columns called {duplicate!r}; read the columns by position, "
             "with pairs=yes"
         )
-    return dicts_of(names, _rows(batch, texts))
+    return list(dicts_of(names, _rows(batch, texts)))
 
 
 def _as_pairs(part: Slice, batch: Any, texts: set[str], count: int) -> list[Pair]:
