@@ -1,8 +1,8 @@
 """Reads Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
 import contextlib
+import functools
 import io
-import itertools
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
@@ -116,7 +116,8 @@ class ReadParquet(ReadFormat):
         try:
             if self.pairs:
                 return Batch(_as_pairs(part, batch, texts, self.key_fields))
-            return Batch(_as_dicts(part, batch, texts), rows.__iter__)
+            as_dicts = functools.partial(dicts_of, _unique_names(part, batch))
+            return Batch(_rows(batch, texts), rows.__iter__, as_dicts)
         except BadRecord:
             raise
         except (ValueError, KeyError, OverflowError, NotImplementedError) as error:
@@ -266,24 +267,24 @@ def _start(row_group: Any) -> Any:
     return min((start for starts in pages for start in starts if start), default=0)
 
 
-def _rows(batch: Any, texts: set[str]) -> Iterator[tuple[Any, ...]]:
+def _rows(batch: Any, texts: set[str]) -> list[Any]:
     """The rows of a batch. The columns `texts` have their times as texts."""
     from mapreduce.data.formats.arrow.columns import values
 
     named = zip(batch.schema.names, batch.columns)
     columns = [values(column, times_as_text=name in texts) for name, column in named]
-    return zip(*columns) if columns else itertools.repeat((), batch.num_rows)
+    return list(zip(*columns)) if columns else [()] * batch.num_rows
 
 
-def _as_dicts(part: Slice, batch: Any, texts: set[str]) -> list[dict[str, Any]]:
-    names = batch.schema.names
+def _unique_names(part: Slice, batch: Any) -> list[str]:
+    names: list[str] = batch.schema.names
     if len(set(names)) != len(names):
         duplicate = next(name for name in names if names.count(name) > 1)
         raise BadRecord(
             f"{part.path!r} has two columns called {duplicate!r}; read the columns by position, "
             "with pairs=yes"
         )
-    return list(dicts_of(names, _rows(batch, texts)))
+    return names
 
 
 def _as_pairs(part: Slice, batch: Any, texts: set[str], count: int) -> list[Pair]:
@@ -294,5 +295,5 @@ def _as_pairs(part: Slice, batch: Any, texts: set[str], count: int) -> list[Pair
         )
     rows = _rows(batch, texts)
     if batch.num_columns == 2:
-        return list(rows)
+        return rows
     return [as_pair(row, count) for row in rows]
