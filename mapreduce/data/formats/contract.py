@@ -32,8 +32,8 @@ _SHORT.maxstring = _SHORT.maxother = 80
 
 class Batch:
     """Some records of one slice, to be read once. The records are `values` with the keys from
-    `keys()`. Without `keys` the values are already pairs. With `make` they are only the raw material:
-    it makes a value of each while they are read, which keeps the processor's cache warm.
+    `keys()`. Without `keys` the values are already pairs. With `make` they are raw material:
+    it makes a value of each while they are read, so these stay in the processor's cache.
 
     After a failure, `current` returns the record that was being processed. This costs nothing for
     each record, because an iterator over a list knows how many items are left.
