@@ -3,8 +3,6 @@
 A field that has its default is left out there. Earlier versions have stored fewer fields.
 """
 
-from typing import TYPE_CHECKING, Any
-
 import msgspec
 
 from mapreduce.jobs.notes import Note
@@ -12,16 +10,7 @@ from mapreduce.outcomes import HeavyKey, HotLine
 from mapreduce.scheduling.usage import Usage
 
 
-class _Indexed(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Users may index the parts of a record from `JobHandle.history` like the dicts of its JSON."""
-
-    if not TYPE_CHECKING:
-
-        def __getitem__(self, key: str) -> Any:
-            return msgspec.to_builtins(self)[key]
-
-
-class StageSummary(_Indexed, frozen=True):
+class StageSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     """The map, the reduce or the sampling tasks of a step."""
 
     tasks: int
@@ -45,7 +34,7 @@ class StageSummary(_Indexed, frozen=True):
 ABSENT = StageSummary(0, 0.0, 0, 0, {})
 
 
-class StepSummary(_Indexed, frozen=True):
+class StepSummary(msgspec.Struct, frozen=True, omit_defaults=True):
     map: StageSummary = ABSENT
     reduce: StageSummary = ABSENT
     sample: StageSummary = ABSENT
@@ -57,7 +46,7 @@ class StepSummary(_Indexed, frozen=True):
         return {"sample": self.sample, "map": self.map, "reduce": self.reduce}
 
 
-class SkippedRecord(_Indexed, frozen=True):
+class SkippedRecord(msgspec.Struct, frozen=True):
     """A `mapreduce.outcomes.Skipped`, with its step, which counts from 1."""
 
     step: int

@@ -6,6 +6,8 @@ import posixpath
 from collections.abc import Iterator
 
 import msgspec
+from msgspec import to_builtins
+from msgspec.structs import replace
 
 from dynamo import files
 from dynamo.interrupts import OneLineInterrupt
@@ -145,8 +147,12 @@ class JobHandle:
         return list(logs.read(self._store, run, task)) if run else []
 
     def history(self) -> list[JobRecord]:
-        """The records of the job's finished runs, the newest first."""
-        return history.runs(self._store, self.name)
+        """The records of the job's finished runs, the newest first. Their `told` and `skipped`
+        hold dicts, as in `record`."""
+        return [
+            replace(one, told=to_builtins(one.told), skipped=to_builtins(one.skipped))
+            for one in history.runs(self._store, self.name)
+        ]
 
     def past_tasks(self, run: str | None = None) -> list[PastTask]:
         """The tasks of a finished run with their attempts: when and where each ran, and how it

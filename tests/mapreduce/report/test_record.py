@@ -57,9 +57,3 @@ def test_a_stored_step_gains_and_loses_no_key(step: dict[str, Any]) -> None:
 def test_a_summary_leaves_out_empty_lists_but_not_its_steps_and_counters() -> None:
     summary = msgspec.to_builtins(as_summary(of_reply(RECORD)))
     assert summary == {"job": "wc", "state": "succeeded", "seconds": 2, "steps": [], "counters": {}}
-
-
-def test_the_steps_of_a_record_can_still_be_indexed() -> None:
-    record: Any = of_reply(RECORD | {"told": [STEPS["reuse"]], "skipped": SKIPPED})
-    assert record.told[0]["map"] == STEPS["reuse"]["map"]
-    assert record.skipped[0]["position"] == "7"

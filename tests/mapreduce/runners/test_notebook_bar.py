@@ -8,9 +8,14 @@ from tests.waiting import DEADLINE_S
 pytestmark = pytest.mark.slow
 
 PREPARATION = """
-import threading
+import time
 from mapreduce import Dataset, LocalCluster
 from mapreduce.runners import notebook_bar
+
+def endless(number):
+    print("it waits", flush=True)
+    while True:
+        time.sleep(0.01)
 
 notebook_bar.QUICK_S, notebook_bar.UPDATE_S = 1000, 0
 cluster = LocalCluster(nodes=1, workers=1)
@@ -26,7 +31,8 @@ class Notebook:
         self.client.wait_for_ready(DEADLINE_S)
 
     def run(self, cell, interrupt_at=None):
-        """The status of the cell, and for each of its displays all that it has shown."""
+        """The status of the cell, and for each of its displays all that it has shown. The cell is
+        interrupted when it has printed `interrupt_at`."""
         displays = {}
 
         def note(message):
@@ -34,9 +40,9 @@ class Notebook:
             if message["msg_type"] in ("display_data", "update_display_data"):
                 content = message["content"]
                 displays.setdefault(content["transient"]["display_id"], []).append(content["data"])
-                if interrupt_at and interrupt_at in content["data"]["text/plain"]:
-                    interrupt_at = None
-                    self.manager.interrupt_kernel()
+            elif interrupt_at and interrupt_at in message["content"].get("text", ""):
+                interrupt_at = None
+                self.manager.interrupt_kernel()
 
         reply = self.client.execute_interactive(
             cell, output_hook=note, timeout=DEADLINE_S, stop_on_error=False
@@ -74,8 +80,9 @@ def test_a_quick_action_has_one_bar_that_goes_away(notebook, runner):
 
 @each_runner
 def test_an_interrupted_action_says_so(notebook, runner):
-    endless = "Dataset.range(2).map(lambda n: n and threading.Event().wait())"
-    end, [shown] = notebook.run(f"{endless}.count(**RUNNERS[{runner!r}])", interrupt_at="map ")
+    """Python drops an interrupt that arrives in a finalizer, so it is sent while the task waits."""
+    cell = f"Dataset.range(1).map(endless).count(**RUNNERS[{runner!r}])"
+    end, [shown] = notebook.run(cell, interrupt_at="it waits")
     assert end == "KeyboardInterrupt"
     assert shown[-1]["text/plain"].startswith("interrupted")
 

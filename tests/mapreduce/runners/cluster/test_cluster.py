@@ -241,6 +241,7 @@ def test_a_job_is_paused_resumed_looked_back_at_and_removed(cluster):
         job.kill("map-00000")
     wait_until(job.history, "the history")
     assert [record.run for record in job.history()] == [job.record()["run"]]
+    assert list(job.history()[0].told) == job.record()["told"]
     assert [task.task for task in job.past_tasks()] == ["map-00000", "reduce-00000"]
     folder = job.record()["output"]
     job.remove(output=True)
