@@ -3,6 +3,7 @@
 Threads can emit and count. Other processes can't, because the task would never see what they add.
 """
 
+import contextlib
 import os
 import threading
 import weakref
@@ -66,6 +67,8 @@ class RunningContext(Context):
         _contexts[id(self)] = self
 
     def count(self, name: str, by: int = 1) -> None:
+        if type(by) is not int or type(name) is not str:
+            name, by = _plain(name, by)
         self._counting.acquire()  # `with` is slower, and mappers count each record
         try:
             self.counters[name] += by
@@ -126,3 +129,13 @@ def _before_fork() -> None:
 
 
 os.register_at_fork(before=_before_fork, after_in_child=_after_fork)
+
+
+def _plain(name: Any, by: Any) -> tuple[str, int]:
+    """The arguments of `count` as Python's own types: numpy's integers overflow when added."""
+    with contextlib.suppress(TypeError, ValueError, OverflowError):
+        if isinstance(name, str) and int(by) == by:
+            return str.__str__(name), int(by)
+    raise JobError(
+        f"a counter has a text as its name and adds whole numbers, not {name!r:.80} and {by!r:.80}"
+    )

@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import astuple
 
 from mapreduce.cluster.records import since_1970
+from mapreduce.jobs.notes import Note
 from mapreduce.report.record import PARTS_LIMIT, TASKS_LIMIT, JobRecord, StepRecord, TaskRecord
 from mapreduce.report.reporter import summarise
 from mapreduce.runs.run import End, Run
@@ -15,6 +16,9 @@ from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.tasks.progress import AttemptProgress
 
+SENDABLE = range(-(2**63), 2**64)
+"""The integers of msgpack. One other in a record would fail every list of jobs."""
+
 
 def summed(run: Run) -> dict[str, Any]:
     """The fields that depend on all results. With 100,000 tasks this takes 20 ms."""
@@ -22,11 +26,17 @@ def summed(run: Run) -> dict[str, Any]:
     parts = [run.rewritten.get(part.name, part) for part in written]
     names = run.output_names() if run.end == End(JobState.SUCCEEDED) else []
     summary = summarise(run)
+    counters = {name: count for name, count in summary.counters.items() if count in SENDABLE}
+    too_large = (
+        Note(topic="warning", text=f"the counter {name!r} is {count:,}: too large to be listed")
+        for name, count in summary.counters.items()
+        if name not in counters
+    )
     return {
         "told": tuple(summary.steps),
-        "counters": summary.counters,
+        "counters": counters,
         "skipped": tuple(summary.skipped),
-        "notes": tuple(summary.notes),
+        "notes": (*too_large, *summary.notes),
         "profile": tuple(summary.profile),
         "output_bytes": sum(part.size_bytes for part in parts),
         "output_records": sum(part.records for part in parts),

@@ -2,6 +2,11 @@
 
 import random
 
+import numpy
+import pytest
+
+from mapreduce import Dataset, context
+from mapreduce.errors import JobError
 from mapreduce.outcomes import FullResult
 from mapreduce.runs.counters import TotalCounters
 
@@ -41,3 +46,21 @@ def test_counters_are_those_of_the_present_results():
         names = {name for result in results for name in result.counters}
         expected = {name: sum(r.counters.get(name, 0) for r in results) for name in names}
         assert total.of(results) == expected
+
+
+def counting(name, by):
+    return Dataset.range(2, per_task=2).map(lambda _: context().count(name, by))
+
+
+@pytest.mark.parametrize("by", [numpy.uint8(200), numpy.True_, 3.0])
+def test_whole_numbers_of_any_type_are_counted_exactly(by, tmp_path):
+    result = counting(numpy.str_("mine"), by).write(
+        tmp_path / "out", format="pickle", runner="inline"
+    )
+    assert result.counters["mine"] == 2 * int(by)
+
+
+@pytest.mark.parametrize(("name", "by"), [("a", 0.5), ("a", "1"), ("a", float("nan")), (7, 1)])
+def test_other_counts_are_refused(name, by):
+    with pytest.raises(JobError, match="whole numbers"):
+        counting(name, by).collect(runner="inline")

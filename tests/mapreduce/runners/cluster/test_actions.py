@@ -13,6 +13,7 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
+import mapreduce
 from dynamo import files, keyfiles
 from dynamo.cli.mapreduce import main
 from dynamo.errors import ConfigError, NotPermitted, Unreachable
@@ -176,3 +177,11 @@ def test_lists_for_people_leave_out_only_unnamed_actions_that_have_succeeded(ini
         assert [name in listed for name in (action, named, written, failed)] == [0, 1, 1, 1]
     assert action in names("--all")
     assert action in names("--name", "pipeline-*")
+
+
+def test_a_counter_beyond_64_bits_leaves_the_list_of_jobs_readable(cluster):
+    big = Dataset.range(3, per_task=1).map(lambda _: mapreduce.context().count("big", 2**63))
+    result = big.write("/out/big", format="pickle", cluster=cluster)
+    assert "big" not in result.counters
+    assert f"{3 * 2**63:,}" in result.notes[0].text
+    assert cluster.jobs()
