@@ -7,4 +7,5 @@ resting          the child's side: what it drops after a run, and checks before 
 imported         whether a new process would import the same libraries
 library_changes  whether the job's code may have changed a library
 kept_results     the results of `per_process` that later runs may use
+contents         whether tasks have changed such a result
 """

@@ -15,10 +15,12 @@ from enum import Enum
 from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
+from mapreduce.executor.warm import contents
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.reuse.code import files, watching
 from mapreduce.usercode import awaiting, current
-from mapreduce.usercode.isolation import randomness
+from mapreduce.usercode.isolation import processstate, randomness
+from mapreduce.usercode.isolation.processstate import Changes, ProcessState
 from mapreduce.usercode.shipping.ownership import is_own
 
 if TYPE_CHECKING:
@@ -32,12 +34,16 @@ class _Kept:
     classes: list[type]
     """The user's classes that its function reaches."""
     markers: list[object]
-    """The objects that its function reaches, and that mean something only by their identity."""
+    """The objects that its function reaches, and that the code may compare with `is`."""
     opened: watching.Opened
     named: dict[str, str]
     """The versions of the files that its function names. C code may have read them."""
     seeds: dict[str, bytes]
     """The states of the random generators, if it has drawn numbers."""
+    settings: Changes
+    """What its function has changed in the process, such as a variable or the level of logs."""
+    contents: int | None
+    """Its digest when it was new."""
     instances: list[Any] | None = None
     """Its objects of `classes`. None while a run uses it."""
 
@@ -76,13 +82,15 @@ class KeptResults:
         if kept is None or not _adopt(kept, reach.classes, named, seeds):
             del kept  # its memory is needed now
             name, calls = f"{getattr(function, '__qualname__', '')}{arguments!r}", current.calls
+            before = ProcessState()
             value = self._new(make, name)
             # A later run would lack what it has changed in the code, or has from the context.
             if calls != current.calls or _reach(function, arguments).ingredients != dict(key):
                 return value
             drawn = {} if seeds == randomness.states() else seeds
             opened = self._opened.copy()
-            kept = _Kept(name, value, reach.classes, _markers(reach), opened, named, drawn)
+            new = before.changes(), contents.digest(value, reach.classes)
+            kept = _Kept(name, value, reach.classes, _markers(reach), opened, named, drawn, *new)
         else:
             watching.open_again(kept.opened)
             self._opened.update(kept.opened)
@@ -108,10 +116,16 @@ class KeptResults:
         """Drop what no later run can use. Call it while the run's code is loaded."""
         used = [kept for kept in self._kept.values() if kept.instances is None]
         for kept in used if not self._has_loop else ():  # else they may belong to its loop
-            kept.instances = _instances(kept) if kept.opened.is_current() else None
+            kept.instances = _instances(kept) if _is_as_made(kept) else None
             kept.markers = []
         self._drop(lambda kept: kept.instances is None)
         self._has_loop, self._opened = False, watching.Opened()
+
+
+def _is_as_made(kept: _Kept) -> bool:
+    if kept.contents is None or not kept.opened.is_current():
+        return False
+    return kept.contents == contents.digest(kept.value, kept.classes)
 
 
 def _reach(function: Callable[..., Any], arguments: object) -> "Reach":
@@ -128,14 +142,17 @@ def _reach(function: Callable[..., Any], arguments: object) -> "Reach":
 
 
 def _markers(reach: "Reach") -> list[object]:
-    return [one for one in reach.objects if type(one) is object or type(one) in reach.classes]
+    kinds = {object, dict, list, set, *reach.classes}
+    return [one for one in reach.objects if type(one) in kinds]
 
 
 def _named(spec: JobSpec, reach: "Reach") -> dict[str, str] | None:
-    from mapreduce.reuse.code.named import Files
+    from mapreduce.reuse.code.named import Files, completions
 
     try:
-        found = Files(spec).versions(reach.texts, [*reach.paths, *reach.code_files])
+        found = Files(spec).versions(
+            [*reach.texts, *completions(reach.texts)], [*reach.paths, *reach.code_files]
+        )
     except OSError:
         return None
     return found | {
@@ -159,7 +176,7 @@ def _adopt(
     except TypeError:  # a class in C is among its bases
         return False
     kept.classes, kept.instances = classes, None
-    return True
+    return processstate.repeat(kept.settings)
 
 
 def _instances(kept: _Kept) -> list[Any] | None:

@@ -23,7 +23,7 @@ from mapreduce.usercode.shipping.ownership import is_own, is_own_file
 
 _SETTER = re.compile(
     r"_?(set|reset|(un)?register|install|enable|disable|configure|patch|use_|add_|manual_seed).*"
-    r"|use|seed|field_size_limit"
+    r"|use|seed|field_size_limit|putenv|unsetenv"
 )
 _MUTATORS = {"add", "append", "clear", "extend", "insert", "pop", "remove", "setdefault", "update"}
 _CONTAINERS = (MutableMapping, MutableSequence, MutableSet)

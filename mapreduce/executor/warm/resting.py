@@ -23,8 +23,8 @@ LARGE_BYTES = 512 << 20
 """A larger process waits only for the sake of its results of `per_process`."""
 GROWTH_BYTES = 32 << 20
 """A process that has grown by this much looks at all its objects for garbage, which is slow."""
-_CONNECTED = ("mapreduce.data.remote",)
-"""These modules keep logins, connections and listings."""
+_STATEFUL = ("mapreduce.data.remote", "duckdb", "matplotlib.pyplot")
+"""Ordinary use of these modules leaves state: logins and listings, a default database, a figure."""
 
 
 class Resting:
@@ -48,7 +48,7 @@ class Resting:
         self._free_memory()
         new, self._modules = sys.modules.keys() - self._modules, set(sys.modules)
         # The user's compiled modules can't be unloaded.
-        if any(name in _CONNECTED or (sys.modules[name] and is_own(name)) for name in new):
+        if any(name in _STATEFUL or (sys.modules[name] and is_own(name)) for name in new):
             return False
         if not self.results and (_memory_bytes() > LARGE_BYTES or _has_open_files()):
             return False

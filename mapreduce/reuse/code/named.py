@@ -29,6 +29,8 @@ _LOGS = ("-wal", ".wal")
 """SQLite and DuckDB keep the latest changes of a database in a file with such an ending."""
 _SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
 _SETTINGS_BYTES = 64 << 10
+_BEGINNING = re.compile(r"[\w./-]*\w[\w./-]*[/_=.-]$|[\w.-]*/[\w./-]*\w$")
+_ENDING = re.compile(r"[\w-]*\.[a-z]\w*")
 _EXPANDED = re.compile(r"\$\{?(\w+)")
 
 
@@ -103,6 +105,16 @@ class Files:
         path = files.absolute(file)
         is_known = path in code or str(Path(path).resolve()) in self._sent
         return not is_known and files.is_data(path)
+
+
+def completions(texts: Iterable[str]) -> Iterator[str]:
+    """The paths of which a text may be the beginning or the end, as in f"rates_{year}.parquet"."""
+    for text in filter(_may_be_path, texts):
+        if (start := _BEGINNING.search(text[-200:])) and not os.path.isfile(start[0]):  # noqa: PTH113
+            yield from itertools.islice(glob.iglob(f"{start[0]}*"), MOST_FILES)  # noqa: PTH207
+        if end := _ENDING.match(text):
+            found = filter(os.path.isfile, glob.iglob(f"*{end[0]}"))  # noqa: PTH207
+            yield from itertools.islice(found, MOST_FILES)
 
 
 def _has_content(path: str) -> bool:

@@ -32,6 +32,9 @@ _OF_SYS = (
     *("excepthook", "displayhook", "breakpointhook"),
 )
 
+Changes = list[tuple[Callable[[], Any], Callable[[Any], object], Any, Any]]
+"""For each changed setting: how to read and to write it, its old value and its new one."""
+
 
 class ProcessState:
     """The state of this process when this object was created."""
@@ -44,6 +47,24 @@ class ProcessState:
         for read, write, value in self._saved:
             if read() != value:
                 write(value)
+
+    def changes(self) -> Changes:
+        """All changes since then."""
+        return [
+            (read, write, old, copy.copy(read()))
+            for read, write, old in self._saved
+            if read() != old
+        ]
+
+
+def repeat(changes: Changes) -> bool:
+    """Make the changes again. Returns False, and makes none, if a setting has a third value now.
+    Loggers may: those that a library has created stay."""
+    if any(read() not in values for read, _, *values in changes if read is not _loggers):
+        return False
+    for _, write, _, new in changes:
+        write(new)
+    return True
 
 
 _environment: dict[bytes, bytes] = vars(os.environ)["_data"]

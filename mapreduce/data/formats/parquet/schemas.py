@@ -19,7 +19,10 @@ from mapreduce.data.formats.arrow.column_types import (
 )
 from mapreduce.errors import JobError
 
-REMEDY = "set the columns' types, as in types=string,double, or write the format pickle"
+REMEDY = (
+    "convert the values to one type, set the columns' types, as in types=string,double, or write "
+    "the format pickle"
+)
 NO_COLUMNS = "value:null\n"
 """The description of a file without rows whose task knew no column."""
 

@@ -131,6 +131,13 @@ class ParquetEncoder:
                     f"{name} of the pair {shown(pair)} does not fit its column of "
                     f"{self._file.schema.get(name, 'no type')}: {reason}; {REMEDY}"
                 )
+        for name, values in self._fields(pairs):
+            try:
+                self._array(name, values)
+            except UNFIT:
+                return BadRecord(
+                    f"the column {name!r} has values of several types: {error}; {REMEDY}"
+                )
         return BadRecord(f"a column has values of several types: {error}; {REMEDY}")
 
 

@@ -5,7 +5,7 @@ import pytest
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 MODELS = """
-    import dataclasses, enum, sqlite3, time
+    import dataclasses, enum, logging, os, sqlite3, time
     MISSING = object()
     @dataclasses.dataclass(frozen=True)
     class Row:
@@ -21,6 +21,7 @@ MODELS = """
     def count(path):
         return sqlite3.connect(path).execute("select count(*) from t").fetchone()[0]
     LAST = 0
+    UNKNOWN = {'name': '?'}
 """
 
 
@@ -39,6 +40,13 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
         ("[Model(), Model]", "load()[1][1] is Model", False),
         ("Colour.RED", "load()[1] is Colour.RED", False),
         ("{'a': MISSING}", "load()[1]['a'] is MISSING", False),
+        ("{'a': UNKNOWN}", "load()[1]['a'] is UNKNOWN", False),
+        ("{'seen': []}", "load()[1]['seen'].append(1) or load()[1]['seen'] == [1]", False),
+        ("Model()", "load()[1].rows.pop() == Row('a')", False),
+        ("Model()", "not hasattr(load()[1], 'n') and not setattr(load()[1], 'n', 1)", False),
+        ("iter([1, 2, 3])", "next(load()[1]) == 1", False),
+        ("os.environ.update(MODE='fast')", "os.environ['MODE'] == 'fast'", True),
+        ("logging.basicConfig(level=20)", "logging.getLogger().level == 20", True),
         ("lambda: Model()", "type(load()[1]()) is Model", False),
         ("remember(), LAST", "LAST == 1", False),
         ("context().params", "True", False),
@@ -93,6 +101,18 @@ def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None
     assert notebook.run("load('a.db')") == first
     notebook.cell("db.execute('insert into t values (1)'); db.close()")
     assert notebook.run("load('a.db')[1]") == (first[0], 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", ["data/rates_{}.parquet", "rates_{}", "{}.parquet"])
+def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> None:
+    notebook.cell("import os, time, pyarrow, pyarrow.parquet as pq; os.mkdir('data')")
+    define(notebook, f"pq.read_table(f{path.format('{given[0]}')!r})['v'].to_pylist()")
+    for value in (1, 2):
+        notebook.cell(f"pq.write_table(pyarrow.table({{'v': [{value}]}}), {path.format(2024)!r})")
+        first = notebook.run("load(2024)")
+        assert first[1][1] == [value]
+        assert notebook.run("load(2024)") == first
 
 
 def test_reuse_learns_of_the_files_of_a_result_from_an_earlier_action(
