@@ -6,7 +6,7 @@ import heapq
 import itertools
 import re
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 import click
@@ -24,10 +24,9 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from mapreduce.cluster.connection import Connection
 from mapreduce.report.record import of_reply
-from mapreduce.runners.cluster import unnamed
+from mapreduce.runners.cluster import job_filter, unnamed
 from mapreduce.terminal import safe_text
 
-STATES = ("new", "running", "succeeded", "failed", "killed")
 POLL_S = 0.2
 
 
@@ -66,7 +65,7 @@ def status(
 
 
 @click.command()
-@click.option("--state", "states", multiple=True, type=click.Choice(STATES),
+@click.option("--state", "states", multiple=True, type=click.Choice(job_filter.STATES),
               help="Only jobs in this state; can be repeated.")  # fmt: skip
 @click.option(
     "--name", "pattern", default="*", metavar="GLOB", help="Only jobs whose name matches."
@@ -98,14 +97,9 @@ def jobs(
       mapreduce jobs --label team=search
       mapreduce jobs --name 'wc-*' --limit 10 --json
     """
+    matches = job_filter.matcher(pattern, states, [_wanted_label(text) for text in labels])
     replies = {reply["name"]: reply for reply in reversed(open_master(config).jobs())}
-    found = [
-        record
-        for record in map(of_reply, replies.values())
-        if fnmatch.fnmatchcase(record.name, pattern)
-        and (not states or record.state in states)
-        and all(_has_label(record.labels, label) for label in labels)
-    ]
+    found = list(filter(matches, map(of_reply, replies.values())))
     hides = not (everything or as_json or labels) and pattern == "*"
     listed = [record for record in found if not (hides and unnamed.is_hidden(record))]
     shown = listed[:limit]
@@ -114,9 +108,11 @@ def jobs(
         click.echo(f"and {show.number_of(hidden, 'finished action')}: see --all", err=True)
 
 
-def _has_label(labels: Mapping[str, str], wanted: str) -> bool:
-    key, equals, value = wanted.partition("=")
-    return labels.get(key) == value if equals else key in labels
+def _wanted_label(text: str) -> tuple[str, str | None]:
+    key, equals, value = text.partition("=")
+    if not key:
+        raise RequestError(f"--label {text!r} is not of the form KEY or KEY=VALUE")
+    return key, value if equals else None
 
 
 @click.command()

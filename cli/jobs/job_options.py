@@ -49,8 +49,8 @@ def name_value_pairs(
 ) -> dict[str, str]:
     """NAME=VALUE options as a dict."""
     pairs = [text.partition("=") for text in given]
-    if wrong := [name + equals for name, equals, _ in pairs if not (name and equals)]:
-        raise click.BadParameter(f"{wrong[0]!r} is not of the form NAME=VALUE")
+    if wrong := [text for text, (name, equals, _) in zip(given, pairs) if not (name and equals)]:
+        raise click.BadParameter(f"{wrong[0]!r} is not of the form {parameter.metavar}")
     return {name: value for name, _, value in pairs}
 
 

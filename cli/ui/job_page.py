@@ -1,13 +1,17 @@
 """A job as its page and the list of jobs show it: from its record to texts and lengths."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from dynamo.cli.ui import timeline
-from dynamo.cli.views import job_view, show
+from dynamo.cli.views import job_view, note_view, show
 from dynamo.cli.views.job_view import RUN_CELLS
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.serverlog import error_summary
+from mapreduce.data import formats
+from mapreduce.data.formats.separators import separator
+from mapreduce.errors import JobError
 from mapreduce.report.record import JobRecord, seconds, shown_state
 from mapreduce.scheduling.events import JobState
 
@@ -32,10 +36,12 @@ def describe(record: JobRecord) -> dict[str, Any]:
         "percent": round(100 * share_done(record), 1),
         "time": show.duration(seconds(record)) if record.started_at else "",
         "owner": job_view.owner(record),
+        "labels": job_view.labels(record),
         "created": show.minute(record.created_at),
         "output": record.output,
         "stages": stages(record),
         "notes": notes(record),
+        "skipped": job_view.skipped(record),
     }
 
 
@@ -106,11 +112,31 @@ def stages(record: JobRecord) -> list[Stage]:
 
 
 def notes(record: JobRecord) -> dict[str, list[str]]:
-    """The texts of the notes, by topic."""
+    """The texts of the notes, by topic. Skipped records are the first warning."""
     texts: dict[str, list[str]] = {}
-    for note in record.notes:
-        texts.setdefault(note.topic, []).append(job_view.note_text(note, record.steps))
+    if record.skipped:
+        count = show.number_of(job_view.skipped_count(record), "bad record")
+        texts["warning"] = [f"{count} skipped: see the list below"]
+    for topic, text in note_view.each(record):
+        texts.setdefault(topic, []).append(text)
     return texts
+
+
+def pandas_code(record: JobRecord, config_path: Path) -> str:
+    """An expression for the job's output as a DataFrame; "" if that can't be read back."""
+    try:
+        written: Any = formats.writing(record.output_format)
+        written.reads_back()
+    except JobError:
+        return ""
+    results = f'mapreduce.Cluster("{config_path}").job("{record.name}").results()'
+    if getattr(written, "keys", True):
+        return f"{results}.to_pandas()"
+    # The keys are only positions in the files.
+    if hasattr(written, "separator"):
+        fields = f"line.split({separator(written.separator)!r})"
+        return f"pandas.DataFrame({fields} for _, line in {results})"
+    return f"pandas.DataFrame(row for _, row in {results})"
 
 
 def counters(counts: Mapping[str, int]) -> Mapping[str, str]:

@@ -149,7 +149,7 @@ class Pages:
             timeline=timeline.of_run(record, tasks.value or ()),
             logs=logs,
             result=result,
-            config_path=self._ask.config.path.resolve(),
+            pandas_code=job_page.pandas_code(record, self._ask.config.path.resolve()),
             task=task,
         )
 

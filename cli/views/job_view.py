@@ -3,16 +3,15 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from dynamo.cli.views import show, usage_view
+from dynamo.cli.views import note_view, show, usage_view
 from dynamo.keyfiles import Role
-from mapreduce.jobs.notes import Note
 from mapreduce.report import stages
 from mapreduce.report.record import JobRecord, TaskRecord, seconds, shown_state
-from mapreduce.report.summary import SkippedRecord, StageSummary, StepSummary
+from mapreduce.report.summary import StageSummary, StepSummary
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import StageStatus
 from mapreduce.scheduling.usage import Usage
@@ -42,14 +41,23 @@ CELLS: show.Cells = {
 
 
 def table(records: Sequence[JobRecord]) -> show.Table:
-    """A row for each job, with its owner and its labels if any has some."""
-    optional: show.Cells = {"owner": owner, "labels": lambda record: ", ".join(labels(record))}
-    used = {title: cell for title, cell in optional.items() if any(map(cell, records))}
-    return show.table({**CELLS, **used}, records)
+    """A row for each job. The step of its tasks, its owner and its labels have a column if any job
+    has some."""
+
+    def used(optional: show.Cells) -> list[tuple[str, Any]]:
+        return [(title, cell) for title, cell in optional.items() if any(map(cell, records))]
+
+    job, state, *others = CELLS.items()
+    cells = [job, state, *used({"step": _step}), *others, *used({"owner": owner, "labels": labels})]
+    return show.table(dict(cells), records)
 
 
-def labels(record: JobRecord) -> list[str]:
-    return [f"{key}={value}" for key, value in record.labels.items()]
+def _step(record: JobRecord) -> str:
+    return f"{record.step} of {record.steps}" if record.steps > 1 and record.run else ""
+
+
+def labels(record: JobRecord) -> str:
+    return ", ".join(f"{key}={value}" for key, value in record.labels.items())
 
 
 def owner(record: JobRecord) -> str:
@@ -67,34 +75,39 @@ def at_the_end(record: JobRecord, with_details: bool = False) -> list[str]:
         where = f": `mapreduce status {record.name}` shows why" if record.first_error else ""
         lines.append(f"  retried  {show.number_of(failed, 'attempt')} failed{where}")
     own = {name: n for name, n in record.counters.items() if not ENGINE_COUNTER.fullmatch(name)}
-    return lines + _findings(record, own, tells_compiled=False)
+    return lines + _findings(record, own, is_short=True)
 
 
 def details(record: JobRecord) -> list[str]:
     """All about a job: its stages, what they have used, its tasks, counters, notes and errors."""
     lines = [f"job {record.name}: {state_text(record)}"]
     lines += _titled("owner", filter(None, [owner(record)]))
-    lines += [f"  {name:<8} {text}" for name, _, text in described_stages(record)]
-    lines += _titled("used", (f"{k}: {usage_view.text(v)}" for k, v in usages(record).items()))
+    lines += _titled("labels", filter(None, [labels(record)]))
+    described = {name: text for name, _, text in described_stages(record)}
+    width = max(map(len, described), default=0) if record.steps > 1 else 0
+    lines += [f"  {name:<{max(8, width)}} {text}" for name, text in described.items()]
+    used = usages(record).items()
+    lines += _titled("used", (f"{f'{k}:':<{width + 1}} {usage_view.text(v)}" for k, v in used))
     lines += _running(record.tasks) + _titled("slowest", map(_slow_task, record.slowest))
     if record.backups:
         lines.append(
             f"  backups  {show.number_of(record.backups, 'slow task')} started a second time"
         )
-    lines += _findings(record, record.counters, tells_compiled=True)
+    lines += _findings(record, record.counters, is_short=False)
     lines += _indented("error", record.error)
     if not _is_part_of(record.first_error, record.error):
         lines += _indented("first error, of a task that was retried", record.first_error)
     return lines
 
 
-def _findings(record: JobRecord, counters: Mapping[str, int], tells_compiled: bool) -> list[str]:
+def _findings(record: JobRecord, counters: Mapping[str, int], is_short: bool) -> list[str]:
     lines = []
     if record.set_aside:
         lines.append(f"  excluded after too many failures: {', '.join(record.set_aside)}")
-    lines += _shuffle(record.told, tells_compiled) + _counters(counters)
-    lines += _skipped(record.skipped) + _uneven(record.told)
-    lines += [f"  {one.topic:<8} {safe_name(note_text(one, record.steps))}" for one in record.notes]
+    lines += _shuffle(record.told, tells_compiled=not is_short) + _counters(counters)
+    lines += _indented("skipped", "\n".join(skipped(record))) + _uneven(record.told)
+    notes = note_view.joined(record) if is_short else note_view.each(record)
+    lines += [f"  {topic:<8} {safe_name(text)}" for topic, text in notes]
     lines += usage_view.profile(record.profile)
     if record.state is JobState.SUCCEEDED:
         written = f": {record.output_records:,} records, {show.size(record.output_bytes)}"
@@ -150,17 +163,24 @@ def _counters(counters: Mapping[str, int]) -> list[str]:
     return ["  counters", *(f"    {name:<{width}}  {n:>14,}" for name, n in rows)]
 
 
-def _skipped(records: Sequence[SkippedRecord]) -> list[str]:
-    """The first of the skipped records."""
-    if not records:
-        return []
-    shown = [
-        f"    {record.input or 'the key'} {record.position}: {record.error}"
-        for record in records[:SKIPPED_SHOWN]
+def skipped_count(record: JobRecord) -> int:
+    """The record lists only the first of them."""
+    return max(len(record.skipped), record.counters.get("skipped_records", 0))
+
+
+def skipped(record: JobRecord) -> list[str]:
+    """The first of the skipped records, and where the others are listed."""
+    lines = [
+        f"step {one.step}: " * (record.steps > 1)
+        + f"{one.input or 'the key'} {one.position}: {one.error}"
+        for one in record.skipped[:SKIPPED_SHOWN]
     ]
-    if more := len(records) - len(shown):
-        shown.append(f"    and {more:,} more: see `_SUCCESS` or --json")
-    return ["  skipped", *shown]
+    count, listed = skipped_count(record), len(record.skipped)
+    if listed > len(lines):
+        where = f"mapreduce status {record.name} --json" if record.run else "_SUCCESS"
+        which = "them" if listed == count else f"the first {listed:,}"
+        lines.append(f"and {count - len(lines):,} more: `{where}` lists {which}")
+    return lines
 
 
 def _shuffle(steps: Sequence[StepSummary], tells_compiled: bool) -> list[str]:
@@ -183,15 +203,6 @@ def _uneven(steps: Sequence[StepSummary]) -> list[str]:
     ]
     remedy = "use a finer key, such as (key, number), to split them, or a combiner"
     return _titled("uneven", [*lines, remedy]) if lines else []
-
-
-def note_text(note: Note, steps: int) -> str:
-    """The text of a note, after its step if the job has several.
-
-    >>> note_text(Note(topic="slow", text="one key has half of the pairs", step=2), steps=3)
-    'step 2: one key has half of the pairs'
-    """
-    return f"step {note.step}: {note.text}" if note.step and steps > 1 else note.text
 
 
 def state_text(record: JobRecord) -> str:

@@ -37,8 +37,9 @@ class RunResult:
 
     Within a partition, pairs are in the order in which the reducer yielded them, which is key
     order. With the output format "pickle" they are the original objects. Other formats may return
-    other types, mostly texts (docs/reference/formats.md). The format "raw" can't be read back. The
-    job of a `Dataset` has its items in place of pairs.
+    other types, mostly texts (docs/reference/formats.md). The format "raw" can't be read back. If
+    the format has `keys=no`, the keys are positions in the files. `Dataset.write` and the `run` of
+    a dataset's job return its items in place of pairs; `JobHandle.results` does not.
 
     Iterate over it, or use it like a list: `len(result)`, `result[0]`, `result[:10]`. Each use
     reads the output from its beginning, so make a list to use many pairs in any order.

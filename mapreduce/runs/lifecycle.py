@@ -343,7 +343,7 @@ class Lifecycle:
         return reason
 
     def _subjob_ended(self, subjob: Subjob, end: End) -> None:
-        if end.state is JobState.FAILED and len(self.run.running()) > 1:
+        if end.state is JobState.FAILED and len(self.run.spec.steps) > 1:
             end = End(end.state, f"step {subjob.step + 1}: {end.error}")
         subjob.has_ended = True
         if end.state is not JobState.SUCCEEDED or subjob is self.run.last:

@@ -4,11 +4,10 @@
 """
 
 import contextlib
-import fnmatch
 import functools
 import os
 import weakref
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -20,11 +19,11 @@ from dynamo.errors import DynamoError, RequestError
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce import checks
 from mapreduce.data.locations import is_uploaded
-from mapreduce.errors import JobFailed
+from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.report.record import JobRecord, of_reply
 from mapreduce.runners import bars
-from mapreduce.runners.cluster import connections, notebook, outages, unnamed
+from mapreduce.runners.cluster import connections, job_filter, notebook, outages, unnamed
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.submission import Submission
@@ -180,10 +179,20 @@ class Cluster:
         self._master.job_status(name)
         return self._handle(name)
 
-    def jobs(self, name: str = "*", state: str | None = None) -> list[JobHandle]:
+    def jobs(
+        self,
+        name: str = "*",
+        state: str | None = None,
+        *,
+        labels: Mapping[str, str | None] | None = None,
+    ) -> list[JobHandle]:
         """The jobs whose names match the pattern `name`, the oldest first. `state` selects those in
-        one state."""
-        return [self._handle(record.name) for record in self._records(name, state)]
+        one state, and `labels` those with all these labels, where None stands for any value. Raises
+        `JobError` for a state or a label that no job can have."""
+        if not isinstance(labels, Mapping | None):
+            raise JobError(f'labels must be a dict such as {{"team": "ads"}}, not {labels!r:.80}')
+        matches = job_filter.matcher(name, [] if state is None else [state], (labels or {}).items())
+        return [self._handle(record.name) for record in self._records() if matches(record)]
 
     def workers(self) -> list[dict[str, Any]]:
         """The live workers, each with the fields of `mapreduce.scheduling.status.WorkerStatus`."""
@@ -199,12 +208,8 @@ class Cluster:
         reverses this."""
         self._master.drain_worker(worker, not undo)
 
-    def _records(self, name: str = "*", state: str | None = None) -> list[JobRecord]:
-        return [
-            record
-            for record in map(of_reply, self._master.jobs())
-            if fnmatch.fnmatchcase(record.name, name) and state in (None, record.state)
-        ]
+    def _records(self) -> list[JobRecord]:
+        return list(map(of_reply, self._master.jobs()))
 
     def _handle(self, name: str) -> JobHandle:
         return JobHandle(name, self._to)

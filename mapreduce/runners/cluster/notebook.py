@@ -88,9 +88,10 @@ def _stage_row(name: str, stage: StageStatus) -> tuple[object, ...]:
 
 
 def _job_row(record: JobRecord) -> tuple[object, ...]:
+    step = f", step {record.step} of {record.steps}" if record.steps > 1 and record.run else ""
     return (
         record.name,
-        shown_state(record),
+        shown_state(record) + step,
         *(f"{stage.done}/{stage.total}" for stage in (record.map, record.reduce)),
         time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(record.created_at)),
         _seconds(seconds(record)),

@@ -23,6 +23,8 @@ def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
     done(mapreduce("run_job", "labelled", "--wait", "--update"))
     with Cluster(config.path) as cluster:
         Dataset.read("/texts").count(cluster=cluster, labels={"team": "maps"})
+        [found] = cluster.jobs(state="succeeded", labels={"team": "search", "sum": None})
+        assert found.name == "labelled"
     [action] = names("team=maps")
     try:
         assert names("team") == [action, "labelled"]
@@ -30,6 +32,7 @@ def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
         table = done(mapreduce("jobs", "--label", "team")).stdout
         assert "team=search, sum=a=b" in table
         assert action in table
+        assert "  labels   team=search, sum=a=b\n" in done(mapreduce("status", "labelled")).stdout
     finally:
         done(mapreduce("rm", "labelled", action, "--output", "--yes"))
 
@@ -61,7 +64,27 @@ def test_a_program_with_bad_labels_is_told_why(labels, says):
         Job("wc", labels=labels)
 
 
-@pytest.mark.parametrize(("label", "says"), [("team", "=VALUE"), ("a b=c", "not a valid key")])
+@pytest.mark.parametrize(
+    ("label", "says"), [("team", "KEY=VALUE"), ("=x", "'=x' is not"), ("a b=c", "not a valid key")]
+)
 def test_a_command_with_a_bad_label_is_told_why(mapreduce, label, says):
     job = wordcount.__file__, "--input", "/texts", "--output", "/out/x", "--label", label
     failed(mapreduce("new_job", "x", *job), 2, says)
+
+
+@pytest.mark.parametrize("label", ["=x", "", "team:search", "team!=ads"])
+def test_a_search_for_what_can_be_no_label_is_refused(mapreduce, label):
+    failed(mapreduce("jobs", "--label", label), 2, "label")
+
+
+@pytest.mark.parametrize(
+    ("wanted", "says"),
+    [
+        ({"state": "FAILED"}, "'FAILED' is not a state of jobs: use one of new, running, "),
+        ({"labels": ["team"]}, "must be a dict"),
+        ({"labels": {"day": 3}}, "must be a text"),
+    ],
+)
+def test_a_program_that_searches_for_what_no_job_can_have_is_told_why(config, wanted, says):
+    with Cluster(config.path) as cluster, pytest.raises(JobError, match=says):
+        cluster.jobs(**wanted)

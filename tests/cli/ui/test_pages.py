@@ -1,5 +1,6 @@
 """What the pages show of a cluster that answers, does not answer, or has written markup."""
 
+import html
 import re
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, StepSpec
 from mapreduce.outcomes import HotLine
 from mapreduce.report.record import JobRecord, StageRecord, TaskRecord, of_reply
+from mapreduce.report.summary import SkippedRecord
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.scheduling.events import JobState
 from tests.cli.ui.asking import Reply, ask
@@ -269,3 +271,13 @@ def test_an_action_that_has_succeeded_is_behind_a_link(config: ClusterConfig) ->
     assert '/jobs?name=pipeline-">1 finished action<' in text
     assert name in shown(succeeded, "/jobs?name=pipeline-").text
     assert name in shown(Cluster(config, record(JobState.FAILED, **action)), "/jobs").text
+
+
+def test_a_job_shows_its_skipped_records_and_its_labels(config: ClusterConfig) -> None:
+    skipped = (SkippedRecord(2, "", "'be'", MARKUP),)
+    job = record(JobState.SUCCEEDED, steps=2, skipped=skipped, labels={"team": "search"})
+    page = shown(Cluster(config, job), "/jobs/wc").text
+    assert "<strong>warning</strong><div><p>1 bad record skipped" in page
+    assert f"step 2: the key 'be': {MARKUP}" in html.unescape(page)
+    assert MARKUP not in page
+    assert "<td>team=search</td>" in page

@@ -82,7 +82,18 @@ def test_the_first_of_the_records_that_were_left_out_are_shown() -> None:
     lines = summary(skipped=tuple(skipped))
     start = lines.index("  skipped")
     assert lines[start + 1] == "    /in 0: ValueError: no"
-    assert lines[start + 11].startswith("    and 2 more")
+    assert lines[start + 11] == "    and 2 more: `_SUCCESS` lists them"
+    lines = summary(skipped=tuple(skipped), steps=2, run="wc-1", counters={"skipped_records": 50})
+    assert "    step 1: /in 0: ValueError: no" in lines
+    assert "    and 40 more: `mapreduce status wc --json` lists the first 12" in lines
+
+
+def test_the_list_of_jobs_says_to_which_step_the_tasks_belong() -> None:
+    later = msgspec.structs.replace(RUNNING, run="wc-1", step=5, steps=8)
+    columns, rows = job_view.table([later, RUNNING])
+    assert list(columns[2:4]) == ["step", "map"]
+    assert [row[2] for row in rows] == ["5 of 8", ""]
+    assert "step" not in job_view.table([RUNNING]).columns
 
 
 def test_a_key_that_makes_a_total_order_uneven_is_told_of_jobs_here_and_on_a_cluster() -> None:

@@ -142,7 +142,7 @@ def test_parallel_steps_are_shown_and_a_failure_of_one_ends_both(cluster, tmp_pa
     job.open("Words")
     wait_until(lambda: job.ran() == ["Left", "Right", "Words"], "both branches")
     shown = "\n".join(job_view.details(of_reply(job.record())))
-    for line in ("1/4 reduce 1 of 1", "2/4 map  0 of 1", "3/4 map  0 of 1", "running  3/map-00000"):
+    for line in ("1/4 reduce 1 of", "2/4 map    0 of", "3/4 map    0 of", "running  3/map-00000"):
         assert line in shown
     cluster.connection.kill_task("failing", "3/map-00000")
     wait_until(lambda: job.ran().count("Right") == 2, "the killed task to start again")

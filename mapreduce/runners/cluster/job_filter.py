@@ -1,0 +1,32 @@
+"""Which jobs `mapreduce jobs` and `Cluster.jobs` list."""
+
+import fnmatch
+from collections.abc import Callable, Collection
+
+from mapreduce.errors import JobError
+from mapreduce.jobs.options import checked_labels
+from mapreduce.report.record import JobRecord
+from mapreduce.scheduling.events import JobState
+
+STATES = tuple(state.value for state in JobState)
+
+
+def matcher(
+    pattern: str, states: Collection[str], labels: Collection[tuple[str, str | None]]
+) -> Callable[[JobRecord], bool]:
+    """A test for jobs whose name matches, in one of the `states` if any are given, and with all
+    `labels`; None is any value. Raises `JobError` for a state or a label that no job can have."""
+    if unknown := [state for state in states if state not in STATES]:
+        raise JobError(f"{unknown[0]!r:.80} is not a state of jobs: use one of {', '.join(STATES)}")
+    for key, value in labels:
+        checked_labels({key: "" if value is None else value})
+
+    def matches(record: JobRecord) -> bool:
+        own = record.labels
+        return (
+            fnmatch.fnmatchcase(record.name, pattern)
+            and (not states or record.state in states)
+            and all(key in own and value in (None, own[key]) for key, value in labels)
+        )
+
+    return matches

@@ -1,0 +1,33 @@
+"""The code that the page of a job offers makes a DataFrame of the job's output."""
+
+import pytest
+
+import mapreduce as package
+from dynamo.cli.ui import job_page
+from mapreduce.report.record import of_reply
+
+pandas = pytest.importorskip("pandas")
+
+
+@pytest.mark.parametrize(
+    ("output_format", "item", "row"),
+    [
+        ("text", ("be", 2), {0: "be", 1: "2"}),
+        ("text:keys=yes", ("be", 2), {"key": "be", "value": "2"}),
+        ("csv", {"word": "be", "n": 2}, {"word": "be", "n": "2"}),
+        ("jsonlines", {"word": "be", "n": 2}, {"word": "be", "n": 2}),
+        ("parquet", {"word": "be", "n": 2}, {"word": "be", "n": 2}),
+    ],
+)
+def test_the_frame_has_the_fields_and_no_positions(mapreduce, config, output_format, item, row):
+    with package.Cluster(config.path) as cluster:
+        package.Dataset.from_items([item]).write(
+            "/out/frame", format=output_format, cluster=cluster, name="frame"
+        )
+        [job] = cluster.jobs("frame*")
+        try:
+            code = job_page.pandas_code(of_reply(job.record()), config.path)
+            frame = eval(code, {"mapreduce": package, "pandas": pandas})
+        finally:
+            job.remove(output=True)
+    assert frame.to_dict("records") == [row]
