@@ -31,7 +31,7 @@ def digest(value: Any, classes: Collection[type]) -> int | None:
 
 
 def _parts(value: Any, classes: Collection[type]) -> list[Any]:
-    kind, parts = type(value), []
+    kind, parts = type(value), list[Any]()
     if issubclass(kind, dict):
         parts += *dict.keys(value), *dict.values(value)
     elif issubclass(kind, list | tuple | set | frozenset | deque):
