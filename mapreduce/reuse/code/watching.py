@@ -21,7 +21,7 @@ from mapreduce.jobs.specs import SubjobSpec, TaskSpec, slices_of
 from mapreduce.reuse.code import files
 from mapreduce.reuse.prints import COPIED, MOST_READ, TOO_MANY, Reads
 from mapreduce.usercode.isolation.working_folder import current_folder
-from mapreduce.usercode.shipping.ownership import is_own_file
+from mapreduce.usercode.shipping.ownership import installed_folders, is_own_file
 from mapreduce.usercode.task_context import RunningContext
 
 SHARED = 100
@@ -187,6 +187,9 @@ def open_again(opened: Opened) -> None:
 
 @functools.cache
 def _add_hook() -> None:
+    # The hook needs these folders, and Python 3.14's `sysconfig` can't name them while it sets
+    # itself up. That is an event too, for instance when a task imports `zoneinfo`.
+    installed_folders()
     sys.addaudithook(_hear)
 
 
