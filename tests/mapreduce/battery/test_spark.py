@@ -107,7 +107,7 @@ def test_attempts_that_fail_or_are_killed_are_retried(tmp_path: Path) -> None:
     result = Job("retried", mapper=Fails, reducer=FailsToo, reducers=1).run(
         "range:1", output=tmp_path / "out", runner="spark"
     )
-    assert result.records == 1
+    assert len(result) == 1
     assert {path.name for path in (tmp_path / "out").iterdir()} == {"_SUCCESS", "part-00000"}
 
 

@@ -376,7 +376,7 @@ def test_nothing_is_left_of_a_run_for_the_next(boxed: Bench) -> None:
 OUTCOME = (
     "import msgspec, socket, struct\n"
     "from mapreduce.scheduling.events import AttemptId, TaskId\n"
-    "from mapreduce.jobs.specs import Outcome\n"
+    "from mapreduce.outcomes import FullResult, Outcome\n"
     "from mapreduce.tasks.progress import AttemptProgress\n"
     "def tell(data):\n"
     "    for fd in map(int, os.listdir('/proc/self/fd')):\n"
@@ -400,7 +400,7 @@ LIES = {
         "sent an invalid message: the loss of map-00000",
     ),
     "another's pieces": (
-        "from mapreduce.jobs.specs import Piece, FullResult\n"
+        "from mapreduce.data.pieces import Piece\n"
         "mine = AttemptId(TaskId('job.1', 'map', 0), {number})\n"
         "result = FullResult(pieces=(Piece(0, 1, 0, 0, 1, 1, 1, origin='other.1:0:1'),))\n"
         "tell(msgspec.msgpack.encode(Outcome(attempt=mine, result=result)))",

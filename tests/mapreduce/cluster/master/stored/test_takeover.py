@@ -378,7 +378,7 @@ def test_a_run_of_several_steps_goes_on_in_the_step_it_was_in(masters, store):
     yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     record = second.requests.record("wc")
     assert len(record.told) == 2
-    assert [skipped["step"] for skipped in record.skipped] == [1, 1]
+    assert [skipped.step for skipped in record.skipped] == [1, 1]
 
 
 def test_nothing_is_left_of_a_run_that_was_taken_over(masters, store, monkeypatch):
