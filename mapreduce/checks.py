@@ -17,10 +17,10 @@ from mapreduce.scheduling.resources import Capacity, what_they_have
 STEPS_LIMIT = 1_000
 
 
-def check(spec: JobSpec) -> None:
+def check_spec(spec: JobSpec) -> None:
     """Raise `JobError` for invalid numbers, names and formats.
 
-    >>> check(JobSpec(name="wc", inputs=(), output="/out", max_attempts=0))
+    >>> check_spec(JobSpec(name="wc", inputs=(), output="/out", max_attempts=0))
     Traceback (most recent call last):
         ...
     mapreduce.errors.JobError: max_attempts must be from 1 to 100, not 0

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Literal, get_args
 
 import msgspec
 
-from mapreduce import checks
 from mapreduce.api import (
     Given,
     Input,
@@ -25,6 +24,7 @@ from mapreduce.api import (
     inputs_in,
     is_partition_reducer,
 )
+from mapreduce.checks import check_spec
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
 from mapreduce.environments import masking, variables
@@ -152,7 +152,7 @@ class Job:
         self.max_running = max_running
         self.slow_start = slow_start
         self.backups = backups
-        checks.check(self._described(Code(), self.inputs, "", input_format, output_format))
+        check_spec(self._described(Code(), self.inputs, "", input_format, output_format))
 
     def run(
         self,

@@ -18,7 +18,7 @@ from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.keyfiles import Role
 from dynamo.store import Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
-from mapreduce import checks
+from mapreduce.checks import check_spec
 from mapreduce.data import inputs, outputs
 from mapreduce.data.inputs.publishing import check_listing
 from mapreduce.data.locations import KEYS, PUBLISHING, RUNS
@@ -175,7 +175,7 @@ def may_read(path: str, folder: str) -> bool:
 def complete(spec: JobSpec, code: bytes) -> JobSpec:
     """The checks that need no store. Returns `spec` with the names of its classes filled in."""
     check_value(code)
-    checks.check(spec)
+    check_spec(spec)
     if spec.code.kind == "source":
         steps = source_check.check_source(code, spec.code, spec.steps)
         spec = msgspec.structs.replace(spec, steps=steps)

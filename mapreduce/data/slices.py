@@ -63,7 +63,7 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     `splittable` is False for these files, too, because they can't be read from just any place."""
     hive_columns: tuple[tuple[str, str], ...] = ()
     """The name and type of each partition column in the path
-    (`mapreduce.data.formats.parquet.hive`)."""
+    (`mapreduce.data.formats.hive`)."""
     missing: Missing = COMPLETE
     """Positions are those of the whole file, also after these bytes."""
     in_ranges: bool = False

@@ -14,7 +14,7 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce import checks
+from mapreduce.checks import check_spec
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part
@@ -67,7 +67,7 @@ class Driver:
     ) -> None:
         self._began_ns = time.time_ns()
         spec, notes = _with_local_output(spec)
-        checks.check(spec)
+        check_spec(spec)
         if limit is not None and spec.reuses:
             raise JobError("a run with a limit of records can't reuse tasks: leave out one of them")
         self._is_partial = limit is not None

@@ -13,7 +13,7 @@ from typing import Any, overload
 import msgspec
 
 from mapreduce.api import Pair
-from mapreduce.data.formats.parquet import hive
+from mapreduce.data.formats import hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note

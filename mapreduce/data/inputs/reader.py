@@ -8,8 +8,7 @@ import mapreduce.data.inputs.seekable as seekable
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import Archive, archive_of, codec_of, decompress, decompressed
-from mapreduce.data.formats import ReadFormat
-from mapreduce.data.formats.parquet import hive
+from mapreduce.data.formats import ReadFormat, hive
 from mapreduce.data.formats.ranges import BlocksReader
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource

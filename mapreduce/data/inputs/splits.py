@@ -13,7 +13,7 @@ from typing import NamedTuple
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import archive_of, codec_of
-from mapreduce.data.formats.parquet import hive
+from mapreduce.data.formats import hive
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.inputs.sources import SPLITS_LIMIT, InputFile
 from mapreduce.data.inputs.split_sizes import (

@@ -1,7 +1,7 @@
 """Divides the rows of a task among the folders of an output with `partition_by`.
 
 A row is the value of a pair, a dict. Its partition columns move to the names of its folders
-(`mapreduce.data.formats.parquet.hive`). Rows wait in a temporary file, so a task writes one part at
+(`mapreduce.data.formats.hive`). Rows wait in a temporary file, so a task writes one part at
 a time and one for each folder, in whatever order they come.
 """
 
@@ -15,8 +15,8 @@ from typing import IO, Any
 
 from mapreduce.api import Pair
 from mapreduce.data import formats
+from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import BLOCK_BYTES, shown
-from mapreduce.data.formats.parquet import hive
 from mapreduce.errors import BadPair, JobError, NotAPair, is_pair
 
 FOLDERS_LIMIT = 10_000

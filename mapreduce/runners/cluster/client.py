@@ -17,7 +17,7 @@ from dynamo import files
 from dynamo.catalog import calls
 from dynamo.errors import DynamoError, RequestError
 from dynamo.interrupts import OneLineInterrupt
-from mapreduce import checks
+from mapreduce.checks import check_python
 from mapreduce.data.locations import is_uploaded
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs.specs import JobSpec
@@ -117,7 +117,7 @@ class Cluster:
         local = {one.path for one in spec.inputs if is_uploaded(one.path)}
         if local or spec.files or spec.modules:  # the master checks this only after the upload
             workers = self._master.workers([worker.name for worker in self.config.workers])
-            checks.check_python(spec, {worker["python"] for worker in workers})
+            check_python(spec, {worker["python"] for worker in workers})
         with _noting_local_inputs(spec):
             new = Submission(self._to, spec, code, local, shown=progress, first_bytes=first_bytes)
             new.upload()

@@ -11,7 +11,7 @@ import msgspec
 
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
-from mapreduce import checks
+from mapreduce.checks import check_requests
 from mapreduce.diagnostics import metering
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.warm.spares import Spares
@@ -45,7 +45,7 @@ def run(
     traceback of user code. With `shares` the processes are those of the program's other runs.
     """
     here = machine.whole(processes or 0)
-    checks.check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
+    check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
     # Libraries can't be unloaded, and a task's own children are killed when it ends.
     shares = shares and not spec.requirements and killing.MARK not in os.environ
     with (

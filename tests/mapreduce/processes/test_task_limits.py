@@ -5,7 +5,7 @@ import tempfile
 
 import pytest
 
-from mapreduce import checks
+from mapreduce.checks import check_spec
 from mapreduce.errors import JobError
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.specs import job_spec
@@ -74,4 +74,4 @@ def test_a_disk_with_no_room_for_a_process_fails_the_attempt_and_not_the_slot(
 )
 def test_a_limit_that_can_not_be_is_refused(fields: dict, said: str) -> None:
     with pytest.raises(JobError, match=said):
-        checks.check(job_spec(**fields))
+        check_spec(job_spec(**fields))

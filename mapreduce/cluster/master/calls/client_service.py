@@ -12,7 +12,7 @@ import gevent
 
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.net.transport.access import caller
-from mapreduce import checks
+from mapreduce.checks import can_load, check_python, check_requests
 from mapreduce.cluster import records
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.cluster.master.calls.control import Control
@@ -254,15 +254,13 @@ class ClientService(Control):
     def _check_needs(self, spec: JobSpec) -> None:
         """Raise `JobError` if no worker that is up can run the tasks of a step."""
         pythons = {worker.python for worker in self.workers()}
-        if any(step.request for step in spec.steps) or not checks.can_load(spec, pythons):
+        if any(step.request for step in spec.steps) or not can_load(spec, pythons):
             # At the start of a term, not all workers have reported.
             gevent.sleep(max(0.0, self._began_at + WORKERS_WAIT_S - time.monotonic()))
             self._check_workers()
-            checks.check_python(spec, {worker.python for worker in self.workers()})
+            check_python(spec, {worker.python for worker in self.workers()})
             capacities = {worker.name: worker.capacity for worker in self.workers()}
-            checks.check_requests(
-                spec, capacities, "start a larger worker (docs/guides/resources.md)"
-            )
+            check_requests(spec, capacities, "start a larger worker (docs/guides/resources.md)")
 
 
 def _run_id(job: str) -> str:

@@ -9,9 +9,9 @@ from typing import Any, ClassVar, Literal, NamedTuple
 
 from dynamo.errors import DynamoError
 from mapreduce.api import Pair
+from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, as_pair, check_pyarrow
 from mapreduce.data.formats.dicts import dicts_of
-from mapreduce.data.formats.parquet import hive
 from mapreduce.data.formats.separators import check_key_fields
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
