@@ -66,6 +66,18 @@ def python(program: str, *arguments: str) -> tuple[str, ...]:
     return sys.executable, "-m", f"benchmarks.programs.{program}", *arguments
 
 
+def on_ray(name: str, program: str, *arguments: str) -> Contestant:
+    """Ray listens on all addresses, so it gets a network namespace of its own."""
+    alone = "unshare", "-rn", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh", "env"
+    variables = (
+        "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0",  # on Linux too: it takes the loopback address
+        "RAY_USAGE_STATS_ENABLED=0",
+        "RAY_worker_niceness=0",
+    )
+    command = *alone, *variables, *python(program, *arguments)
+    return Contestant(name, command, ("ray", "unshare", "ip"), rounds=1)
+
+
 def mrjob(program: str, *options: str) -> tuple[str, ...]:
     """The command of an mrjob script on its `local` runner, which is given files, not modules."""
     path = ROOT / "benchmarks" / "programs" / f"{program}.py"

@@ -1,7 +1,6 @@
 """Everyday work with rows: pipelines beside the program by hand, Polars and Ray Data.
 
-`python -m benchmarks.everyday --help` has the options. Ray runs in a network namespace of its own,
-because it listens on all addresses.
+`python -m benchmarks.everyday --help` has the options.
 """
 
 import argparse
@@ -22,6 +21,7 @@ from benchmarks.contest import (
     Check,
     Contestant,
     any_order,
+    on_ray,
     pipeline,
     play,
     python,
@@ -34,11 +34,6 @@ from benchmarks.measured import Measure
 
 MB = 10**6
 PEERS = {"polars": "Polars", "ray": "Ray Data"}
-_RAY_ALONE = (
-    *("unshare", "-rn", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh", "env"),
-    "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0",  # on Linux too: it takes the loopback address
-    "RAY_worker_niceness=0",
-)
 
 
 def same_json(folder: Path) -> Answer:
@@ -85,12 +80,11 @@ WORKS = {
 
 def contestants(name: str) -> dict[str, Contestant]:
     """The program by hand, ours, and the peers."""
-    ray = (*_RAY_ALONE, *python("with_ray_data", name))
     return {
         "hand": Contestant("by hand", WORKS[name].by_hand or python("handwritten_everyday", name)),
         "ours": Contestant("ours", python("our_everyday", name)),
         "polars": Contestant(PEERS["polars"], python("with_polars", name), ("polars",)),
-        "ray": Contestant(PEERS["ray"], ray, ("ray", "unshare", "ip"), rounds=1),
+        "ray": on_ray(PEERS["ray"], "with_ray_data", name),
     }
 
 

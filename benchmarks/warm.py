@@ -1,8 +1,8 @@
 """Others that are warm: each in a process of its own, which starts what it needs, and then says how
 long each of several jobs has taken.
 
-    python -m benchmarks.programs.warm_ray tiny 100      a tiny job, a hundred times
-    python -m benchmarks.programs.warm_ray tasks 1000    a thousand empty tasks, twice
+    python -m benchmarks.programs.warm_dask tiny 100      a tiny job, a hundred times
+    python -m benchmarks.programs.warm_dask tasks 1000    a thousand empty tasks, twice
 """
 
 import json
@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from benchmarks.contest import Contestant, python
+from benchmarks.contest import Contestant, on_ray, python
 from benchmarks.measured import measure
 
 PROCESSES = 2
@@ -21,7 +21,7 @@ NUMBERS = 4
 WARM = 5
 """So many tiny jobs before those that count."""
 OTHERS = (
-    Contestant("Ray", python("warm_ray"), ("ray",)),
+    on_ray("Ray", "warm_ray"),
     Contestant("Dask, distributed", python("warm_dask"), ("dask", "distributed")),
     Contestant("PySpark", python("warm_pyspark"), ("pyspark", "java")),
 )
