@@ -46,7 +46,7 @@ def other_value(option):
 
 
 def stored(spec):
-    checks.check(spec)
+    checks.check_spec(spec)
     return msgspec.msgpack.decode(msgspec.msgpack.encode(spec), type=JobSpec)
 
 

@@ -197,4 +197,4 @@ def test_a_wrong_specification_of_another_client_is_refused(reads, message):
     steps = StepSpec(), StepSpec(reads=reads)
     spec = JobSpec(name="job", inputs=(InputSpec("/in"),), output="/out", steps=steps)
     with pytest.raises(JobError, match=message):
-        checks.check(msgspec.msgpack.decode(msgspec.msgpack.encode(spec), type=JobSpec))
+        checks.check_spec(msgspec.msgpack.decode(msgspec.msgpack.encode(spec), type=JobSpec))
