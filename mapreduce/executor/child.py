@@ -49,6 +49,8 @@ _THREAD_LEFT = (
     "warning: a thread still runs the job's code after its task has ended, and what it emits is "
     "lost: join it in cleanup()"
 )
+_EXIT_S = 60.0
+"""How long a task pauses so that its process can clean up and exit."""
 
 _messages: msgspec.msgpack.Decoder[list[Message]] = msgspec.msgpack.Decoder(list[Message])
 
@@ -60,7 +62,11 @@ def main(fd: int, parent_pipe: int, scratch: str) -> None:
         os.set_inheritable(inherited, False)
     killing.adopt_orphans()
     killing.resume_on_parent_death()  # the parent may have stopped this process
-    threading.Thread(target=_end_with_parent, args=(parent_pipe, scratch), daemon=True).start()
+    watcher = threading.Thread(target=_end_with_parent, args=(parent_pipe, scratch), daemon=True)
+    watcher.start()
+    # A slow regular expression lets no other thread run, but it does call handlers of signals.
+    signal.signal(signal.SIGIO, lambda *_: watcher.join(_EXIT_S))
+    killing.signal_when_closed(parent_pipe)
     for stream in (sys.stdout, sys.stderr):
         # Line buffering, so that a crash loses no complete line.
         stream.reconfigure(line_buffering=True, errors="backslashreplace")  # type: ignore[union-attr]

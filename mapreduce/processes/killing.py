@@ -11,6 +11,7 @@ psutil is imported late: each task's process imports this module, and would star
 
 import contextlib
 import ctypes
+import fcntl
 import os
 import signal
 from collections import defaultdict
@@ -38,6 +39,13 @@ def resume_on_parent_death() -> None:
     time, it can then clean up and exit."""
     with contextlib.suppress(OSError, AttributeError):
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGCONT, 0, 0, 0)
+
+
+def signal_when_closed(pipe: int) -> None:
+    """Send this process SIGIO when the writing end of a pipe is closed."""
+    with contextlib.suppress(OSError):
+        fcntl.fcntl(pipe, fcntl.F_SETOWN, os.getpid())
+        fcntl.fcntl(pipe, fcntl.F_SETFL, fcntl.fcntl(pipe, fcntl.F_GETFL) | os.O_ASYNC)
 
 
 def kill_task(leader: int, mark: str) -> None:

@@ -1,5 +1,6 @@
 """The life of the processes that a program's actions share."""
 
+import contextlib
 import os
 import signal
 import subprocess
@@ -34,6 +35,16 @@ print(first, flush=True)
 if sys.argv[1] == "killed":
     os.kill(os.getpid(), signal.SIGKILL)
 """
+BUSY_PROGRAM = """
+import os, re
+from mapreduce import Dataset
+
+def match(_):
+    os.mkdir(f"task-{os.getpid()}")
+    re.match("(a+)+b", "a" * 40)
+
+Dataset.range(1).map(match).collect()
+"""
 
 
 def has_ended(process: int) -> bool:
@@ -57,6 +68,24 @@ def test_they_end_with_the_program_and_a_fork_has_its_own(
     assert (done.returncode, done.stderr) == (code, "")
     wait_until(lambda: has_ended(int(done.stdout)), what="the end of the process")
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.slow
+def test_a_task_in_a_slow_regular_expression_ends_with_its_program(tmp_path: Path) -> None:
+    env = {**os.environ, "TMPDIR": str(tmp_path)}
+    with subprocess.Popen([sys.executable, "-c", BUSY_PROGRAM], cwd=tmp_path, env=env) as program:
+        try:
+            [folder] = wait_until(lambda: list(tmp_path.glob("task-*")), what="the task")
+            task = psutil.Process(int(folder.name.removeprefix("task-")))
+            before_s = task.cpu_times().user
+            wait_until(lambda: task.cpu_times().user > before_s + 0.05, what="its match")
+        finally:
+            program.kill()
+    try:
+        wait_until(lambda: has_ended(task.pid), what="the end of the process")
+    finally:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            task.kill()
 
 
 def test_they_end_at_a_call_and_when_idle(
