@@ -1,9 +1,11 @@
 """Tells whether tasks have changed a result of `per_process`, such as a set of seen items.
 
-Only Python's containers, arrays and the user's own objects count. Those of libraries are not
-entered: they have caches that change with every call.
+Only Python's containers, arrays, random generators and the user's own objects count. Other objects
+of libraries are not entered: they have caches that change with every call.
 """
 
+import pickle
+import random
 import zlib
 from collections import deque
 from collections.abc import Collection, Iterator
@@ -38,6 +40,10 @@ def _parts(value: Any, classes: Collection[type]) -> list[Any]:
         parts += value
     elif kind is bytearray or (kind.__name__ == "ndarray" and value.nbytes <= ARRAY_BYTES):
         parts.append(zlib.crc32(value if kind is bytearray else value.tobytes()))
+    elif issubclass(kind, random.Random):
+        parts.append(hash(random.Random.getstate(value)))
+    elif str(kind.__module__).startswith("numpy.random."):
+        parts.append(pickle.dumps(value))
     if kind in classes or kind is SimpleNamespace:
         state: Any = object.__getstate__(value)  # its dict, or that and its slots
         for fields in filter(None, state if type(state) is tuple else [state]):

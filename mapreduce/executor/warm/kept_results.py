@@ -37,7 +37,7 @@ class _Kept:
     """The objects that its function reaches, and that the code may compare with `is`."""
     opened: watching.Opened
     named: dict[str, str]
-    """The versions of the files that its function names. C code may have read them."""
+    """The versions of the files and variables that its function names, and may have read."""
     seeds: dict[str, bytes]
     """The states of the random generators, if it has drawn numbers."""
     settings: Changes
@@ -147,17 +147,15 @@ def _markers(reach: "Reach") -> list[object]:
 
 
 def _named(spec: JobSpec, reach: "Reach") -> dict[str, str] | None:
-    from mapreduce.reuse.code.named import Files, completions
+    from mapreduce.reuse.code.named import Files, completions, variables
 
+    code = [*reach.paths, *reach.code_files]
     try:
-        found = Files(spec).versions(
-            [*reach.texts, *completions(reach.texts)], [*reach.paths, *reach.code_files]
-        )
+        found = Files(spec).versions([*reach.texts, *completions(reach.texts, code)], code)
     except OSError:
         return None
-    return found | {
-        one.path: files.stamp(one.path) for one in spec.files if one.path in reach.texts
-    }
+    sent = {one.path: files.stamp(one.path) for one in spec.files if one.path in reach.texts}
+    return found | sent | variables(reach.texts, "")
 
 
 def _adopt(

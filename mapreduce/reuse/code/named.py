@@ -21,6 +21,8 @@ from mapreduce.reuse.code.mentions import words_in
 
 MOST_FILES = 1000
 """A folder or a pattern with more files does not count."""
+_LEVELS = 3
+"""How many folders of a path may each be a text of their own."""
 _PATH = re.compile(r"[\w~*./-]*[./][\w*./-]*\w")
 """A path in a longer text, such as a query."""
 _FILE = re.compile(r"[\w*][\w*./-]*\.\w+")
@@ -71,7 +73,7 @@ class Files:
     def _named(self, texts: Collection[str], code: Collection[str]) -> dict[str, str]:
         names = {*texts, *(path for text in texts for path in _PATH.findall(text))}
         paths = [os.path.expanduser(one) for one in sorted(names) if _may_be_path(one)]  # noqa: PTH111
-        starts = {str(Path(path).parent) for path in code} | set(filter(os.path.isdir, paths))
+        starts = {*_origins(code), *_folders(paths, code)}
         starts = {one for one in starts if files.absolute(one) != self._busy[0]}
         ends = list(filter(_FILE.fullmatch, paths))
         joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
@@ -107,14 +109,54 @@ class Files:
         return not is_known and files.is_data(path)
 
 
-def completions(texts: Iterable[str]) -> Iterator[str]:
-    """The paths of which a text may be the beginning or the end, as in f"rates_{year}.parquet"."""
-    for text in filter(_may_be_path, texts):
+def _origins(code: Iterable[str]) -> list[str]:
+    """Where code may begin a path without naming it: in the current folder or its own, up to two
+    levels above these, or at home."""
+    above = (str(folder) for path in sorted(code) for folder in Path(path).parents[:3])
+    found = _distinct([".", "..", "../..", *above, os.path.expanduser("~")])  # noqa: PTH111
+    return [folder for folder in found if folder == "." or files.absolute(folder) != "/"]
+
+
+def _folders(texts: Collection[str], code: Iterable[str]) -> list[str]:
+    """The folders that texts name, alone or together, as in `root / "data" / "rates"`."""
+    names = {name for text in texts for name in text.split("/")}
+    found = sorted(filter(os.path.isdir, texts))
+    level = [*found, *_origins(code)]
+    for _ in range(_LEVELS):
+        level = _distinct(inner for folder in level for inner in _subfolders(folder, names))
+        found += level
+    return _distinct(found)
+
+
+def _subfolders(folder: str, names: Collection[str]) -> list[str]:
+    if files.is_data(files.absolute(folder)):
+        with contextlib.suppress(OSError), os.scandir(folder) as entries:
+            some = itertools.islice(entries, 10 * MOST_FILES)
+            return sorted(one.path for one in some if one.name in names and one.is_dir())
+    return []
+
+
+def _distinct(paths: Iterable[str]) -> list[str]:
+    """The first spelling of each path. A relative one also holds in a copy of the project."""
+    first: dict[str, str] = {}
+    for path in paths:
+        first.setdefault(files.absolute(path), os.path.normpath(path))
+    return list(first.values())
+
+
+def completions(texts: Iterable[str], code: Iterable[str]) -> Iterator[str]:
+    """The paths of which a text may be a part, as in `root / "data" / f"rates_{year}.parquet"`."""
+    texts = list(filter(_may_be_path, texts))
+    yield from (folders := _folders(texts, map(files.absolute, code)))
+    for text, folder in itertools.product(texts, ["", *map(glob.escape, folders)]):
         if (start := _BEGINNING.search(text[-200:])) and not os.path.isfile(start[0]):  # noqa: PTH113
-            yield from itertools.islice(glob.iglob(f"{start[0]}*"), MOST_FILES)  # noqa: PTH207
+            yield from _matches(folder, f"{start[0]}*")
         if end := _ENDING.match(text):
-            found = filter(os.path.isfile, glob.iglob(f"*{end[0]}"))  # noqa: PTH207
-            yield from itertools.islice(found, MOST_FILES)
+            yield from filter(os.path.isfile, _matches(folder, f"*{end[0]}"))
+
+
+def _matches(folder: str, pattern: str) -> Iterator[str]:
+    return itertools.islice(glob.iglob(str(Path(folder, pattern))), MOST_FILES)  # noqa: PTH207
 
 
 def _has_content(path: str) -> bool:

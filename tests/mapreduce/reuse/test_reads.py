@@ -95,6 +95,26 @@ def test_a_file_that_was_missing_counts_when_it_appears() -> None:
     assert keys(run(code)) == ["new"]
 
 
+@pytest.mark.parametrize("root", ["cwd().parent", "home()"])
+def test_a_path_counts_that_is_joined_from_several_texts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, root: str
+) -> None:
+    home = tmp_path / "people/me"
+    monkeypatch.setenv("HOME", str(home))
+    table = (home if root == "home()" else tmp_path) / "data/raw/rates.db"
+    table.parent.mkdir(parents=True)
+    os.renames("in", "notebooks/in")
+    monkeypatch.chdir("notebooks")
+    code = f"""
+        def mapped(context, line):
+            return os.path.getsize(pathlib.Path.{root} / "data" / "raw" / "rates.db")
+    """
+    for size in (1, 2):
+        table.write_bytes(bytes(size))
+        assert keys(run(code)) == [str(size)]
+        assert run(code).tasks == [0, 0]
+
+
 def test_a_relative_path_means_the_file_in_the_current_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

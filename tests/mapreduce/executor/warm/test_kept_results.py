@@ -5,7 +5,7 @@ import pytest
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 MODELS = """
-    import dataclasses, enum, logging, os, sqlite3, time
+    import dataclasses, enum, logging, os, random, sqlite3, time
     MISSING = object()
     @dataclasses.dataclass(frozen=True)
     class Row:
@@ -45,6 +45,8 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
         ("Model()", "load()[1].rows.pop() == Row('a')", False),
         ("Model()", "not hasattr(load()[1], 'n') and not setattr(load()[1], 'n', 1)", False),
         ("iter([1, 2, 3])", "next(load()[1]) == 1", False),
+        ("random.Random(1)", "load()[1].random() == random.Random(1).random()", False),
+        ("random.Random(2), random.SystemRandom()", "True", True),
         ("os.environ.update(MODE='fast')", "os.environ['MODE'] == 'fast'", True),
         ("logging.basicConfig(level=20)", "logging.getLogger().level == 20", True),
         ("lambda: Model()", "type(load()[1]()) is Model", False),
@@ -91,6 +93,24 @@ def test_the_object_of_a_class_in_map_batches_is_kept(notebook: Notebook) -> Non
     assert first == second
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["default_rng", "RandomState"])
+def test_a_generator_of_numpy_starts_from_its_seed_in_each_action(
+    notebook: Notebook, kind: str
+) -> None:
+    notebook.cell("import numpy.random, time")
+    define(notebook, f"numpy.random.{kind}(0)")
+    assert notebook.run("load()[0]") == notebook.run("load()[0]")
+    assert notebook.run("load()[1].random()") == notebook.run("load()[1].random()")
+
+
+def test_a_variable_that_a_task_sets_counts(notebook: Notebook) -> None:
+    notebook.cell("import time")
+    define(notebook, "os.environ['MODE']")
+    for mode in "ab":
+        assert notebook.run(f"os.environ.update(MODE={mode!r}) or load()[1]")[1] == mode
+
+
 def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     notebook.cell(
@@ -113,6 +133,24 @@ def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> No
         first = notebook.run("load(2024)")
         assert first[1][1] == [value]
         assert notebook.run("load(2024)") == first
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("end", ["'7.parquet'", "f'{given[0]}.parquet'", "''"])
+def test_so_does_one_whose_path_is_joined_beside_the_current_folder(
+    notebook: Notebook, end: str
+) -> None:
+    notebook.cell("import pathlib, time, pyarrow, pyarrow.parquet as pq")
+    (notebook.home.parent / "data/rates").mkdir(parents=True)
+    path = f"pathlib.Path.cwd().parent / 'data' / 'rates' / {end}"
+    define(notebook, f"pq.read_table({path})['v'].to_pylist()")
+    for value in (1, 2):
+        notebook.cell(
+            f"pq.write_table(pyarrow.table({{'v': [{value}]}}), '../data/rates/7.parquet')"
+        )
+        first = notebook.run("load(7)")
+        assert first[1][1] == [value]
+        assert notebook.run("load(7)") == first
 
 
 def test_reuse_learns_of_the_files_of_a_result_from_an_earlier_action(
