@@ -29,6 +29,7 @@ from typing import Any, ClassVar, Self
 
 from mapreduce.data.formats.contract import ReadFormat
 from mapreduce.data.formats.delimited.headers import Reading, Row, best_delimiters
+from mapreduce.data.formats.delimited.plain_rows import plain_rows
 from mapreduce.data.formats.delimited.row_writing import WriteRows
 from mapreduce.data.formats.delimited.rows import OTHERS, ReadRows, Rows
 from mapreduce.data.formats.separators import NAMES, delimiter_name
@@ -94,18 +95,19 @@ class ReadCsv(ReadRows):
     def rows(self, part: Slice, blocks: Iterable[TextBlock]) -> Iterator[Rows]:
         state = _LineState()
         lines = itertools.chain.from_iterable(_lines(blocks, state))
-        parsed = self._csv_reader(lines, self.separator, strict=True)
-        read = 0
-        while True:
+        while some := list(itertools.islice(lines, BATCH_ROWS)):
+            if not (self.trim or state.has_lone_cr) and (plain := plain_rows(some, self.separator)):
+                yield plain, state.starts[: len(some)]
+                del state.starts[: len(some)]
+                continue
+            # It takes all of `some`, and more lines if a row has several.
+            parsed = self._csv_reader(itertools.chain(some, lines), self.separator, strict=True)
             rows, positions = self._next_rows(part, parsed, state)
-            if parsed.line_num == read:
-                return
             if [] in rows:  # blank lines
                 positions = [at for at, row in zip(positions, rows) if row]
                 rows = [row for row in rows if row]
             yield rows, positions
-            del state.starts[: parsed.line_num - read]
-            read = parsed.line_num
+            del state.starts[: parsed.line_num]
 
     def _csv_reader(self, lines: Iterable[str], delimiter: str, *, strict: bool) -> Any:
         return csv.reader(
@@ -163,15 +165,14 @@ class ReadCsv(ReadRows):
         return rows
 
     def _next_rows(self, part: Slice, parsed: Any, state: "_LineState") -> Rows:
-        """The next rows. `state.starts` must begin with the next line."""
+        """The first rows of a new reader. `state.starts` must begin with its first line."""
         rows: list[Row] = []
         reason = ""
-        before = parsed.line_num
         try:
             rows.extend(itertools.islice(parsed, BATCH_ROWS))
         except csv.Error as error:  # `rows` has the valid ones before it
             reason = str(error)
-        simple = not reason and parsed.line_num - before == len(rows)
+        simple = not reason and parsed.line_num == len(rows)
         lines = range(len(rows) + 1) if simple else _first_lines(rows)
         if not self.multiline and lines[len(rows)] != len(rows):
             rows = rows[: next(at for at in range(len(rows)) if lines[at + 1] != at + 1)]

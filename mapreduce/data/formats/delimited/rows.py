@@ -16,9 +16,9 @@ import itertools
 import re
 from abc import abstractmethod
 from codecs import BOM_UTF8
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import ClassVar, Self
+from typing import Any, ClassVar, Self
 
 import msgspec
 
@@ -30,6 +30,7 @@ from mapreduce.data.formats.contract import (
     shown,
 )
 from mapreduce.data.formats.delimited.headers import Header, Row, find_header
+from mapreduce.data.formats.delimited.plain_rows import PlainRows
 from mapreduce.data.formats.delimited.sampled_lines import sampled_lines
 from mapreduce.data.formats.dicts import dicts_of
 from mapreduce.data.formats.ranges import Lookahead
@@ -40,7 +41,7 @@ from mapreduce.data.formats.text.textfile import LineFormat, TextBlock, ends_wit
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
-Rows = tuple[list[Row], list[int]]
+Rows = tuple[Sequence[Row], list[int]]
 """Rows and their positions in the file."""
 
 OTHERS = ("comma", "semicolon", "tab", "pipe")
@@ -99,11 +100,9 @@ class ReadRows(LineFormat):
         blocks = self._content(part, reader, top.position)
         for names, rows, positions in self._with_names(part, reader, blocks, top):
             if self.pairs:
-                yield Batch(self._as_pairs(part, rows, positions))
-            elif self.header:
-                yield Batch(rows, positions.__iter__, functools.partial(dicts_of, names))
+                yield Batch(self._as_pairs(part, list(rows), positions))
             else:
-                yield Batch(rows, positions.__iter__)
+                yield _batch(rows, positions, names if self.header else None)
 
     def _tables(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[TableBatch]:
         from mapreduce.data.formats.arrow.tables import table_of_plain_rows, table_of_rows
@@ -153,7 +152,7 @@ class ReadRows(LineFormat):
 
     def _with_names(
         self, part: Slice, reader: Reader, blocks: Iterable[TextBlock], top: "_Top"
-    ) -> Iterator[tuple[Row, list[Row], list[int]]]:
+    ) -> Iterator[tuple[Row, Sequence[Row], list[int]]]:
         """The rows in some blocks of a slice, without the header, and the names of their fields."""
         batches = self._rows(part, blocks)
         if self.header and not top.names:
@@ -302,6 +301,14 @@ class _Top:
     """Empty until the header is read."""
 
 
+def _batch(rows: Sequence[Row], positions: list[int], names: Row | None) -> Batch:
+    """Its records are dicts with these `names`, or else lists."""
+    make: Any = iter if names is None else functools.partial(dicts_of, names)
+    if isinstance(rows, PlainRows):
+        return Batch(rows.lines, positions.__iter__, lambda lines: make(rows.split(lines)))
+    return Batch(rows, positions.__iter__, make)
+
+
 def _numbered(names: Row) -> Row:
     """The names in a header. Spreadsheets save columns without a name; all but the first of these
     get the name that pandas gives them.
@@ -333,14 +340,14 @@ def _without_line(block: TextBlock) -> TextBlock:
     return block._replace(position=block.position + cut, data=block.data[cut:])
 
 
-def _without_header(header: int, rows: list[Row], positions: list[int]) -> Rows:
+def _without_header(header: int, rows: Sequence[Row], positions: list[int]) -> Rows:
     """The rows without the one at the position `header`."""
     return (rows[1:], positions[1:]) if positions[:1] == [header] else (rows, positions)
 
 
-def _of_length(part: Slice, rows: list[Row], positions: list[int], names: Row) -> Rows:
+def _of_length(part: Slice, rows: Sequence[Row], positions: list[int], names: Row) -> Rows:
     """The rows without lines of spaces. Checks that each has as many fields as the header."""
-    if set(map(len, rows)) <= {len(names)}:
+    if set(map(len, rows[:1] if isinstance(rows, PlainRows) else rows)) <= {len(names)}:
         return rows, positions
     not_blank = [
         (row, at)
