@@ -26,6 +26,7 @@ from mapreduce import Dataset, Job, Mapper, Reducer
 from mapreduce.runners.cluster.client import Cluster
 
 JOBS = 200
+TURNS = 10
 AIM_MS = 40
 ACTION_AIM = 1.2
 STEPS = ("submit", "wait", "results")
@@ -44,8 +45,11 @@ class Sum(Reducer):
 
 def main() -> None:
     with cluster(masters=3, workers=1, slots=2) as running:
-        took = run(running.config.path, JOBS)
-        action = warm.tail(actions(running.config.path, JOBS))
+        took, actions_s = [], []
+        for _ in range(TURNS):
+            took += run(running.config.path, JOBS // TURNS)
+            actions_s += actions(running.config.path, JOBS // TURNS)
+    action = warm.tail(actions_s)
     ours = warm.tail([sum(steps) for steps in took])
     print("| | median, ms | 99%, ms | median ÷ ours |")
     print("|---|---:|---:|---:|")
