@@ -58,7 +58,7 @@ def status(
     if wait:
         from dynamo.cli.jobs.waiting import wait_and_tell  # slow to import
 
-        wait_and_tell(open_cluster(config, may_be_down=True), name, details)
+        wait_and_tell(open_cluster(config, may_be_down=True), name, details, as_json=as_json)
         return
     record = open_master(config).job_status(name)
     show.answer(as_json, record, job_view.details(of_reply(record)))
@@ -124,8 +124,8 @@ def _wanted_label(text: str) -> tuple[str, str | None]:
 def logs(name: str, task: str | None, follow: bool, servers: bool, config: ClusterConfig) -> None:
     """Print what the tasks of the job NAME wrote to stdout and stderr, or only TASK.
 
-    TASK is a stage, a task or an attempt: map, map-00003 or map-00003.1. With --follow, Ctrl-C
-    stops the output, not the job.
+    TASK is a stage, a task or an attempt: map, map-00003 or map-00003.1; 2/map-00003 is only that
+    of the second step. With --follow, Ctrl-C stops the output, not the job.
 
     --servers prints what the masters and workers logged about the latest run instead, sorted by
     time; with TASK, only lines that name it.

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import click
+import msgspec
 
 from dynamo import ending
 from dynamo.cli.errors import CommandError
@@ -24,7 +25,9 @@ Start = Callable[[outages.GivesUp], object]
 """A function that starts a job."""
 
 
-def wait_and_tell(to: Connections, name: str, details: bool, start: Start | None = None) -> None:
+def wait_and_tell(
+    to: Connections, name: str, details: bool, start: Start | None = None, *, as_json: bool = False
+) -> None:
     """Start a job, or join one that is running, wait for its end and print a summary.
 
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
@@ -46,7 +49,7 @@ def wait_and_tell(to: Connections, name: str, details: bool, start: Start | None
         if again and click.confirm(f"kill job {name}?", err=True):
             click.echo(what_killing_did(to.master.interrupt_job(name)))
         return
-    show.echo(job_view.at_the_end(record, details))
+    show.answer(as_json, msgspec.to_builtins(record), job_view.at_the_end(record, details))
     if record.state is not JobState.SUCCEEDED:
         raise CommandError(f"job {name} {record.state}{_how_to_continue(record)}")
 

@@ -12,7 +12,7 @@ from mapreduce.cluster.serverlog import error_summary
 from mapreduce.data import formats
 from mapreduce.data.formats.separators import separator
 from mapreduce.errors import JobError
-from mapreduce.report.record import JobRecord, seconds, shown_state
+from mapreduce.report.record import JobRecord, current_steps, seconds, shown_state
 from mapreduce.scheduling.events import JobState
 
 
@@ -49,10 +49,11 @@ def share_done(record: JobRecord) -> float:
     """The part of all tasks that is done, where each step counts the same."""
     if record.state is JobState.SUCCEEDED:
         return 1.0
-    total = record.map.total + record.reduce.total
-    done = sum(stage.done + stage.underway for stage in (record.map, record.reduce))
-    of_step = done / total if total and not record.sampling else 0.0
-    return (record.step - 1 + of_step) / record.steps
+    steps_done = record.step - 1.0
+    for step in current_steps(record):
+        if (total := step.map.total + step.reduce.total) and not step.sampling:
+            steps_done += sum(one.done + one.underway for one in (step.map, step.reduce)) / total
+    return steps_done / record.steps
 
 
 def progress(record: JobRecord) -> str:

@@ -305,18 +305,13 @@ class Questions:
 
 
 def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:
-    """The keys of at most `LOGS_LIMIT` logs. Lists only keys that can be meant: a run may have very
-    many."""
-    run, (step, _, wanted) = record.run, task.rpartition("/")
-    current = store_keys.subjob(run, record.step - 1, record.sampling)
-    prefix = store_keys.logs(f"{run}.{step}" if step else current)
-    running = [] if task else [prefix + one.attempt for one in record.tasks]
-    found = (
-        key
-        for key in store.list(prefix + wanted)
-        if logs.is_of(key.removeprefix(prefix), wanted or None)
+    """The keys of at most `LOGS_LIMIT` logs; without a `task` first those of running attempts."""
+    current = store_keys.subjob(record.run, record.step - 1, record.sampling)
+    running = (
+        store_keys.logs(f"{record.run}.{one.step}" if one.step else current) + one.attempt
+        for one in (() if task else record.tasks)
     )
-    first = itertools.islice(found, LOGS_LIMIT)
+    first = itertools.islice(logs.current_keys(store, record, task), LOGS_LIMIT)
     return list(dict.fromkeys([*running, *first]))[:LOGS_LIMIT]
 
 

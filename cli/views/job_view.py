@@ -53,7 +53,9 @@ def table(records: Sequence[JobRecord]) -> show.Table:
 
 
 def _step(record: JobRecord) -> str:
-    return f"{record.step} of {record.steps}" if record.steps > 1 and record.run else ""
+    beside = ", ".join(dict.fromkeys(str(one.step) for one in record.parallel))
+    text = f"{record.step} of {record.steps}" + (f", beside {beside}" if beside else "")
+    return text if record.steps > 1 and record.run else ""
 
 
 def labels(record: JobRecord) -> str:

@@ -75,7 +75,8 @@ def checked_labels(given: object) -> dict[str, str]:
                 f"the label {key} must be a text of at most {LABEL_CHARACTERS} printable "
                 f"characters, not {value!r:.120}"
             )
-    return dict(given)
+    # Messages can't carry subclasses of str, such as numpy's.
+    return {str.__str__(key): str.__str__(value) for key, value in given.items()}
 
 
 def _is_short_line(text: object) -> bool:

@@ -157,6 +157,11 @@ def of_summary(plain: Mapping[str, Any], output: str) -> JobRecord:
     )
 
 
+def current_steps(record: JobRecord) -> list[StepRecord]:
+    """The first step that has not finished, and the later ones that have started beside it."""
+    return [StepRecord(record.step, record.sampling, record.map, record.reduce), *record.parallel]
+
+
 def shown_state(record: JobRecord) -> str:
     return "paused" if record.paused else record.state.value
 

@@ -265,8 +265,11 @@ class Run:
         )
 
     def _status_of(self, subjob: Subjob) -> JobStatus:
+        status = subjob.status()
+        step = f"{subjob.step + 1}/" if len(self.spec.steps) > 1 else ""
         return replace(
-            subjob.status(),
+            status,
+            first_error=status.first_error and step + status.first_error,
             job=self.spec.name,
             step=subjob.step + 1,
             steps=len(self.spec.steps),

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.jobs import store_keys
-from mapreduce.report.record import JobRecord, StepRecord
+from mapreduce.report.record import JobRecord, current_steps
 from mapreduce.runners.printed import Printed, news
 
 READ_AT_ONCE = 50
@@ -37,7 +37,7 @@ class Log(NamedTuple):
 
 def read(store: Store, run: str, task: str | None = None) -> Iterator[Log]:
     """The logs of a run, in order of step, kind and task. `task` selects a kind, a task or one
-    attempt: "map", "map-00003" or "map-00003.1"."""
+    attempt: "map", "map-00003" or "map-00003.1"; after "2/" only in the second step."""
     return read_keys(store, run, _keys(store, run, task))
 
 
@@ -124,20 +124,13 @@ class ShownLogs:
         if self._has_cut and not may_have_errors:
             # No attempt has failed, so the tasks themselves have printed these tracebacks.
             self._changing = _ChangingLogs(self._store)
-        keys = _keys(self._store, run) if has_ended else self._current_keys(record)
+        keys = _keys(self._store, run) if has_ended else current_keys(self._store, record)
         running = {task.attempt for task in record.tasks}
         for log, before in self._changing.read(record, run, keys):
             if log.attempt in running:
                 self._own_characters[log[:2]] = len(before)
             output = self._without_error(log) if may_have_errors else log.text
             printed.show(log.step, log.attempt, output, has_ended=has_ended)
-
-    def _current_keys(self, record: JobRecord) -> Iterator[str]:
-        """A running job may have many other keys, so only the logs of current steps are listed."""
-        steps: list[JobRecord | StepRecord] = [record, *record.parallel]
-        for step in steps:
-            subjob = store_keys.subjob(record.run, step.step - 1, step.sampling)
-            yield from self._store.list(store_keys.logs(subjob))
 
     def _without_error(self, log: Log) -> str:
         """The log of an attempt without the traceback that ends it if the attempt has failed. The
@@ -149,16 +142,26 @@ class ShownLogs:
         return log.text[:error_at]
 
 
-def is_of(attempt: str, task: str | None) -> bool:
-    """True if `task` selects the attempt: for map-00003.1 if it is map, map-00003, map-00003.1 or
-    None."""
-    kind, _, _ = attempt.partition("-")
-    return task in (None, kind, attempt, attempt.partition(".")[0])
+def current_keys(store: Store, record: JobRecord, task: str = "") -> Iterator[str]:
+    """The keys of the logs in the current steps, or in the step that `task` names. No others are
+    listed, as a running job may have very many."""
+    run, (step, _, start) = record.run, task.rpartition("/")
+    current = (store_keys.subjob(run, one.step - 1, one.sampling) for one in current_steps(record))
+    for subjob in [f"{run}.{step}"] if step else current:
+        keys = store.list(store_keys.logs(subjob) + start)
+        yield from (key for key in keys if _is_of(key, run, task))
 
 
 def _keys(store: Store, run: str, task: str | None = None) -> list[str]:
     keys = store.list(store_keys.run_keys(run))
-    return [key for key in keys if ":log:" in key and is_of(key.partition(":log:")[2], task)]
+    return [key for key in keys if ":log:" in key and _is_of(key, run, task or "")]
+
+
+def _is_of(key: str, run: str, task: str) -> bool:
+    step, _, attempt = key.removeprefix(store_keys.run_keys(run)).partition(":log:")
+    wanted_step, _, wanted = task.rpartition("/")
+    names = "", attempt.partition("-")[0], attempt.partition(".")[0], attempt
+    return wanted_step in ("", step) and wanted in names
 
 
 def read_keys(store: Store, run: str, keys: Iterable[str]) -> Iterator[Log]:

@@ -132,10 +132,11 @@ class _Replay(NamedTuple):
         """The context of a task. Its named outputs are written to the scratch folder."""
         folder = FolderOutput(self.environment.scratch / "named")
         output = AttemptOutput(self.subjob, task_spec.attempt, folder, folder)
-        with self.code.task(self.subjob, task_spec) as program:
+        with output, self.code.task(self.subjob, task_spec) as program:
             task = attempts.context_of(self.subjob, task_spec, program, self.environment, output)
             with attempts.explained(task):
                 yield task
+                output.close()
 
 
 def _reducers(spec: JobSpec, step: int, splits: list[Split]) -> int:

@@ -20,7 +20,6 @@ from dynamo.errors import DynamoError
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.runners.cluster.logs import is_of
 from tests.cli.conftest import TEXT, Call, done, failed
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -515,13 +514,33 @@ def test_a_module_that_is_elsewhere_can_be_given(tmp_path: Path, source: str) ->
     assert "helper" not in sys.modules
 
 
-def test_names_of_jobs_and_tasks() -> None:
+def test_a_job_is_named_after_its_file() -> None:
     assert default_name(Path("/x/word count.py"), {}) == "word-count"
     assert default_name(Path("/x/---.py"), {}) == "job"
-    for task in (None, "map", "map-00003", "map-00003.1"):
-        assert is_of("map-00003.1", task)
-    for task in ("reduce", "map-00004", "map-00003.2", "map-0000"):
-        assert not is_of("map-00003.1", task)
+
+
+@pytest.mark.slow
+def test_a_task_of_a_later_step_has_one_name_in_all_commands(
+    mapreduce: Call, tmp_path: Path
+) -> None:
+    source = tmp_path / "later.py"
+    source.write_text(
+        "from mapreduce import Job, Mapper, Step\n"
+        "def divide(key, value): yield key, 1 / 0\n"
+        "job = Job('later', steps=[Step(mapper=m, reducers=0) for m in (Mapper, divide)])\n"
+    )
+    done(new_job(mapreduce, "second-step", source, "--max-attempts", "1"))
+    done(mapreduce("run_job", "second-step"))
+    ended = mapreduce("status", "second-step", "--wait", "--json")
+    assert ended.exit_code == 1
+    record = json.loads(ended.stdout)
+    assert record.keys() == json.loads(mapreduce("status", "second-step", "--json").stdout).keys()
+    task = record["first_error"].split()[0]
+    assert task.startswith("2/map-")
+    wait_until(lambda: "ZeroDivision" in mapreduce("logs", "second-step", task).stdout, "its log")
+    assert "ZeroDivision" in mapreduce("replay", "second-step", task).stderr
+    assert "2/map-00000" in done(mapreduce("replay", "second-step", "map-00000")).stderr
+    done(mapreduce("rm", "second-step", "--yes"))
 
 
 def test_the_status_of_the_cluster_names_every_process(

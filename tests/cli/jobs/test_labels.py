@@ -2,6 +2,7 @@
 
 import json
 
+import numpy
 import pytest
 
 from examples import wordcount
@@ -39,7 +40,7 @@ def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
 
 def test_other_labels_do_not_keep_tasks_from_being_reused(tmp_path):
     (tmp_path / "in").write_text("to be\n")
-    for day in ("monday", "tuesday"):
+    for day in numpy.array(["monday", "tuesday"]):
         job = Job("wc", mapper=wordcount.MyMapper, reducers=0, reuse=True, labels={"day": day})
         result = job.run(tmp_path / "in", processes=1)
     assert result.summary["steps"][0]["map"]["reused"] == 1

@@ -5,7 +5,8 @@ import pytest
 from dynamo.cli.ui import questions
 from dynamo.cli.ui.questions import log_end, log_keys
 from dynamo.store import MemoryStore
-from mapreduce.report.record import TaskRecord
+from mapreduce.report.record import StageRecord, StepRecord, TaskRecord
+from mapreduce.runners.cluster import logs
 from tests.cli.ui.test_pages import record
 
 RECORD = record(step=2)
@@ -41,6 +42,19 @@ def test_running_tasks_come_first(store: MemoryStore, monkeypatch: pytest.Monkey
     running = record(step=2, tasks=(TaskRecord(attempt="map-00001.1", worker="w1", seconds=1.0),))
     attempts = [key.rpartition(":")[2] for key in log_keys(store, running, "")]
     assert attempts == ["map-00001.1", "map-00000.1", "map-00000.2"]
+
+
+def test_steps_beside_the_current_one_have_their_logs_shown(store: MemoryStore) -> None:
+    beside = StepRecord(2, False, StageRecord(), StageRecord())
+    running = TaskRecord(attempt="map-00001.1", worker="w1", seconds=1.0, step="2")
+    keys = log_keys(store, record(step=1, parallel=(beside,), tasks=(running,)), "")
+    assert keys[0] == "job:wc-1.2:log:map-00001.1"
+    assert sorted(keys) == [key for key in store.list("") if "sample" not in key]
+
+
+def test_a_command_reads_all_steps_unless_the_task_names_one(store: MemoryStore) -> None:
+    counts = {None: 12, "map": 9, "map-00000": 6, "map-00000.2": 3, "map-0000": 0, "2/map": 3}
+    assert {task: len(list(logs.read(store, "wc-1", task))) for task in counts} == counts
 
 
 def test_a_long_log_is_cut_at_a_line() -> None:

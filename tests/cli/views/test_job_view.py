@@ -4,9 +4,17 @@ from typing import Any
 
 import msgspec
 
+from dynamo.cli.ui import job_page
 from dynamo.cli.views import job_view, show
 from mapreduce.jobs.notes import Note
-from mapreduce.report.record import JobRecord, StageRecord, TaskRecord, of_reply, of_summary
+from mapreduce.report.record import (
+    JobRecord,
+    StageRecord,
+    StepRecord,
+    TaskRecord,
+    of_reply,
+    of_summary,
+)
 from mapreduce.report.summary import StageSummary, StepSummary
 from mapreduce.scheduling.events import JobState
 
@@ -86,6 +94,16 @@ def test_the_first_of_the_records_that_were_left_out_are_shown() -> None:
     lines = summary(skipped=tuple(skipped), steps=2, run="wc-1", counters={"skipped_records": 50})
     assert "    step 1: /in 0: ValueError: no" in lines
     assert "    and 40 more: `mapreduce status wc --json` lists the first 12" in lines
+
+
+def test_a_step_beside_the_current_one_is_listed_and_counts_as_progress() -> None:
+    half, none = StageRecord(total=2, done=1), StageRecord()
+    beside = StepRecord(3, False, StageRecord(total=2, done=2), none)
+    forked = msgspec.structs.replace(
+        RUNNING, run="wc-1", step=2, steps=5, map=half, reduce=none, parallel=(beside,)
+    )
+    assert [row[2] for row in job_view.table([forked]).rows] == ["2 of 5, beside 3"]
+    assert job_page.share_done(forked) == (1 + 0.5 + 1) / 5
 
 
 def test_the_list_of_jobs_says_to_which_step_the_tasks_belong() -> None:
