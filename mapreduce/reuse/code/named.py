@@ -111,10 +111,17 @@ class Files:
 
 def _origins(code: Iterable[str]) -> list[str]:
     """Where code may begin a path without naming it: in the current folder or its own, up to two
-    levels above these, or at home."""
-    above = (str(folder) for path in sorted(code) for folder in Path(path).parents[:3])
-    found = _distinct([".", "..", "../..", *above, os.path.expanduser("~")])  # noqa: PTH111
-    return [folder for folder in found if folder == "." or files.absolute(folder) != "/"]
+    levels above these, or at home. The root has the system's folders, so it counts only as one of
+    the first two.
+
+    >>> [("/" in _origins([file])) for file in ("/job.py", "/app/job.py")]
+    [True, False]
+    """
+    paths = [Path(path) for path in sorted(code)]
+    above = (str(folder) for path in paths for folder in path.parents[:3])
+    found = ["..", "../..", *above, os.path.expanduser("~")]  # noqa: PTH111
+    below_root = (folder for folder in found if files.absolute(folder) != "/")
+    return _distinct([".", *below_root, *(str(path.parent) for path in paths)])
 
 
 def _folders(texts: Collection[str], code: Iterable[str]) -> list[str]:
