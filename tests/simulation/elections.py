@@ -54,8 +54,18 @@ class Socket:
         pass
 
 
+class Notifier:
+    """The pipe that keeps pysyncobj from sleeping after a step."""
+
+    def __init__(self, poller: object) -> None:
+        self.is_set = False
+
+    def notify(self) -> None:
+        self.is_set = True
+
+
 class SimulatedMasters:
-    """Masters that take a step only in `run_until`. The seed chooses their timeouts and turns."""
+    """Masters that take a step only when told to. The seed chooses their timeouts and turns."""
 
     def __init__(self, folder: Path, count: int, seed: int, patch: pytest.MonkeyPatch) -> None:
         self.now = 1000.0
@@ -85,7 +95,7 @@ class SimulatedMasters:
         patch.setattr("pysyncobj.syncobj.monotonicTime", clock.monotonic)
         patch.setattr("pysyncobj.syncobj.random", self._dice)
         patch.setattr("pysyncobj.syncobj.createPoller", lambda kind: poller)
-        patch.setattr("pysyncobj.syncobj.PIPE_NOTIFIER_ENABLED", False)
+        patch.setattr("pysyncobj.syncobj.PipeNotifier", Notifier)
 
     def close(self) -> None:
         for election in self._all.values():
@@ -102,6 +112,28 @@ class SimulatedMasters:
     def kill(self, name: str) -> None:
         self.pause(name)
         del self._network[f"tcp://{self._addresses[name]}"]
+
+    def propose(self, key: str) -> None:
+        """Give the leader something to decide in its next steps."""
+        leader = self._all[self.leader()]
+        leader._decisions.decide(key, "commit", leader.leader_info.term)
+
+    def knowing(self, key: str) -> list[str]:
+        """The masters that know the decision about `key`."""
+        return [name for name, one in self._all.items() if one.value_of(key)]
+
+    def settle(self) -> None:
+        """Step all masters, then those with a message or a reason to stay awake. No time passes."""
+        awake = list(self._running)
+        while awake:
+            for raft in (self._all[name]._raft for name in awake):
+                raft._SyncObj__pipeNotifier.is_set = False
+                raft.doTick()
+            awake = list(filter(self._is_awake, self._running))
+
+    def _is_awake(self, name: str) -> bool:
+        unread = self._network[f"tcp://{self._addresses[name]}"]
+        return bool(unread or self._all[name]._raft._SyncObj__pipeNotifier.is_set)
 
     def run_until(self, condition: Callable[[], object]) -> float:
         """Return how many simulated seconds it took."""

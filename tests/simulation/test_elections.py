@@ -1,4 +1,4 @@
-"""How soon another master leads, on the simulated clock."""
+"""How soon another master leads and a decision is made, on the simulated clock."""
 
 from contextlib import closing
 
@@ -27,3 +27,9 @@ def test_a_silent_leader_is_replaced_within_three_seconds(masters):
 def test_a_killed_leader_is_replaced_before_any_election_timeout(masters):
     masters.kill(masters.leader())
     assert 0.0 < masters.run_until(masters.leader) < TIMEOUT_S[0] - HEARTBEAT_S
+
+
+def test_the_leader_does_not_sleep_on_acknowledgements_that_it_has_read(masters):
+    masters.propose("a")
+    masters.settle()
+    assert masters.leader() in masters.knowing("a")

@@ -154,6 +154,7 @@ class RaftTransport(Transport):  # type: ignore[misc]
         listen: str = "",
     ) -> None:
         super().__init__(raft, me, others)
+        self._raft = raft
         self._poller = raft._poller
         self._me = me
         self._listen = listen or me.address
@@ -216,7 +217,9 @@ class RaftTransport(Transport):  # type: ignore[misc]
             self.destroy()
             self._key = key
             self._open()
-        self._read()  # an error in pysyncobj may have ended the last reading too early
+        if self._read():  # an error in pysyncobj may have ended the last reading too early
+            # It would sleep next, and count these acknowledgements only afterwards.
+            self._raft._SyncObj__pipeNotifier.notify()
         now = time.monotonic()
         for peer in self._peers.values():
             if now - peer.greeted_at > HELLO_S and peer.send(self._me.address):
@@ -231,12 +234,16 @@ class RaftTransport(Transport):  # type: ignore[misc]
             elif now - peer.connected_at > SILENCE_S:
                 peer.connect(self._context, self._key)
 
-    def _read(self, *_: int) -> None:
-        """Read the sockets until they are empty: only then ZeroMQ signals new messages."""
+    def _read(self, *_: int) -> bool:
+        """Read the sockets until they are empty: only then ZeroMQ signals new messages. Returns
+        True if there were any."""
+        has_read = False
         for socket, handle in self._sockets.items():
             with suppress(Again):
                 while True:
                     handle(*socket.recv_multipart(NOBLOCK))
+                    has_read = True
+        return has_read
 
     def _answer(self, version: bytes, request: bytes, *about: bytes) -> None:
         """Answer ZeroMQ's question whether a connection is accepted (ZAP, ZeroMQ RFC 27)."""
