@@ -33,3 +33,10 @@ def test_the_leader_does_not_sleep_on_acknowledgements_that_it_has_read(masters)
     masters.propose("a")
     masters.settle()
     assert masters.leader() in masters.knowing("a")
+
+
+def test_a_decision_takes_one_round_and_the_others_learn_it_with_a_heartbeat(masters, count):
+    masters.propose("a")
+    masters.settle()
+    assert masters.knowing("a") == [masters.leader()]
+    assert masters.run_until(lambda: len(masters.knowing("a")) == count) < 2 * HEARTBEAT_S

@@ -218,6 +218,12 @@ class Raft(SyncObj):  # type: ignore[misc]
         transport = self._SyncObj__transport
         return transport.unheard() if isinstance(transport, RaftTransport) else []
 
+    def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802, theirs
+        """True would announce each commit in a round of its own. Only the leader acts on the state,
+        so the others can learn of it with the next entry or heartbeat."""
+        super()._SyncObj__applyLogEntries()
+        return False
+
     @property
     def _SyncObj__raftLog(self) -> RaftLog:  # noqa: N802, theirs
         return self.log
