@@ -6,6 +6,10 @@ spares           the program's side: the processes that wait, and which may serv
 resting          the child's side: what it drops after a run, and checks before the next
 imported         whether a new process would import the same libraries
 library_changes  whether the job's code may have changed a library
+name_use         what its bytecode does with names
 kept_results     the results of `per_process` that later runs may use
+sources          whether the files that such a result was made from have changed
+path_calls       hears of the paths that code tests or builds
 contents         whether tasks have changed such a result
+library_objects  how arrays, tensors and other objects of known libraries are compared
 """

@@ -4,7 +4,7 @@ import os
 import sys
 import traceback
 from pathlib import Path
-from types import ModuleType
+from types import FrameType, ModuleType
 
 from mapreduce.reuse.code import watching
 from mapreduce.usercode.shipping.ownership import is_own_file
@@ -25,8 +25,8 @@ class Imported:
         sys.meta_path.append(self)
         watching.listen("os.putenv", self._note_variable)
 
-    def _note_variable(self, name: bytes, value: bytes) -> None:
-        codes = (frame.f_code for frame, _ in traceback.walk_stack(sys._getframe()))
+    def _note_variable(self, caller: FrameType, name: bytes, value: bytes) -> None:
+        codes = (frame.f_code for frame, _ in traceback.walk_stack(caller))
         file = next((code.co_filename for code in codes if code.co_name == "<module>"), "")
         if file.endswith(".py") and not is_own_file(file):
             self.variables[name] = value

@@ -1,13 +1,14 @@
 """Keeps the results of `per_process` in a process for its later runs.
 
 A result is used again if making it would give the same: the function and its arguments have the
-same fingerprint as for reuse, and its files are unchanged. Each run loads the user's classes anew,
-so the objects in a result then become instances of the new classes.
+same fingerprint as for reuse, and its sources are unchanged. Each run loads the user's classes
+anew, so the objects in a result then become instances of the new classes.
 """
 
 import gc
 import inspect
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
 from mapreduce.executor.warm import contents
+from mapreduce.executor.warm.sources import Sources
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.reuse.code import files, watching
 from mapreduce.usercode import awaiting, current
@@ -26,6 +28,10 @@ from mapreduce.usercode.shipping.ownership import is_own
 if TYPE_CHECKING:
     from mapreduce.reuse.code.reach import Reach
 
+COMPARING_SHARE = 1 / 3
+"""A result is kept only if its digest takes at most this share of the time for making it. A table
+of millions of small objects is made faster than it is compared."""
+
 
 @dataclass
 class _Kept:
@@ -35,14 +41,14 @@ class _Kept:
     """The user's classes that its function reaches."""
     markers: list[object]
     """The objects that its function reaches, and that the code may compare with `is`."""
-    opened: watching.Opened
+    sources: Sources
     named: dict[str, str]
     """The versions of the files and variables that its function names, and may have read."""
     seeds: dict[str, bytes]
     """The states of the random generators, if it has drawn numbers."""
     settings: Changes
     """What its function has changed in the process, such as a variable or the level of logs."""
-    contents: int | None
+    contents: int
     """Its digest when it was new."""
     instances: list[Any] | None = None
     """Its objects of `classes`. None while a run uses it."""
@@ -56,8 +62,8 @@ class KeptResults:
         self._kept: dict[object, _Kept] = {}
         self._lock = threading.Lock()
         self._has_loop = False
-        self._opened = watching.Opened()
-        """By the results of this run. One may have been made from another."""
+        self._sources = Sources()
+        """Of the results of this run. One may have been made from another."""
 
     def __bool__(self) -> bool:
         return bool(self._kept)
@@ -82,18 +88,23 @@ class KeptResults:
         if kept is None or not _adopt(kept, reach.classes, named, seeds):
             del kept  # its memory is needed now
             name, calls = f"{getattr(function, '__qualname__', '')}{arguments!r}", current.calls
-            before = ProcessState()
+            before, start = ProcessState(), time.monotonic()
             value = self._new(make, name)
+            limit_s = (time.monotonic() - start) * COMPARING_SHARE
             # A later run would lack what it has changed in the code, or has from the context.
             if calls != current.calls or _reach(function, arguments).ingredients != dict(key):
                 return value
-            drawn = {} if seeds == randomness.states() else seeds
-            opened = self._opened.copy()
-            new = before.changes(), contents.digest(value, reach.classes)
-            kept = _Kept(name, value, reach.classes, _markers(reach), opened, named, drawn, *new)
+            if (sources := self._sources.copy()).are_unknown:
+                return value
+            drawn, settings = {} if seeds == randomness.states() else seeds, before.changes()
+            if (digest := contents.digest(value, reach.classes, limit_s)) is None:
+                return value
+            kept = _Kept(
+                name, value, reach.classes, _markers(reach), sources, named, drawn, settings, digest
+            )
         else:
-            watching.open_again(kept.opened)
-            self._opened.update(kept.opened)
+            watching.open_again(kept.sources.read)
+            self._sources.update(kept.sources)
         self._kept[key] = kept
         return kept.value
 
@@ -102,7 +113,7 @@ class KeptResults:
         is_large = self._is_large()
         if self._drop(lambda one: one.instances is not None and (is_large or one.name == name)):
             gc.collect()
-        with watching.noting(self._opened):
+        with self._sources.noted():
             return make()
 
     def _drop(self, wanted: Callable[[_Kept], bool]) -> bool:
@@ -119,13 +130,11 @@ class KeptResults:
             kept.instances = _instances(kept) if _is_as_made(kept) else None
             kept.markers = []
         self._drop(lambda kept: kept.instances is None)
-        self._has_loop, self._opened = False, watching.Opened()
+        self._has_loop, self._sources = False, Sources()
 
 
 def _is_as_made(kept: _Kept) -> bool:
-    if kept.contents is None or not kept.opened.is_current():
-        return False
-    return kept.contents == contents.digest(kept.value, kept.classes)
+    return kept.sources.is_current() and kept.contents == contents.digest(kept.value, kept.classes)
 
 
 def _reach(function: Callable[..., Any], arguments: object) -> "Reach":
@@ -163,9 +172,9 @@ def _adopt(
 ) -> bool:
     """Make a result one of this run. Returns False if it has to be made again."""
     changed = {path for path, _ in named.items() ^ kept.named.items()}
-    if kept.instances is None or set(map(files.absolute, changed)) - kept.opened.written:
+    if kept.instances is None or set(map(files.absolute, changed)) - kept.sources.written:
         return False
-    if not (kept.seeds.items() <= seeds.items() and kept.opened.is_current()):
+    if not (kept.seeds.items() <= seeds.items() and kept.sources.is_current()):
         return False
     twins = dict(zip(kept.classes, classes, strict=True))
     try:

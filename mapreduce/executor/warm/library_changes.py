@@ -6,8 +6,6 @@ suspect if it names a library's setter or mutable container, or assigns to a lib
 A false suspicion costs only a new process.
 """
 
-import dis
-import functools
 import gc
 import inspect
 import re
@@ -15,8 +13,9 @@ import sys
 from collections import deque
 from collections.abc import Iterable, Iterator, MutableMapping, MutableSequence, MutableSet, Set
 from types import CodeType, FunctionType, ModuleType
-from typing import Any, NamedTuple
+from typing import Any
 
+from mapreduce.executor.warm.name_use import MUTATORS, Use, joined, mutated_globals, use_of
 from mapreduce.reuse.code import watching
 from mapreduce.usercode.isolation.namespaces import Parts
 from mapreduce.usercode.shipping.ownership import is_own, is_own_file
@@ -24,8 +23,8 @@ from mapreduce.usercode.shipping.ownership import is_own, is_own_file
 _SETTER = re.compile(
     r"_?(set|reset|(un)?register|install|enable|disable|configure|patch|use_|add_|manual_seed).*"
     r"|use|seed|field_size_limit|putenv|unsetenv"
+    r"|Config|pandas"  # of Polars and of tqdm
 )
-_MUTATORS = {"add", "append", "clear", "extend", "insert", "pop", "remove", "setdefault", "update"}
 _CONTAINERS = (MutableMapping, MutableSequence, MutableSet)
 _RESTORED = {
     *("gc", "locale", "numpy.random", "random", "signal", "warnings"),
@@ -44,7 +43,7 @@ class LibraryChanges:
         self._bodies: set[CodeType] = set()
         watching.listen("exec", self._note)
 
-    def _note(self, code: Any) -> None:
+    def _note(self, _caller: object, code: Any) -> None:
         if (file := getattr(code, "co_filename", "")).endswith(".py") and is_own_file(file):
             self._bodies.add(code)
 
@@ -54,56 +53,13 @@ class LibraryChanges:
         self._bodies.clear()
         sent = [one for one in gc.get_objects() if type(one) is FunctionType and _is_sent(one)]
         codes = [code for function in sent for code in _with_inner(function.__code__)]
-        used = _joined(map(_use, [*codes, *bodies, *_called(bodies, codes, pickled)]))
+        used = joined(map(use_of, [*codes, *bodies, *_called(bodies, codes, pickled)]))
         roots = [(name, sys.modules.get(name)) for name in used.imports]
         given = [pair for function in sent for pair in _values_of(function)]
         roots += ((path, value) for _, value in given if (path := _path_of(value)))
         aliases = {name for name, value in given if isinstance(value, ModuleType)}
-        return next(_suspects(roots, used._replace(aliases=used.aliases | aliases)), "")
-
-
-class _Use(NamedTuple):
-    """What code does with names."""
-
-    loads: Set[str]
-    stores: Set[str]
-    """The attributes that it sets or deletes, except those of `self`."""
-    imports: Set[str]
-    aliases: Set[str]
-    """The names to which it binds what it imports."""
-    pairs: Set[str]
-    """Its attributes, each after the name before it: "np.info". Imported ones as ".info"."""
-    operations: Set[str]
-
-
-def _joined(uses: Iterable[_Use]) -> _Use:
-    return _Use(*(set[str]().union(*parts) for parts in zip([()] * len(_Use._fields), *uses)))
-
-
-@functools.lru_cache(maxsize=4096)
-def _use(code: CodeType) -> _Use:
-    loads, stores, imports, aliases, pairs, operations = (set[str]() for _ in _Use._fields)
-    previous, has_imported = None, False
-    for one in dis.get_instructions(code):
-        operations.add(one.opname)
-        if one.opname == "IMPORT_NAME":
-            imports |= {one.argval, one.argval.partition(".")[0]}
-        elif one.opname in ("STORE_ATTR", "DELETE_ATTR"):
-            if previous != "self":
-                stores.add(one.argval)
-        elif one.opname.startswith("STORE_"):
-            if has_imported:
-                aliases.update(one.argval if type(one.argval) is tuple else [one.argval])
-        elif one.opcode in dis.hasname:
-            loads.add(one.argval)
-            owner = previous if isinstance(previous, str) else "?"
-            pairs.add(f"{'' if one.opname == 'IMPORT_FROM' else owner}.{one.argval}")
-        if one.opname != "EXTENDED_ARG":
-            previous = one.argval[-1] if type(one.argval) is tuple and one.argval else one.argval
-            has_imported = one.opname.startswith("IMPORT_")
-    if "setattr" in loads:
-        stores.update(text for text in code.co_consts if isinstance(text, str))
-    return _Use(loads, stores, imports, aliases, pairs, operations)
+        suspects = _suspects(roots, used._replace(aliases=used.aliases | aliases))
+        return next(suspects, "") or next(_containers_of_classes(used), "")
 
 
 def _is_sent(function: FunctionType) -> bool:
@@ -121,12 +77,12 @@ def _with_inner(code: CodeType) -> list[CodeType]:
 
 def _called(bodies: Set[CodeType], sent: list[CodeType], pickled: bytes) -> Iterator[CodeType]:
     """The functions and classes of the user's modules that the job names, directly or not."""
-    names = set[str]().union(*(_use(code).loads for code in (*bodies, *sent)))
+    names = set[str]().union(*(use_of(code).loads for code in (*bodies, *sent)))
     rest = {code for body in bodies for code in _inner(body)}
     named = {code for code in rest if code.co_name[0] == "<" or code.co_name.encode() in pickled}
     while named := named | {code for code in rest if code.co_name in names}:
         for code in (one for top in named for one in _with_inner(top)):
-            names |= _use(code).loads
+            names |= use_of(code).loads
             yield code
         rest, named = rest - named, set()
 
@@ -148,7 +104,7 @@ def _path_of(value: Any) -> str:
     return f"{module}.{getattr(value, '__name__', '')}"
 
 
-def _suspects(roots: Iterable[tuple[str, Any]], used: _Use) -> Iterator[str]:
+def _suspects(roots: Iterable[tuple[str, Any]], used: Use) -> Iterator[str]:
     """Follow the code's names from modules to their classes and objects."""
     todo, seen = deque(roots), {id(None)}
     given = {path for path, _ in todo}
@@ -165,10 +121,25 @@ def _suspects(roots: Iterable[tuple[str, Any]], used: _Use) -> Iterator[str]:
                 (is_meant or path in given) and _changes_its_module(value)
             ):
                 yield path
+        elif isinstance(value, type) and value is not set and _SETTER.fullmatch(value.__name__):
+            yield path  # such as torch.set_grad_enabled
         elif isinstance(value, _CONTAINERS) or _is_changed(value, used):
             yield path
         else:
             todo += ((f"{path}.{name}", part) for name, part in _parts(value, used.loads))
+
+
+def _containers_of_classes(used: Use) -> Iterator[str]:
+    """Code also reaches a library's class through an object: `nlp.Defaults.stop_words.add(...)`."""
+    todo, seen = [object] if used.mutated else [], set[int]()
+    while todo:
+        kind = todo.pop()
+        for name in used.mutated & vars(kind).keys():
+            if issubclass(type(vars(kind)[name]), _CONTAINERS) and not _is_users(kind):
+                yield f"{kind.__module__}.{kind.__name__}.{name}"
+        new = [one for one in type.__subclasses__(kind) if id(one) not in seen]
+        seen.update(map(id, new))
+        todo += new
 
 
 def _is_restored(path: str) -> bool:
@@ -185,22 +156,23 @@ def _changes_its_module(function: Any) -> bool:
     function = getattr(function, "__func__", function)
     if not isinstance(function, FunctionType):
         return False
-    use, space = _use(function.__code__), function.__globals__
-    mutates = "STORE_SUBSCR" in use.operations or not _MUTATORS.isdisjoint(use.loads)
-    has_container = any(isinstance(space.get(name), _CONTAINERS) for name in use.loads)
-    return "STORE_GLOBAL" in use.operations or (mutates and has_container)
+    code, space = function.__code__, function.__globals__
+    has_container = any(isinstance(space.get(name), _CONTAINERS) for name in mutated_globals(code))
+    return has_container or "STORE_GLOBAL" in use_of(code).operations
 
 
-def _is_changed(value: Any, used: _Use) -> bool:
+def _is_changed(value: Any, used: Use) -> bool:
     """For a module, a class or another object of a library."""
     if not used.stores.isdisjoint(getattr(value, "__dict__", ())):
         return not (isinstance(value, type) and value.__flags__ & _IMMUTABLE_TYPE)
-    if isinstance(value, ModuleType | type) or type(value).__flags__ & _IMMUTABLE_TYPE:
+    if isinstance(value, type) or type(value).__flags__ & _IMMUTABLE_TYPE:
         return False
-    own = {name for kind in type(value).__mro__[:-1] for name in vars(kind)}
+    own = {
+        name for kind in type(value).__mro__[:-1] if kind is not ModuleType for name in vars(kind)
+    }
     if used.stores & own or (used.stores and "__setattr__" in own):
         return True
-    return any(name in _MUTATORS or _SETTER.fullmatch(name) for name in own & used.loads)
+    return any(name in MUTATORS or _SETTER.fullmatch(name) for name in own & used.loads)
 
 
 def _parts(value: Any, names: Set[str]) -> Iterator[tuple[str, Any]]:

@@ -23,8 +23,13 @@ LARGE_BYTES = 512 << 20
 """A larger process waits only for the sake of its results of `per_process`."""
 GROWTH_BYTES = 32 << 20
 """A process that has grown by this much looks at all its objects for garbage, which is slow."""
-_STATEFUL = ("mapreduce.data.remote", "duckdb", "matplotlib.pyplot")
-"""Ordinary use of these modules leaves state: logins and listings, a default database, a figure."""
+_STATEFUL = {
+    "duckdb": "a default database",
+    "fsspec.implementations.memory": "files",
+    "mapreduce.data.remote": "logins and listings",
+    "matplotlib.pyplot": "a figure",
+}
+"""What the ordinary use of a module leaves in the process."""
 
 
 class Resting:

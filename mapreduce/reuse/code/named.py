@@ -33,6 +33,8 @@ _SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
 _SETTINGS_BYTES = 64 << 10
 _BEGINNING = re.compile(r"[\w./-]*\w[\w./-]*[/_=.-]$|[\w.-]*/[\w./-]*\w$")
 _ENDING = re.compile(r"[\w-]*\.[a-z]\w*")
+_NUMBERED = re.compile(r"([\w./-]+)($|[{%])")
+"""What may stand before a number, as in `f"ck{n}"` or `"ck%d"`."""
 _EXPANDED = re.compile(r"\$\{?(\w+)")
 
 
@@ -158,6 +160,8 @@ def completions(texts: Iterable[str], code: Iterable[str]) -> Iterator[str]:
     for text, folder in itertools.product(texts, ["", *map(glob.escape, folders)]):
         if (start := _BEGINNING.search(text[-200:])) and not os.path.isfile(start[0]):  # noqa: PTH113
             yield from _matches(folder, f"{start[0]}*")
+        if stem := _NUMBERED.match(text):
+            yield from _matches(folder, f"{stem[1]}[0-9]*")
         if end := _ENDING.match(text):
             yield from filter(os.path.isfile, _matches(folder, f"*{end[0]}"))
 

@@ -9,11 +9,10 @@ import functools
 import os
 import sys
 import weakref
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from types import FrameType
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 
 from mapreduce.api import Context
 from mapreduce.environments.masking import masked_ours
@@ -94,7 +93,7 @@ class Watch:
         path = path if current_folder() == self._folder else whole
         if path in self._read or path in self._written or not self._counts(whole):
             return
-        if _is_written(path, flags):
+        if is_written(path, flags):
             self._written[path] = None
         elif flags is None or not Path(path).is_dir():
             self._add(path, frame)
@@ -114,41 +113,17 @@ class Watch:
             self._shared[path] = version
 
 
-@dataclass(eq=False)
-class Opened:
-    """The files that were opened for results of `per_process`, which later runs may use."""
-
-    read: dict[str, str] = field(default_factory=dict)
-    """A path as the code has given it -> its version."""
-    written: set[str] = field(default_factory=set)
-    """Absolute paths."""
-
+class Listener(Protocol):
     def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
-        whole = files.absolute(path)
-        if path in self.read or whole in self.written or not files.is_data(whole):
-            return
-        if _is_written(path, flags):
-            self.written.add(whole)
-        elif flags is None or not Path(path).is_dir():
-            self.read[path] = files.version(path)
-
-    def is_current(self) -> bool:
-        return all(files.version(path) == version for path, version in self.read.items())
-
-    def update(self, other: "Opened") -> None:
-        self.read |= other.read
-        self.written |= other.written
-
-    def copy(self) -> "Opened":
-        return Opened(self.read.copy(), self.written.copy())
+        """As for `Watch`."""
 
 
-def _is_written(path: str, flags: int | None) -> bool:
+def is_written(path: str, flags: int | None) -> bool:
     flags = flags or 0
     return bool(flags & _WRITES or (flags & os.O_CREAT and not Path(path).exists()))
 
 
-_watches: list[Watch | Opened] = []
+_watches: list[Listener] = []
 _listeners: dict[str, Callable[..., None]] = {}
 _shared: "weakref.WeakKeyDictionary[object, Reads]" = weakref.WeakKeyDictionary()
 
@@ -168,20 +143,20 @@ def watched(
 
 
 @contextlib.contextmanager
-def noting(opened: Opened) -> Iterator[None]:
-    """Add to `opened` what any thread opens during the block, also outside of a task."""
+def noting(listener: Listener) -> Iterator[None]:
+    """Tell `listener` what any thread opens during the block, also outside of a task."""
     _add_hook()
-    _watches.append(opened)
+    _watches.append(listener)
     try:
         yield
     finally:
-        _watches.remove(opened)
+        _watches.remove(listener)
 
 
-def open_again(opened: Opened) -> None:
+def open_again(paths: Collection[str]) -> None:
     """Let the files of a result from an earlier run count as if this task had made it."""
     for watch in _watches:
-        for path in opened.read:
+        for path in paths:
             watch.hear(path, None, sys._getframe())
 
 
@@ -194,15 +169,15 @@ def _add_hook() -> None:
 
 
 def listen(event: str, listener: Callable[..., None]) -> None:
-    """From now on, call `listener` with the arguments of an audit event. A second hook would slow
-    down all events."""
+    """From now on, call `listener` with the frame and the arguments of an audit event. A second
+    hook would slow down all events."""
     _add_hook()
     _listeners[event] = listener
 
 
 def _hear(event: str, arguments: tuple[Any, ...]) -> None:
     if event in _listeners:
-        _listeners[event](*arguments)
+        _listeners[event](sys._getframe().f_back, *arguments)
     if event in _EVENTS and _watches:
         # The call fails too if its path is wrong, with the error that the user expects.
         with contextlib.suppress(OSError, TypeError, ValueError):
@@ -218,24 +193,25 @@ def _users_path(event: str, given: Any, frame: FrameType) -> str:
         given = getattr(given, "co_filename", "")
         if not (given.endswith(".py") and is_own_file(given)):
             return ""
-    elif isinstance(given, int) or not _is_for_user(frame):
+    elif isinstance(given, int) or not is_for_user(frame):
         return ""
     return os.path.normpath(os.fsdecode("." if given is None else given))
 
 
-def _files_of(frame: FrameType | None) -> Iterator[str]:
+def files_of(frame: FrameType | None) -> Iterator[str]:
+    """The files of a frame and of its callers."""
     while frame is not None:
         yield frame.f_code.co_filename
         frame = frame.f_back
 
 
-def _is_for_user(frame: FrameType) -> bool:
+def is_for_user(frame: FrameType) -> bool:
     """A library works for the code that has called it; in a thread of its own, for the user."""
-    return next(filter(None, map(_owner, _files_of(frame))), "user") == "user"
+    return next(filter(None, map(_owner, files_of(frame))), "user") == "user"
 
 
 def _is_in_per_process(frame: FrameType) -> bool:
-    return f"{_PACKAGE}/usercode/isolation/per_process.py" in _files_of(frame)
+    return f"{_PACKAGE}/usercode/isolation/per_process.py" in files_of(frame)
 
 
 @functools.cache

@@ -25,6 +25,24 @@ def act():
 def never_called():
     np.seterr(all="raise")
 """
+LIBRARY = """
+import sys
+class Options:
+    level, words = 0, set()
+class set_mode:
+    def __init__(self, level): Options.level = level
+class Module(type(sys)):
+    fast = property(fset=lambda _, level: set_mode(level))
+sys.modules[__name__].__class__ = Module
+options, KNOWN = Options(), {}
+def load(name="", **given):
+    if name in KNOWN:
+        given["name"] = name
+    return Options()
+def note(name):
+    known = KNOWN
+    known[name] = 1
+"""
 
 
 @pytest.mark.parametrize("is_module", [False, True])
@@ -53,11 +71,23 @@ def test_a_library_keeps_the_variables_that_it_has_set_when_it_was_imported(
         "import string as s; setattr(s, 'digits', '')",
         "from mimetypes import types_map; types_map['.a'] = 'b'",
         "import library; library.options.level += 1",
+        "import library; library.load().words.add('a')",
+        "import library; library.load().words |= {'a'}",
+        "import library; library.set_mode(1)",
+        "import library; library.fast = True",
+        "import library; library.note('a')",
+        "import fsspec; fsspec.filesystem('memory').pipe('a', b'')",
     ],
 )
 def test_a_change_by_a_module_of_the_user_ends_it(notebook: Notebook, statement: str) -> None:
-    notebook.write(notebook.site / "library.py", "class O: level = 0\noptions = O()")
+    notebook.write(notebook.site / "library.py", LIBRARY)
     text = f"def inner(): {statement}\ndef act(): inner()"
     notebook.write(notebook.home / "changes.py", text)
     notebook.cell("from changes import act")
     assert not psutil.pid_exists(notebook.run("act()")[0])
+
+
+def test_a_function_that_only_reads_a_table_of_its_library_keeps_it(notebook: Notebook) -> None:
+    notebook.write(notebook.site / "library.py", LIBRARY)
+    notebook.cell("from library import load")
+    assert notebook.run("len(load().words)") == notebook.run("0")

@@ -28,10 +28,12 @@ LIBRARY = """
         LEVEL = level
 """
 OBSERVER = """
-    import csv, random, resource
+    import configparser, csv, random, resource
     class Model:
         def __init__(self):
             self.weights = open(TABLE).read(), FACTOR, random.random()
+            self.has_mark = os.path.exists(TABLE[:-1])
+            self.settings = configparser.ConfigParser()
     @per_process
     def model():
         return Model()
@@ -43,6 +45,7 @@ OBSERVER = """
             (library.VERSION, library.LEVEL, bool(library.optional)),
             eval("library.SEEN, csv.field_size_limit()", {"library": library, "csv": csv}),
             (model().weights, type(model()) is Model, random.random()),
+            (model().has_mark, model().settings.sections()),
             (os.getcwd(), os.listdir(), os.environ.get("COLOUR"), sys.path[:2], umask),
             resource.getrlimit(resource.RLIMIT_NOFILE),
         )
@@ -81,6 +84,8 @@ CHANGES: dict[str, Change] = {
     "a redefined function": lambda one, n: one.cell(f"def own(): return {n}"),
     "a value of a model": lambda one, n: one.cell(f"FACTOR = {n}"),
     "a file of a model": lambda one, n: one.write(Path(one.names["TABLE"]), str(n)),
+    "a file that was missing": lambda one, n: Path(one.names["TABLE"][:-1]).touch(),
+    "a library's object in a model": in_a_task("model().settings.add_section('a')"),
     "a class": lambda one, n: one.cell("del Model.extra"),
     "a folder": in_a_new_folder,
     "a variable": lambda one, n: one.patch.setenv("COLOUR", str(n)),

@@ -1,0 +1,134 @@
+"""Notes what results of `per_process` are made from, and tells later whether that has changed."""
+
+import contextlib
+import glob
+import itertools
+import os
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import FrameType
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from mapreduce.executor.warm import path_calls
+from mapreduce.executor.warm.path_calls import Use
+from mapreduce.reuse.code import files, watching
+
+MOST_PATHS = 20_000
+"""A result that depends on more is not kept."""
+_ASKING = (
+    *("socket.connect", "socket.sendto", "http.client.send"),
+    *("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork"),
+)
+"""The audit events of code that asks a server or another process."""
+_CLIENTS_IN_C = {
+    *("MySQLdb", "_mysql_connector", "adbc_driver_manager", "confluent_kafka", "connectorx"),
+    *("mariadb", "oracledb", "psycopg", "psycopg2", "pycurl", "pymssql", "pyodbc", "zmq"),
+}
+"""These modules ask servers without any event."""
+_MODEL_HUB = "/huggingface_hub/"
+"""At each load it asks whether a model has a new release. The model itself is in local files."""
+
+
+@dataclass(eq=False)
+class Sources:
+    read: dict[str, str] = field(default_factory=dict)
+    """The files that Python has opened: a path as the code has given it -> its version."""
+    written: set[str] = field(default_factory=set)
+    """Absolute paths."""
+    used: dict[tuple[str, Use], object] = field(default_factory=dict)
+    """The states of the paths that `path_calls` has heard of, made absolute."""
+    are_unknown: bool = False
+    """True if a change would not be seen, as on a server."""
+
+    @contextlib.contextmanager
+    def noted(self) -> Iterator[None]:
+        """Add what any thread uses during the block."""
+        for event in _ASKING:
+            watching.listen(event, _hear_of_asking)
+        watching.listen("sqlite3.connect", _hear_of_database)
+        _noting.append(self)
+        try:
+            with watching.noting(self), path_calls.heard_by(self.use):
+                yield
+        finally:
+            _noting.remove(self)
+            self.are_unknown |= any(name in sys.modules for name in _CLIENTS_IN_C)
+
+    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
+        if path in self.read or not _counts(whole := files.absolute(path)):
+            return
+        if watching.is_written(path, flags):
+            self.written.add(whole)
+        elif flags is None or not Path(path).is_dir():
+            self.read[path] = files.version(path)
+
+    def use(self, path: str, use: Use) -> None:
+        path = path.removeprefix("file://")
+        if "://" in path:
+            self.are_unknown |= use == "loaded"
+        elif len(self.used) >= MOST_PATHS:
+            self.are_unknown = True
+        elif (whole := files.absolute(path), use) not in self.used and _counts(whole):
+            self.used[whole, use] = _state(whole, use)
+
+    def is_current(self) -> bool:
+        """A path that was only built to be written, such as that of a log, may have changed."""
+        return all(files.version(path) == version for path, version in self.read.items()) and all(
+            (use != "tested" and path in self.written) or _state(path, use) == state
+            for (path, use), state in self.used.items()
+        )
+
+    def update(self, other: "Sources") -> None:
+        self.read |= other.read
+        self.written |= other.written
+        self.used |= other.used
+
+    def copy(self) -> "Sources":
+        return Sources(self.read.copy(), self.written.copy(), self.used.copy(), self.are_unknown)
+
+
+_noting: list[Sources] = []
+
+
+def _hear_of_asking(caller: FrameType, *_: object) -> None:
+    if _noting and watching.is_for_user(caller):
+        for sources in _noting:
+            sources.are_unknown |= not any(_MODEL_HUB in one for one in watching.files_of(caller))
+
+
+def _hear_of_database(_caller: object, database: Any) -> None:
+    for sources in _noting:
+        name = os.fsdecode(database)
+        path = unquote(urlsplit(name).path) if name.startswith("file:") else name
+        for file in (path, f"{path}-wal"):
+            sources.use(file, "built")
+
+
+def _counts(path: str) -> bool:
+    return not path.endswith(".lock") and files.is_data(path)
+
+
+def _state(path: str, use: Use) -> object:
+    """Differs after a change that matters for this use. A folder that is not loaded is only on the
+    way to other paths, and so is the home folder."""
+    is_folder = os.path.isdir(path)  # noqa: PTH112 - it raises nothing
+    if use == "loaded" and path != os.path.expanduser("~"):  # noqa: PTH111
+        pattern = f"{glob.escape(path)}/**" if is_folder else path
+        found = list(itertools.islice(glob.iglob(pattern, recursive=True), MOST_PATHS))  # noqa: PTH207
+        if len(found) == MOST_PATHS:
+            return object()  # which equals nothing
+        return {one: files.stamp(one) for one in (path, *found)}
+    if is_folder:
+        return os.path.realpath(path)
+    return _log_state(path) if path.endswith("-wal") else files.stamp(path)
+
+
+def _log_state(path: str) -> object:
+    """For the log of an SQLite database, which each reader creates or sets the owner of."""
+    with contextlib.suppress(OSError):
+        if (status := Path(path).stat()).st_size:
+            return status.st_size, status.st_mtime_ns
+    return files.MISSING
