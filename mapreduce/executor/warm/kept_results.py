@@ -214,7 +214,8 @@ def _is_users(code: Any) -> bool:
     from mapreduce.reuse.code import origins
 
     if isinstance(code, type):
-        return not origins.is_of_library(code) and is_own(str(code.__module__))
+        module = str(code.__module__)  # pybind11 names one that does not exist
+        return module != "pybind11_builtins" and not origins.is_of_library(code) and is_own(module)
     return origins.is_users(vars(code) if isinstance(code, ModuleType) else code.__globals__)
 
 

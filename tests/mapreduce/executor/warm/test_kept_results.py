@@ -36,6 +36,7 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
     for value, check, is_kept in [
         ("{'a': [1]}", "True", True),
         ("Model()", "type(load()[1]) is Model and type(load()[1].rows[0]) is Row", True),
+        ("type('Base', (), {'__module__': 'pybind11_builtins'})", "True", True),
         ("Model", "load()[1] is Model", False),
         ("[Model(), Model]", "load()[1][1] is Model", False),
         ("Colour.RED", "load()[1] is Colour.RED", False),
