@@ -157,13 +157,24 @@ def completions(texts: Iterable[str], code: Iterable[str]) -> Iterator[str]:
     """The paths of which a text may be a part, as in `root / "data" / f"rates_{year}.parquet"`."""
     texts = list(filter(_may_be_path, texts))
     yield from (folders := _folders(texts, map(files.absolute, code)))
+    yield from itertools.islice(_numbered(texts, folders), 10 * MOST_FILES)
     for text, folder in itertools.product(texts, ["", *map(glob.escape, folders)]):
         if (start := _BEGINNING.search(text[-200:])) and not os.path.isfile(start[0]):  # noqa: PTH113
             yield from _matches(folder, f"{start[0]}*")
-        if stem := _NUMBERED.match(text):
-            yield from _matches(folder, f"{stem[1]}[0-9]*")
         if end := _ENDING.match(text):
             yield from filter(os.path.isfile, _matches(folder, f"*{end[0]}"))
+
+
+def _numbered(texts: Iterable[str], folders: Iterable[str]) -> Iterator[str]:
+    """The paths in which a digit follows a text. Each word of a long list is such a text, so a
+    folder is listed once for all of them."""
+    stems = {os.path.split(found[1]) for found in map(_NUMBERED.match, texts) if found}
+    for folder, inner in itertools.product(["", *folders], {inner for inner, _ in stems}):
+        with contextlib.suppress(OSError):
+            for path in Path(folder, inner).iterdir():
+                starts = (path.name[: digit.start()] for digit in re.finditer("[0-9]", path.name))
+                if any((inner, start) in stems for start in starts):
+                    yield str(path)
 
 
 def _matches(folder: str, pattern: str) -> Iterator[str]:
