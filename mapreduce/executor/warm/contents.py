@@ -119,5 +119,5 @@ def _memory(value: Any) -> Iterable[Any]:
     try:
         with memoryview(value) as memory:
             return [len(memory) if memory.readonly else zlib.crc32(memory)]
-    except TypeError:  # it is no buffer
-        return ()
+    except TypeError:  # it is no buffer, so only its replacement shows
+        return [id(value)]

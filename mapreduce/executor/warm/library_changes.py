@@ -33,6 +33,8 @@ _RESTORED = {
     *("mapreduce.context", "mapreduce.usercode.current"),
 }
 """Isolation undoes what is changed through these."""
+_ONLY_READING = {"transformers.pipelines.pipeline"}
+"""These functions look as if they changed a table of their module."""
 _IMMUTABLE_TYPE = 1 << 8
 
 
@@ -154,7 +156,7 @@ def _is_users(value: Any) -> bool:
 
 def _changes_its_module(function: Any) -> bool:
     function = getattr(function, "__func__", function)
-    if not isinstance(function, FunctionType):
+    if not isinstance(function, FunctionType) or _path_of(function) in _ONLY_READING:
         return False
     code, space = function.__code__, function.__globals__
     has_container = any(isinstance(space.get(name), _CONTAINERS) for name in mutated_globals(code))

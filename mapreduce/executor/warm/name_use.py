@@ -38,7 +38,7 @@ def joined(uses: Iterable[Use]) -> Use:
 def use_of(code: CodeType) -> Use:
     loads, stores, imports, aliases, pairs, operations = (set[str]() for _ in range(6))
     previous, has_imported = None, False
-    for one in _steps(code):
+    for one in (steps := _steps(code)):
         operations.add(one.opname)
         if one.opname == "IMPORT_NAME":
             imports |= {one.argval, one.argval.partition(".")[0]}
@@ -56,12 +56,11 @@ def use_of(code: CodeType) -> Use:
         has_imported = one.opname.startswith("IMPORT_")
     if "setattr" in loads:
         stores.update(text for text in code.co_consts if isinstance(text, str))
-    return Use(loads, stores, imports, aliases, pairs, operations, set(_mutated(code)))
+    return Use(loads, stores, imports, aliases, pairs, operations, set(_mutated(steps)))
 
 
-def _mutated(code: CodeType) -> Iterator[str]:
+def _mutated(steps: list[dis.Instruction]) -> Iterator[str]:
     """The name in `x.name.add(...)`, `x.name[key] = ...` and `x.name |= ...`."""
-    steps = _steps(code)
     for owner, one, following, third in zip(steps, steps[1:], steps[2:], steps[3:]):
         is_changed = _mutates(following) or third.opname == "STORE_SUBSCR" or owner.opname == "COPY"
         if one.opname == "LOAD_ATTR" and owner.argval != "self" and is_changed:
@@ -70,15 +69,13 @@ def _mutated(code: CodeType) -> Iterator[str]:
 
 @functools.lru_cache(maxsize=4096)
 def mutated_globals(code: CodeType) -> Set[str]:
-    """The globals in a line that changes a container, and those that get a second name."""
-    steps = _steps(code)
-    lines = [one.positions and one.positions.lineno for one in steps]
-    changing = {line for line, one in zip(lines, steps) if _mutates(one)}
+    """Code that changes a container may change any global that it does more with than `in`."""
+    if not any(map(_mutates, steps := _steps(code))):
+        return set()
     return {
         one.argval
-        for line, (one, following) in zip(lines, itertools.pairwise(steps))
-        if one.opname == "LOAD_GLOBAL"
-        and (line in changing or (changing and following.opname.startswith("STORE_")))
+        for one, following in itertools.pairwise(steps)
+        if one.opname == "LOAD_GLOBAL" and following.opname != "CONTAINS_OP"
     }
 
 

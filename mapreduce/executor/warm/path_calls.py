@@ -28,7 +28,7 @@ _FUNCTIONS: dict[str, Use] = {
     "os.path.abspath": "built",
     "os.path.join": "built",
     "pathlib.PurePath.__str__": "built",
-    # pyarrow, Polars and XGBoost call it on the file, folder or pattern that they will read.
+    # pyarrow and Polars call it on the file, folder or pattern that they will read.
     "os.path.expanduser": "loaded",
 }
 """A tested path is the function's argument; any other is its result."""

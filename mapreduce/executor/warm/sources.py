@@ -58,7 +58,7 @@ class Sources:
             self.are_unknown |= any(name in sys.modules for name in _CLIENTS_IN_C)
 
     def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
-        if path in self.read or not _counts(whole := files.absolute(path)):
+        if path in self.read or not files.is_data(whole := files.absolute(path)):
             return
         if watching.is_written(path, flags):
             self.written.add(whole)
@@ -71,7 +71,7 @@ class Sources:
             self.are_unknown |= use == "loaded"
         elif len(self.used) >= MOST_PATHS:
             self.are_unknown = True
-        elif (whole := files.absolute(path), use) not in self.used and _counts(whole):
+        elif (whole := files.absolute(path), use) not in self.used and files.is_data(whole):
             self.used[whole, use] = _state(whole, use)
 
     def is_current(self) -> bool:
@@ -105,10 +105,6 @@ def _hear_of_database(_caller: object, database: Any) -> None:
         path = unquote(urlsplit(name).path) if name.startswith("file:") else name
         for file in (path, f"{path}-wal"):
             sources.use(file, "built")
-
-
-def _counts(path: str) -> bool:
-    return not path.endswith(".lock") and files.is_data(path)
 
 
 def _state(path: str, use: Use) -> object:

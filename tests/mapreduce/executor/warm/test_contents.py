@@ -17,6 +17,7 @@ CASES = [
     ("collections", "defaultdict(list)", "x.get(1)", "x[1]"),
     ("configparser", "ConfigParser()", "x.sections()", "x.add_section('a')"),
     ("datetime", "date.min, [lib.date.min]", "str(x)", "x[1][0] = lib.date.max"),
+    ("hashlib", "md5, [lib.md5()]", "x[1][0].digest()", "x[1][0] = lib.md5(b'a')"),
     ("pathlib", "Path('a'), [lib.Path('b')]", "str(x), hash(x[0]), x[0].parts", "x[1][0] /= 'c'"),
     ("queue", "Queue()", "x.empty()", "x.put(1)"),
     ("re", "compile('a'), [lib.compile('b')]", "x[0].match('')", "x[1][0] = lib.compile('c')"),

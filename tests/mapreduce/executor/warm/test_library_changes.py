@@ -42,6 +42,9 @@ def load(name="", **given):
 def note(name):
     known = KNOWN
     known[name] = 1
+def note_inside(name):
+    inner = KNOWN.get('inner', {})
+    inner[name] = 1
 """
 
 
@@ -76,6 +79,7 @@ def test_a_library_keeps_the_variables_that_it_has_set_when_it_was_imported(
         "import library; library.set_mode(1)",
         "import library; library.fast = True",
         "import library; library.note('a')",
+        "import library; library.note_inside('a')",
         "import fsspec; fsspec.filesystem('memory').pipe('a', b'')",
     ],
 )

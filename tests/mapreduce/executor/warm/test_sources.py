@@ -84,6 +84,14 @@ def test_so_does_a_database(notebook: Notebook, mode):
         assert kept_value(notebook) == (1,)
 
 
+def test_so_does_a_file_that_is_named_like_a_lock(tmp_path):
+    (path := tmp_path / "uv.lock").write_text("old")
+    with (noted := Sources()).noted():
+        path.read_text()
+    path.write_text("new")
+    assert not noted.is_current()
+
+
 def test_its_log_and_other_files_do_not_count(notebook: Notebook):
     define(notebook, "pathlib", "(pathlib.Path.cwd().resolve() / 'log').write_text('loaded')")
     first = notebook.run("load()")
