@@ -252,7 +252,10 @@ class Child:
             self._next_update,
             tell,
         )
-        return handlers.run(host, subjob, task_spec)
+        result = handlers.run(host, subjob, task_spec)
+        if self._resting and (notes := self._resting.results.take_notes()):
+            return msgspec.structs.replace(result, notes=result.notes + notes)
+        return result
 
     def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
         """While the job's requirements are installed, that is the attempt's status."""

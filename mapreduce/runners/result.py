@@ -148,9 +148,9 @@ class RunResult:
 
 
 def report(result: RunResult) -> None:
-    """Print the warnings, what was skipped or rejected, and the profile, for a caller that hands on
-    only the items of a result."""
-    lines = [str(note) for note in result.notes if note.topic == "warning"]
+    """Print the warnings, repeated loads, what was skipped or rejected, and the profile, for a
+    caller that hands on only the items of a result."""
+    lines = [str(note) for note in result.notes if note.topic in ("warning", "reload")]
     if count := result.counters.get("skipped_records"):
         errors = (f"; the first error: {one.error}" for one in result._summary.skipped)
         lines.append(f"warning: skipped records: {count:,}{next(errors, '')}")

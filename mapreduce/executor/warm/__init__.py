@@ -10,6 +10,7 @@ name_use         what its bytecode does with names
 kept_results     the results of `per_process` that later runs may use
 sources          whether the files that such a result was made from have changed
 path_calls       hears of the paths that code tests or builds
+clock            whether it may depend on the date or the time
 contents         whether tasks have changed such a result
 library_objects  how arrays, tensors and other objects of known libraries are compared
 """

@@ -1,7 +1,8 @@
 """Keeps the results of `per_process` in a process for its later runs.
 
 A result is used again if making it would give the same: the function and its arguments have the
-same fingerprint as for reuse, and its sources are unchanged. Each run loads the user's classes
+same fingerprint as for reuse, and its sources and contents are unchanged. Where that can't be
+checked, it is made again, unless the user has said `keep=True`. Each run loads the user's classes
 anew, so the objects in a result then become instances of the new classes.
 """
 
@@ -16,8 +17,9 @@ from enum import Enum
 from types import FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any
 
-from mapreduce.executor.warm import contents
+from mapreduce.executor.warm import clock, contents
 from mapreduce.executor.warm.sources import Sources
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.reuse.code import files, watching
 from mapreduce.usercode import awaiting, current
@@ -31,6 +33,8 @@ if TYPE_CHECKING:
 COMPARING_SHARE = 1 / 3
 """A result is kept only if its digest takes at most this share of the time for making it. A table
 of millions of small objects is made faster than it is compared."""
+SLOW_S = 2.0
+"""The user is told why a result that takes this long is not kept."""
 
 
 @dataclass
@@ -48,8 +52,8 @@ class _Kept:
     """The states of the random generators, if it has drawn numbers."""
     settings: Changes
     """What its function has changed in the process, such as a variable or the level of logs."""
-    contents: int
-    """Its digest when it was new."""
+    contents: int | None
+    """Its digest when it was new. None with `keep=True`."""
     instances: list[Any] | None = None
     """Its objects of `classes`. None while a run uses it."""
 
@@ -62,6 +66,9 @@ class KeptResults:
         self._kept: dict[object, _Kept] = {}
         self._lock = threading.Lock()
         self._has_loop = False
+        self._notes: list[Note] = []
+        self._making_s = 0.0
+        """The time for making all results so far. That of an inner result counts only once."""
         self._sources = Sources()
         """Of the results of this run. One may have been made from another."""
 
@@ -74,47 +81,62 @@ class KeptResults:
         function: Callable[..., Any],
         arguments: object,
         make: Callable[[], Any],
+        keep: bool | None,
     ) -> Any:
-        """The result of an earlier run, or else that of `make`."""
+        """The result of an earlier run, or else that of `make`. `keep` is as for `per_process`."""
         self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
-        if self._has_loop or inspect.iscoroutinefunction(function):
-            return self._new(make, "")
-        reach, seeds = _reach(function, arguments), randomness.states()
+        name = f"{getattr(function, '__qualname__', '')}{arguments!r}"
+        if keep is False:
+            self._sources.unseen = "a function with keep=False"
+        if keep is False or self._has_loop or inspect.iscoroutinefunction(function):
+            return self._new(make, name)[0]
+        call = function, arguments, keep
+        reach, seeds = _reach(call), randomness.states()
         if reach.never or (named := _named(spec, reach)) is None:
-            return self._new(make, "")
+            return self._new(make, name)[0]
         key = frozenset(reach.ingredients.items())
         with self._lock:
             kept = self._kept.pop(key, None)
-        if kept is None or not _adopt(kept, reach.classes, named, seeds):
-            del kept  # its memory is needed now
-            name, calls = f"{getattr(function, '__qualname__', '')}{arguments!r}", current.calls
-            before, start = ProcessState(), time.monotonic()
-            value = self._new(make, name)
-            limit_s = (time.monotonic() - start) * COMPARING_SHARE
-            # A later run would lack what it has changed in the code, or has from the context.
-            if calls != current.calls or _reach(function, arguments).ingredients != dict(key):
-                return value
-            if (sources := self._sources.copy()).are_unknown:
-                return value
-            drawn, settings = {} if seeds == randomness.states() else seeds, before.changes()
-            if (digest := contents.digest(value, reach.classes, limit_s)) is None:
-                return value
-            kept = _Kept(
-                name, value, reach.classes, _markers(reach), sources, named, drawn, settings, digest
-            )
-        else:
+        if kept is not None and _adopt(kept, reach.classes, named, seeds):
             watching.open_again(kept.sources.read)
             self._sources.update(kept.sources)
-        self._kept[key] = kept
-        return kept.value
+            self._kept[key] = kept
+            return kept.value
+        del kept  # its memory is needed now
+        before, calls = ProcessState(), current.calls
+        value, took_s = self._new(make, name)
+        # A later run would lack what it has changed in the code, or has from the context.
+        if calls != current.calls or _reach(call).ingredients != dict(key):
+            return value
+        drawn, settings = {} if seeds == randomness.states() else seeds, before.changes()
+        sources = self._sources.copy()
+        try:
+            digest = None if keep else _first_digest(value, reach, sources, took_s)
+        except contents.Uncheckable as reason:
+            self._notes += _advice(function, value, took_s, str(reason))
+            return value
+        self._kept[key] = _Kept(
+            name, value, reach.classes, _markers(reach), sources, named, drawn, settings, digest
+        )
+        return value
 
-    def _new(self, make: Callable[[], Any], name: str) -> Any:
-        """Results of earlier runs make room first: that of this name, or in a large process all."""
+    def take_notes(self) -> tuple[Note, ...]:
+        """The advice for the user since the last call."""
+        notes, self._notes = self._notes, []
+        return tuple(notes)
+
+    def _new(self, make: Callable[[], Any], name: str) -> tuple[Any, float]:
+        """A new result and its own seconds. Results of earlier runs make room first: that of this
+        name, or in a large process all."""
         is_large = self._is_large()
         if self._drop(lambda one: one.instances is not None and (is_large or one.name == name)):
             gc.collect()
+        start = time.monotonic() - self._making_s
         with self._sources.noted():
-            return make()
+            value = make()
+        took_s = max(0, time.monotonic() - self._making_s - start)
+        self._making_s += took_s
+        return value, took_s
 
     def _drop(self, wanted: Callable[[_Kept], bool]) -> bool:
         with self._lock:
@@ -133,16 +155,44 @@ class KeptResults:
         self._has_loop, self._sources = False, Sources()
 
 
+def _first_digest(value: Any, reach: "Reach", sources: Sources, took_s: float) -> int:
+    """Raises `Uncheckable` if a later run could not tell whether the result is still right."""
+    if sources.unseen:
+        raise contents.Uncheckable(f"it may depend on {sources.unseen}")
+    for function in reach.functions:
+        if word := next(clock.readings(function), ""):
+            place = f"`{word}` in {function.__qualname__}"
+            raise contents.Uncheckable(f"it may depend on the clock ({place})")
+    return contents.digest(value, reach.classes, took_s * COMPARING_SHARE)
+
+
+def _advice(function: object, value: Any, took_s: float, reason: str) -> Iterator[Note]:
+    if took_s >= SLOW_S:
+        is_named = isinstance(function, FunctionType) and _is_users(function)
+        name = getattr(function if is_named else type(value), "__qualname__", "")
+        text = (
+            f"{name}() took {took_s:.1f} s, and each action calls it again, because {reason}. If "
+            "what it loads stays right and tasks only read that, load it in a function with "
+            "@mapreduce.per_process(keep=True)."
+        )
+        yield Note(topic="reload", subject=name, text=text)
+
+
 def _is_as_made(kept: _Kept) -> bool:
-    return kept.sources.is_current() and kept.contents == contents.digest(kept.value, kept.classes)
+    if not kept.sources.is_current():
+        return False
+    try:
+        return kept.contents is None or kept.contents == contents.digest(kept.value, kept.classes)
+    except contents.Uncheckable:
+        return False
 
 
-def _reach(function: Callable[..., Any], arguments: object) -> "Reach":
+def _reach(call: object) -> "Reach":
     from mapreduce.reuse.code.origins import Modules  # slow to import
     from mapreduce.reuse.code.reach import Reach
 
     reach = Reach(Modules())
-    reach.add("the call", (function, arguments))
+    reach.add("the call", call)
     try:
         reach.follow_values()
     except OSError as error:  # the file of a module has gone

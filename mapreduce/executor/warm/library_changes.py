@@ -15,7 +15,15 @@ from collections.abc import Iterable, Iterator, MutableMapping, MutableSequence,
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from mapreduce.executor.warm.name_use import MUTATORS, Use, joined, mutated_globals, use_of
+from mapreduce.executor.warm.name_use import (
+    MUTATORS,
+    NameUse,
+    inner,
+    joined,
+    mutated_globals,
+    use_of,
+    with_inner,
+)
 from mapreduce.reuse.code import watching
 from mapreduce.usercode.isolation.namespaces import Parts
 from mapreduce.usercode.shipping.ownership import is_own, is_own_file
@@ -54,7 +62,7 @@ class LibraryChanges:
         bodies = self._bodies.copy()
         self._bodies.clear()
         sent = [one for one in gc.get_objects() if type(one) is FunctionType and _is_sent(one)]
-        codes = [code for function in sent for code in _with_inner(function.__code__)]
+        codes = [code for function in sent for code in with_inner(function.__code__)]
         used = joined(map(use_of, [*codes, *bodies, *_called(bodies, codes, pickled)]))
         roots = [(name, sys.modules.get(name)) for name in used.imports]
         given = [pair for function in sent for pair in _values_of(function)]
@@ -69,21 +77,13 @@ def _is_sent(function: FunctionType) -> bool:
     return function.__globals__.get("__name__") == "__main__"
 
 
-def _inner(code: CodeType) -> list[CodeType]:
-    return [part for part in code.co_consts if isinstance(part, CodeType)]
-
-
-def _with_inner(code: CodeType) -> list[CodeType]:
-    return [code, *(deeper for part in _inner(code) for deeper in _with_inner(part))]
-
-
 def _called(bodies: Set[CodeType], sent: list[CodeType], pickled: bytes) -> Iterator[CodeType]:
     """The functions and classes of the user's modules that the job names, directly or not."""
     names = set[str]().union(*(use_of(code).loads for code in (*bodies, *sent)))
-    rest = {code for body in bodies for code in _inner(body)}
+    rest = {code for body in bodies for code in inner(body)}
     named = {code for code in rest if code.co_name[0] == "<" or code.co_name.encode() in pickled}
     while named := named | {code for code in rest if code.co_name in names}:
-        for code in (one for top in named for one in _with_inner(top)):
+        for code in (one for top in named for one in with_inner(top)):
             names |= use_of(code).loads
             yield code
         rest, named = rest - named, set()
@@ -106,7 +106,7 @@ def _path_of(value: Any) -> str:
     return f"{module}.{getattr(value, '__name__', '')}"
 
 
-def _suspects(roots: Iterable[tuple[str, Any]], used: Use) -> Iterator[str]:
+def _suspects(roots: Iterable[tuple[str, Any]], used: NameUse) -> Iterator[str]:
     """Follow the code's names from modules to their classes and objects."""
     todo, seen = deque(roots), {id(None)}
     given = {path for path, _ in todo}
@@ -131,7 +131,7 @@ def _suspects(roots: Iterable[tuple[str, Any]], used: Use) -> Iterator[str]:
             todo += ((f"{path}.{name}", part) for name, part in _parts(value, used.loads))
 
 
-def _containers_of_classes(used: Use) -> Iterator[str]:
+def _containers_of_classes(used: NameUse) -> Iterator[str]:
     """Code also reaches a library's class through an object: `nlp.Defaults.stop_words.add(...)`."""
     todo, seen = [object] if used.mutated else [], set[int]()
     while todo:
@@ -163,7 +163,7 @@ def _changes_its_module(function: Any) -> bool:
     return has_container or "STORE_GLOBAL" in use_of(code).operations
 
 
-def _is_changed(value: Any, used: Use) -> bool:
+def _is_changed(value: Any, used: NameUse) -> bool:
     """For a module, a class or another object of a library."""
     if not used.stores.isdisjoint(getattr(value, "__dict__", ())):
         return not (isinstance(value, type) and value.__flags__ & _IMMUTABLE_TYPE)

@@ -1,6 +1,7 @@
 """What `contents` knows about the objects of common libraries. It imports none of them."""
 
 import functools
+import gc
 import inspect
 import sys
 import zlib
@@ -24,20 +25,29 @@ _CACHES = {
     },
 }
 """Attributes that change when an object is only used, by package or by class."""
+_HANDLES = {
+    "PIL.Image": {"im", "_im"},
+    "faiss.Index": {"this"},
+    "lightgbm.Booster": {"_handle"},
+    "polars.DataFrame": {"_df"},
+    "polars.Series": {"_s"},
+    "torch.ScriptModule": {"_c", "_concrete_type", "_buffers", "_modules", "_parameters"},
+    "xgboost.Booster": {"handle"},
+}
+"""Attributes that lead to C, where the class's entry in `_READERS` reads the state."""
 _ARRAY_ITEMS = 1 << 20
 """How much of an array with gaps is copied at a time."""
 _TENSOR_SUMS = 1021
 """A prime, so that rows of the usual lengths can't change places unseen."""
 
 
-def is_cache(kind: type, name: str) -> bool:
-    """True for an attribute that does not count in a library's object."""
-    if issubclass(kind, PurePath):
-        return True
+def counts(kind: type, name: str) -> bool:
+    """False for a cache or a handle among the attributes of a library's object."""
+    if issubclass(kind, PurePath) or name.strip("_").endswith("cache"):
+        return False
     if isinstance(inspect.getattr_static(kind, name, None), functools.cached_property):
-        return True
-    is_listed = any(name in _CACHES.get(key, ()) for key in _keys(kind))
-    return is_listed or name.strip("_").endswith("cache")
+        return False
+    return not any(name in one.get(key, ()) for one in (_CACHES, _HANDLES) for key in _keys(kind))
 
 
 def reader_of(kind: type) -> Reader | None:
@@ -92,8 +102,24 @@ def _tensor(tensor: Any) -> Iterator[Any]:
 
 
 def _script(module: Any) -> Iterable[Any]:
-    """The class in Python shows the weights, which its namesake in C holds."""
-    return [module.training, *module.state_dict().values()] if hasattr(module, "state_dict") else ()
+    return [*(one.training for one in module.modules()), *module.parameters(), *module.buffers()]
+
+
+def _faiss_index(index: Any) -> Iterable[Any]:
+    """In blocks, as memory may have no room for a copy."""
+    faiss, sums = sys.modules["faiss"], []
+
+    def write(block: bytes) -> int:
+        sums.append(zlib.crc32(block))
+        return len(block)
+
+    faiss.write_index(index, faiss.PyCallbackIOWriter(write))
+    return sums
+
+
+def _memory(value: Any) -> Iterable[Any]:
+    with memoryview(value) as memory:
+        return [len(memory) if memory.readonly else zlib.crc32(memory)]
 
 
 def _polars_frame(frame: Any) -> Iterable[Any]:
@@ -114,23 +140,40 @@ def _identity(value: Any) -> Iterable[Any]:
     return [id(value)]
 
 
+_CONSTANTS = (
+    *("_struct.Struct", "random.SystemRandom", "zoneinfo.ZoneInfo"),
+    *("pyarrow._PandasConvertible", "shapely.Geometry", "shapely.STRtree"),
+    *("onnxruntime.InferenceSession", "onnxruntime.ModelMetadata", "onnxruntime.NodeArg"),
+    *("onnxruntime.OrtEpDevice", "onnxruntime.OrtMemoryInfo", "onnxruntime.SessionOptions"),
+)
+"""Nothing that these classes keep in C can change their answers."""
+_VIEWS = ("dict_items", "dict_keys", "dict_values", "mappingproxy", "property", "staticmethod")
+"""These built-in classes only refer to other objects."""
 _READERS: dict[str, Reader] = {
+    **{f"builtins.{name}": gc.get_referents for name in _VIEWS},
+    **dict.fromkeys(_CONSTANTS, _identity),
+    "PIL.Image": lambda image: [zlib.crc32(image.tobytes())],
+    "_thread.RLock": lambda lock: [repr(lock)],
+    "_thread.lock": lambda lock: [lock.locked()],
+    "array.array": _memory,
+    "builtins.bytearray": _memory,
     "collections.OrderedDict": lambda value: [*value, *dict.values(value)],
-    "faiss.Index": lambda index: [index.ntotal, index.is_trained],
-    "mmap.mmap": lambda file: [file.tell()],
+    "faiss.Index": _faiss_index,
+    "lightgbm.Booster": lambda booster: [booster.model_to_string(-1)],
+    "mmap.mmap": lambda file: [file.tell(), *_memory(file)],
     "numpy.ndarray": _array,
     "pathlib.PurePath": lambda path: [str(path)],
     "polars.DataFrame": _polars_frame,
     "polars.Series": lambda series: _polars_frame(series.to_frame()),
-    "re.Pattern": lambda pattern: [pattern.pattern, pattern.flags],
+    "random.Random": lambda generator: generator.getstate(),
     "sqlite3.Connection": _database,
     "sqlite3.Row": tuple,
     "torch.ScriptModule": _script,
     "torch.Tensor": _tensor,
     "transformers.PreTrainedTokenizerBase": lambda tokenizer: [len(tokenizer)],
-    # These can't be changed.
-    "pyarrow._PandasConvertible": _identity,
+    "weakref.ReferenceType": lambda reference: [reference()],
+    "xgboost.Booster": lambda booster: [booster.save_raw(), booster.save_config()],
     # These note each word that they meet.
     "spacy.StringStore": _identity,
-    "spacy.Vocab": _identity,
+    "spacy.Vocab": lambda vocab: [id(vocab), vocab.vectors.data],
 }

@@ -14,7 +14,7 @@ MUTATORS = {
 """The methods that change a container."""
 
 
-class Use(NamedTuple):
+class NameUse(NamedTuple):
     """What code does with names."""
 
     loads: Set[str]
@@ -30,12 +30,12 @@ class Use(NamedTuple):
     """The attributes that it changes in place, except those of `self`."""
 
 
-def joined(uses: Iterable[Use]) -> Use:
-    return Use(*(set[str]().union(*parts) for parts in zip([()] * len(Use._fields), *uses)))
+def joined(uses: Iterable[NameUse]) -> NameUse:
+    return NameUse(*(set[str]().union(*parts) for parts in zip([()] * len(NameUse._fields), *uses)))
 
 
 @functools.lru_cache(maxsize=4096)
-def use_of(code: CodeType) -> Use:
+def use_of(code: CodeType) -> NameUse:
     loads, stores, imports, aliases, pairs, operations = (set[str]() for _ in range(6))
     previous, has_imported = None, False
     for one in (steps := _steps(code)):
@@ -56,7 +56,7 @@ def use_of(code: CodeType) -> Use:
         has_imported = one.opname.startswith("IMPORT_")
     if "setattr" in loads:
         stores.update(text for text in code.co_consts if isinstance(text, str))
-    return Use(loads, stores, imports, aliases, pairs, operations, set(_mutated(steps)))
+    return NameUse(loads, stores, imports, aliases, pairs, operations, set(_mutated(steps)))
 
 
 def _mutated(steps: list[dis.Instruction]) -> Iterator[str]:
@@ -82,6 +82,15 @@ def mutated_globals(code: CodeType) -> Set[str]:
 def _mutates(step: dis.Instruction) -> bool:
     is_call = step.opcode in dis.hasname and step.argval in MUTATORS
     return is_call or step.opname in ("STORE_SUBSCR", "DELETE_SUBSCR")
+
+
+def inner(code: CodeType) -> list[CodeType]:
+    """The functions and classes that are defined directly in `code`."""
+    return [part for part in code.co_consts if isinstance(part, CodeType)]
+
+
+def with_inner(code: CodeType) -> list[CodeType]:
+    return [code, *(deeper for part in inner(code) for deeper in with_inner(part))]
 
 
 def _steps(code: CodeType) -> list[dis.Instruction]:

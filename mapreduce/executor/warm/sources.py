@@ -26,6 +26,7 @@ _ASKING = (
 _CLIENTS_IN_C = {
     *("MySQLdb", "_mysql_connector", "adbc_driver_manager", "confluent_kafka", "connectorx"),
     *("mariadb", "oracledb", "psycopg", "psycopg2", "pycurl", "pymssql", "pyodbc", "zmq"),
+    *("grpc", "pyarrow._flight"),
 }
 """These modules ask servers without any event."""
 _MODEL_HUB = "/huggingface_hub/"
@@ -40,8 +41,8 @@ class Sources:
     """Absolute paths."""
     used: dict[tuple[str, Use], object] = field(default_factory=dict)
     """The states of the paths that `path_calls` has heard of, made absolute."""
-    are_unknown: bool = False
-    """True if a change would not be seen, as on a server."""
+    unseen: str = ""
+    """A source whose change would not be seen, such as "a server or a program"."""
 
     @contextlib.contextmanager
     def noted(self) -> Iterator[None]:
@@ -55,7 +56,8 @@ class Sources:
                 yield
         finally:
             _noting.remove(self)
-            self.are_unknown |= any(name in sys.modules for name in _CLIENTS_IN_C)
+            if clients := _CLIENTS_IN_C & sys.modules.keys():
+                self.unseen = f"a server, through {min(clients)}"
 
     def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
         if path in self.read or not files.is_data(whole := files.absolute(path)):
@@ -68,9 +70,10 @@ class Sources:
     def use(self, path: str, use: Use) -> None:
         path = path.removeprefix("file://")
         if "://" in path:
-            self.are_unknown |= use == "loaded"
+            if use == "loaded":
+                self.unseen = "a URL"
         elif len(self.used) >= MOST_PATHS:
-            self.are_unknown = True
+            self.unseen = f"more than {MOST_PATHS:,} paths"
         elif (whole := files.absolute(path), use) not in self.used and files.is_data(whole):
             self.used[whole, use] = _state(whole, use)
 
@@ -87,16 +90,17 @@ class Sources:
         self.used |= other.used
 
     def copy(self) -> "Sources":
-        return Sources(self.read.copy(), self.written.copy(), self.used.copy(), self.are_unknown)
+        return Sources(self.read.copy(), self.written.copy(), self.used.copy(), self.unseen)
 
 
 _noting: list[Sources] = []
 
 
 def _hear_of_asking(caller: FrameType, *_: object) -> None:
-    if _noting and watching.is_for_user(caller):
+    is_heard = _noting and watching.is_for_user(caller)
+    if is_heard and not any(_MODEL_HUB in file for file in watching.files_of(caller)):
         for sources in _noting:
-            sources.are_unknown |= not any(_MODEL_HUB in one for one in watching.files_of(caller))
+            sources.unseen = "a server or a program"
 
 
 def _hear_of_database(_caller: object, database: Any) -> None:

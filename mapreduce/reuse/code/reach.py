@@ -42,6 +42,8 @@ class Reach:
         self.words = {"__getattr__"}
         """All names and words that occur."""
         self.texts: set[str] = set()
+        self.functions: list[FunctionType] = []
+        """The user's functions that it reaches."""
         self.names_in_functions: set[str] = set()
         """The names in the functions that the stage's values lead to."""
         self.looks_up = False
@@ -255,6 +257,7 @@ class Reach:
         """Of a library's function, such as the wrapper that a decorator returns, only the closure
         can lead to the user's code."""
         if origins.is_users(function.__globals__):
+            self.functions.append(function)
             self._follow_code(function)
         return parts.of_function(function), self._annotations(function)
 

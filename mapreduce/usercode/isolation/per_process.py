@@ -14,7 +14,7 @@ import threading
 import weakref
 from collections.abc import Awaitable, Callable, Hashable, Iterator, Set
 from types import FunctionType, ModuleType
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, ParamSpec, TypeVar, overload
 
 from mapreduce.errors import JobError, place_of
 
@@ -24,14 +24,21 @@ T = TypeVar("T")
 _MISSING: Any = object()
 
 
-def per_process(function: Callable[P, T]) -> Callable[P, T]:
+@overload
+def per_process(function: Callable[P, T], *, keep: bool | None = None) -> Callable[P, T]: ...
+@overload
+def per_process(*, keep: bool | None = None) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
+def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
     """Decorate a function that loads a model, builds a table or opens a connection.
 
     Its result is made at the first call in each process of a run, once for equal arguments, which
     must be hashable. Later calls return the same object, also in other tasks and threads, until the
-    run ends; with the runner "local" also in the program's next runs, while the function is the
-    same. What tasks change in it is not undone. An error is not kept: the next call tries again.
-    The function may be `async`. Outside of a run, a result lives as long as the function.
+    run ends. What tasks change in it is not undone. An error is not kept: the next call tries
+    again. The function may be `async`. Outside of a run, a result lives as long as the function.
+
+    With the runner "local", the program's next runs get the result too, if checks show that it is
+    still right. With `keep=True` only the function, its values and its files are checked, and with
+    `keep=False` each run makes its own result.
 
     >>> @per_process
     ... def squares(count):
@@ -41,17 +48,21 @@ def per_process(function: Callable[P, T]) -> Callable[P, T]:
     computing
     (9, 16)
     """
+    if not isinstance(keep, bool | None):
+        raise JobError(f"keep of per_process must be True, False or None, not {keep!r}")
+    if function is _MISSING:
+        return functools.partial(per_process, keep=keep)
     _check(function)
 
     # These two are pickled by value with the user's code, so they use only functions from here.
     def call(*args: Any, **kwargs: Any) -> Any:
-        return _result(function, args, kwargs).value
+        return _result(function, args, kwargs, keep).value
 
     async def awaited(*args: Any, **kwargs: Any) -> Any:
         return await _awaited(function, args, kwargs)
 
     wrapper = awaited if inspect.iscoroutinefunction(function) else call
-    return cast(Callable[P, T], functools.update_wrapper(wrapper, function, updated=()))
+    return functools.update_wrapper(wrapper, function, updated=())
 
 
 def _check(function: Callable[..., Any]) -> None:
@@ -101,8 +112,8 @@ _Results = dict[Hashable, _Result]
 Seeded = Callable[[str], contextlib.AbstractContextManager[object]]
 """Gives a block its own random numbers, which follow from a name."""
 Keep = Callable[..., Any]
-"""Gets a job's specification, a function, its arguments, and a call that makes the result. Returns
-that, or the result of an earlier run."""
+"""Gets a job's specification, a function, its arguments, a call that makes the result, and the
+user's `keep`. Returns that result, or the one of an earlier run."""
 
 
 class Scope:
@@ -135,12 +146,18 @@ class Scope:
             results = self._of_function.setdefault(function, results)
         return results
 
-    def made(self, function: Callable[..., Any], call: Callable[[], Any], arguments: object) -> Any:
+    def made(
+        self,
+        function: Callable[..., Any],
+        call: Callable[[], Any],
+        arguments: object,
+        keep: bool | None,
+    ) -> Any:
         """A new result. It is the same in every process, and leaves the random numbers of the task
         that happens to make it as they are."""
         name = f"{getattr(function, '__qualname__', '')} {arguments!r}"
         with self._seeded(name), self._noting_imports():
-            value = self._keep(function, arguments, call) if self._keep else call()
+            value = self._keep(function, arguments, call, keep) if self._keep else call()
         if not inspect.iscoroutinefunction(function):
             return value
         import asyncio  # most jobs never need it
@@ -233,7 +250,12 @@ def new_scope(seeded: Seeded = contextlib.nullcontext, keep: Keep | None = None)
         scope.close()
 
 
-def _result(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> _Result:
+def _result(
+    function: Callable[..., Any],
+    args: tuple[Any, ...],
+    kwargs: dict[str, Any],
+    keep: bool | None = None,
+) -> _Result:
     """The result of a call, made now if there is none. Other threads wait for it."""
     scope = _scopes[-1]
     results = scope.results(function)
@@ -253,7 +275,7 @@ def _result(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[st
             if result.value is _MISSING:
                 # A frame of this file tells reuse that the function opens files for the user.
                 call = lambda: function(*args, **kwargs)  # noqa: E731
-                result.value = scope.made(function, call, result.arguments)
+                result.value = scope.made(function, call, result.arguments, keep)
     return result
 
 

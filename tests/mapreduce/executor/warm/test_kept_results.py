@@ -2,10 +2,13 @@
 
 import pytest
 
+from mapreduce import per_process
+from mapreduce.errors import JobError
+from mapreduce.executor.warm.kept_results import SLOW_S
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 MODELS = """
-    import dataclasses, enum, logging, os, random, sqlite3, time
+    import dataclasses, datetime, enum, hashlib, logging, os, random, sqlite3, time
     MISSING = object()
     @dataclasses.dataclass(frozen=True)
     class Row:
@@ -25,8 +28,8 @@ MODELS = """
 """
 
 
-def define(notebook: Notebook, value: str) -> None:
-    notebook.cell(f"@per_process\ndef load(*given): return time.monotonic_ns(), ({value})")
+def define(notebook: Notebook, value: str, keep: bool | None = None) -> None:
+    notebook.cell(f"@per_process({keep=})\ndef load(*given): return time.monotonic_ns(), ({value})")
 
 
 def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recognise(
@@ -45,6 +48,8 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
         ("{'seen': []}", "load()[1]['seen'].append(1) or load()[1]['seen'] == [1]", False),
         ("Model()", "load()[1].rows.pop() == Row('a')", False),
         ("Model()", "not hasattr(load()[1], 'n') and not setattr(load()[1], 'n', 1)", False),
+        ("hashlib.md5()", "load()[1].update(b'a') or load()[1].hexdigest()[:4] == '0cc1'", False),
+        ("datetime.date.today()", "True", False),
         ("iter([1, 2, 3])", "next(load()[1]) == 1", False),
         ("random.Random(1)", "load()[1].random() == random.Random(1).random()", False),
         ("random.Random(2), random.SystemRandom()", "True", True),
@@ -59,6 +64,46 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
         assert len({process for process, _ in runs}) == 1, value
         assert all(is_right for _, (_, is_right, _) in runs), value
         assert len({made for _, (made, _, _) in runs}) == (1 if is_kept else 3), value
+
+
+def test_keep_true_checks_only_the_function_and_its_files(notebook: Notebook) -> None:
+    notebook.cell(MODELS)
+    value = "open('table').read(), time.time(), os.system('true'), hashlib.md5()"
+    define(notebook, value, keep=True)
+    for content in ("old", "new"):
+        notebook.write(notebook.home / "table", content)
+        first = notebook.run("load()[1][:2]")
+        assert first[1][0] == content
+        assert notebook.run("load()[1][:2]") == first
+    define(notebook, value)
+    assert notebook.run("load()[1][:2]")[1] != first[1]
+
+
+def test_keep_false_holds_also_for_what_is_made_from_the_result(notebook: Notebook) -> None:
+    notebook.cell("import time; derived = per_process(lambda: load()[0])")
+    define(notebook, "0", keep=False)
+    for calls in ("load()[0], derived()", "derived(), load()[0]"):
+        first, second = (notebook.run(calls)[1] for _ in range(2))
+        assert first[0] == first[1] != second[0] == second[1]
+
+
+def test_keep_is_no_text() -> None:
+    with pytest.raises(JobError, match="True, False or None, not 'no'"):
+        per_process(keep="no")
+
+
+@pytest.mark.slow
+def test_the_user_learns_why_a_slow_result_is_not_kept(notebook: Notebook, capsys) -> None:
+    notebook.cell(f"""
+        import hashlib, mapreduce, time
+        @per_process
+        def load(): return time.sleep({SLOW_S}), hashlib.md5()
+        outer = per_process(lambda: load())
+        mapreduce.Dataset.range(1).map(lambda _: len(outer())).collect()
+    """)
+    said = capsys.readouterr().err
+    assert "reload: load() took" in said
+    assert "HASH in its result can't be checked" in said
 
 
 def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Notebook) -> None:

@@ -28,7 +28,7 @@ LIBRARY = """
         LEVEL = level
 """
 OBSERVER = """
-    import configparser, csv, random, resource
+    import configparser, csv, hashlib, random, resource
     class Model:
         def __init__(self):
             self.weights = open(TABLE).read(), FACTOR, random.random()
@@ -37,6 +37,7 @@ OBSERVER = """
     @per_process
     def model():
         return Model()
+    checksum = per_process(lambda: hashlib.md5())
     def observed():
         import helper, library
         os.umask(umask := os.umask(0))
@@ -45,7 +46,7 @@ OBSERVER = """
             (library.VERSION, library.LEVEL, bool(library.optional)),
             eval("library.SEEN, csv.field_size_limit()", {"library": library, "csv": csv}),
             (model().weights, type(model()) is Model, random.random()),
-            (model().has_mark, model().settings.sections()),
+            (model().has_mark, model().settings.sections(), checksum().digest()),
             (os.getcwd(), os.listdir(), os.environ.get("COLOUR"), sys.path[:2], umask),
             resource.getrlimit(resource.RLIMIT_NOFILE),
         )
@@ -86,6 +87,7 @@ CHANGES: dict[str, Change] = {
     "a file of a model": lambda one, n: one.write(Path(one.names["TABLE"]), str(n)),
     "a file that was missing": lambda one, n: Path(one.names["TABLE"][:-1]).touch(),
     "a library's object in a model": in_a_task("model().settings.add_section('a')"),
+    "state that C hides": in_a_task("checksum().update(b'a')"),
     "a class": lambda one, n: one.cell("del Model.extra"),
     "a folder": in_a_new_folder,
     "a variable": lambda one, n: one.patch.setenv("COLOUR", str(n)),
