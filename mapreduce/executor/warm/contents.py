@@ -133,8 +133,11 @@ def _has_fields_in_c(kind: type) -> bool:
 
 def _pickled(value: Any) -> Iterable[Any]:
     """The name, or the arguments, state and items, from which pickle would make a copy."""
+    attributes = getattr(value, "__dict__", {})  # Cython repeats them, with their caches
     reduce = copyreg.dispatch_table.get(type(value))
     reduced = reduce(value) if reduce else value.__reduce_ex__(5)
     if isinstance(reduced, str):
         return [reduced]
-    return itertools.chain(reduced[1:3], *filter(None, reduced[3:5]))
+    _, arguments, state, *items = (*reduced, None)[:5]
+    parts = (one for one in (state if type(state) is tuple else [state]) if one is not attributes)
+    return itertools.chain([arguments], parts, *filter(None, items))

@@ -24,11 +24,16 @@ class Imported:
         """Those that libraries have set when they were imported, which happens only once."""
         sys.meta_path.append(self)
         watching.listen("os.putenv", self._note_variable)
+        watching.listen("os.unsetenv", self._note_variable)
 
-    def _note_variable(self, caller: FrameType, name: bytes, value: bytes) -> None:
+    def _note_variable(self, caller: FrameType, name: bytes, value: bytes | None = None) -> None:
         codes = (frame.f_code for frame, _ in traceback.walk_stack(caller))
         file = next((code.co_filename for code in codes if code.co_name == "<module>"), "")
-        if file.endswith(".py") and not is_own_file(file):
+        if not file.endswith(".py") or is_own_file(file):
+            return
+        if value is None:  # numpy sets one only while it loads its C code
+            self.variables.pop(name, None)
+        else:
             self.variables[name] = value
 
     def find_spec(self, name: str, *_: object) -> None:

@@ -55,7 +55,9 @@ class _Kept:
     contents: int | None
     """Its digest when it was new. None with `keep=True`."""
     instances: list[Any] | None = None
-    """Its objects of `classes`. None while a run uses it."""
+    """Its objects of `classes`. None until they are known."""
+    is_in_use: bool = True
+    """True if the current run has got it."""
 
 
 class KeptResults:
@@ -129,7 +131,7 @@ class KeptResults:
         """A new result and its own seconds. Results of earlier runs make room first: that of this
         name, or in a large process all."""
         is_large = self._is_large()
-        if self._drop(lambda one: one.instances is not None and (is_large or one.name == name)):
+        if self._drop(lambda one: not one.is_in_use and (is_large or one.name == name)):
             gc.collect()
         start = time.monotonic() - self._making_s
         with self._sources.noted():
@@ -147,10 +149,12 @@ class KeptResults:
 
     def end_run(self) -> None:
         """Drop what no later run can use. Call it while the run's code is loaded."""
-        used = [kept for kept in self._kept.values() if kept.instances is None]
-        for kept in used if not self._has_loop else ():  # else they may belong to its loop
-            kept.instances = _instances(kept) if _is_as_made(kept) else None
-            kept.markers = []
+        for kept in [one for one in self._kept.values() if one.is_in_use]:
+            if self._has_loop or not _is_as_made(kept):  # it may belong to the loop
+                kept.instances = None
+            elif kept.instances is None or kept.contents is not None:
+                kept.instances = _instances(kept)  # slow, so with `keep=True` only once
+            kept.markers, kept.is_in_use = [], False
         self._drop(lambda kept: kept.instances is None)
         self._has_loop, self._sources = False, Sources()
 
@@ -222,17 +226,17 @@ def _adopt(
 ) -> bool:
     """Make a result one of this run. Returns False if it has to be made again."""
     changed = {path for path, _ in named.items() ^ kept.named.items()}
-    if kept.instances is None or set(map(files.absolute, changed)) - kept.sources.written:
+    if kept.is_in_use or set(map(files.absolute, changed)) - kept.sources.written:
         return False
     if not (kept.seeds.items() <= seeds.items() and kept.sources.is_current()):
         return False
     twins = dict(zip(kept.classes, classes, strict=True))
     try:
-        for instance in kept.instances:
+        for instance in kept.instances or ():
             object.__setattr__(instance, "__class__", twins[type(instance)])
     except TypeError:  # a class in C is among its bases
         return False
-    kept.classes, kept.instances = classes, None
+    kept.classes, kept.is_in_use = classes, True
     return processstate.repeat(kept.settings)
 
 

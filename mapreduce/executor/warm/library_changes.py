@@ -41,7 +41,7 @@ _RESTORED = {
     *("mapreduce.context", "mapreduce.usercode.current"),
 }
 """Isolation undoes what is changed through these."""
-_ONLY_READING = {"transformers.pipelines.pipeline"}
+_ONLY_READING = re.compile(r"transformers\..*\.(pipeline|from_pretrained)")
 """These functions look as if they changed a table of their module."""
 _IMMUTABLE_TYPE = 1 << 8
 
@@ -156,7 +156,7 @@ def _is_users(value: Any) -> bool:
 
 def _changes_its_module(function: Any) -> bool:
     function = getattr(function, "__func__", function)
-    if not isinstance(function, FunctionType) or _path_of(function) in _ONLY_READING:
+    if not isinstance(function, FunctionType) or _ONLY_READING.fullmatch(_path_of(function)):
         return False
     code, space = function.__code__, function.__globals__
     has_container = any(isinstance(space.get(name), _CONTAINERS) for name in mutated_globals(code))

@@ -59,11 +59,12 @@ class ProcessState:
 
 def repeat(changes: Changes) -> bool:
     """Make the changes again. Returns False, and makes none, if a setting has a third value now.
-    Loggers may: those that a library has created stay."""
-    if any(read() not in values for read, _, *values in changes if read is not _loggers):
+    Loggers and warning filters may, as they depend on whether a library was imported before."""
+    exact = (change for change in changes if change[0] not in (_loggers, _filters))
+    if any(read() not in values for read, _, *values in exact):
         return False
-    for _, write, _, new in changes:
-        write(new)
+    for read, write, old, new in changes:
+        write(_merged_filters(old, new) if read is _filters else new)
     return True
 
 
@@ -117,9 +118,21 @@ def _set_of_sys(values: tuple[Any, ...]) -> None:
         setattr(sys, name, value)
 
 
+def _filters() -> list[Any]:
+    return cast(list[Any], warnings.filters)
+
+
+def _merged_filters(old: list[Any], new: list[Any]) -> list[Any]:
+    """`new`, in which the current filters stand for those that were left of `old`."""
+    others = [one for one in _filters() if one not in old and one not in new]
+    place = next((index for index, one in enumerate(new) if one in old), len(new))
+    rest = [one for one in new[place:] if one in _filters() or one not in old]
+    return [*new[:place], *others, *rest]
+
+
 def _set_filters(filters: list[Any]) -> None:
     warnings.resetwarnings()  # also forgets which warnings have been shown
-    cast(list[Any], warnings.filters)[:] = filters
+    _filters()[:] = filters
 
 
 def _set_decimals(reduced: Any) -> None:
@@ -176,7 +189,7 @@ _SETTINGS: tuple[tuple[Callable[[], Any], Callable[[Any], object]], ...] = (
     (lambda: sys.argv, lambda values: sys.argv.__setitem__(slice(None), values)),
     (sys.getrecursionlimit, sys.setrecursionlimit),
     (sys.get_int_max_str_digits, sys.set_int_max_str_digits),
-    (lambda: warnings.filters, _set_filters),
+    (_filters, _set_filters),
     (lambda: locale.setlocale(locale.LC_ALL), lambda name: locale.setlocale(locale.LC_ALL, name)),
     (lambda: decimal.getcontext().__reduce__(), _set_decimals),
     (socket.getdefaulttimeout, socket.setdefaulttimeout),

@@ -26,6 +26,7 @@ CASES = [
     ("datetime", "date.min, [lib.date.min]", "str(x)", "x[1][0] = lib.date.max"),
     ("ctypes", "c_int(1)", "x.value", "x.value = 2"),
     ("functools", "singledispatch(str)", "x.registry", "x.register(int, repr)"),
+    ("functools", "partial(max)", "x.cache = 1", "x.keywords['key'] = len"),
     ("mmap", "mmap(-1, 9)", "x[0]", "x[0] = 1"),
     ("threading", "Lock()", "x.acquire(), x.release()", "x.acquire()"),
     ("types", "MappingProxyType({1: []})", "x[1]", "x[1].append(2)"),

@@ -79,6 +79,26 @@ def test_keep_true_checks_only_the_function_and_its_files(notebook: Notebook) ->
     assert notebook.run("load()[1][:2]")[1] != first[1]
 
 
+def test_with_keep_true_its_objects_get_the_classes_of_each_action(notebook: Notebook) -> None:
+    notebook.cell(MODELS)
+    define(notebook, "Model()", keep=True)
+    answers = {notebook.run("load()[0], load()[1].rows == [Row('a')]")[1] for _ in range(3)}
+    assert [is_equal for _, is_equal in answers] == [True]
+
+
+def test_its_warning_filters_join_those_of_the_later_task(notebook: Notebook) -> None:
+    notebook.cell("""
+        import time, warnings
+        def ask(text):
+            warnings.filterwarnings("error", text)
+            return load()[0], repr(warnings.filters)
+    """)
+    define(notebook, "warnings.filterwarnings('ignore', 'of the model')")
+    made, _ = notebook.run("ask('first')")[1]
+    _, filters = notebook.run("ask('second')", is_warm=False)[1]
+    assert notebook.run("ask('second')")[1] == (made, filters)
+
+
 def test_keep_false_holds_also_for_what_is_made_from_the_result(notebook: Notebook) -> None:
     notebook.cell("import time; derived = per_process(lambda: load()[0])")
     define(notebook, "0", keep=False)

@@ -67,6 +67,14 @@ def test_a_library_keeps_the_variables_that_it_has_set_when_it_was_imported(
     assert notebook.run("'OWN' in os.environ") == (process, False)
 
 
+def test_but_not_those_that_it_has_removed_again(notebook: Notebook) -> None:
+    text = "import os; os.environ['BRIEF'] = '1'; del os.environ['BRIEF']"
+    notebook.write(notebook.site / "library.py", text)
+    notebook.cell("def ask(): import library; return 'BRIEF' in os.environ")
+    process, _ = notebook.run("ask()")
+    assert notebook.run("ask()") == (process, False)
+
+
 @pytest.mark.parametrize(
     "statement",
     [
