@@ -13,6 +13,7 @@ from mapreduce.data.formats.contract import fitting_pairs, shown
 from mapreduce.data.formats.separators import separator
 from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.locations import KEYS
+from mapreduce.data.row_loops import has_plain_values
 from mapreduce.data.shuffle import Copies, TextLines
 from mapreduce.dataset.operations import ExpectPairs, Items, Operation
 from mapreduce.dataset.records import Pack
@@ -37,7 +38,7 @@ class Rows(Operation):
         convert = self.convert
         keeps_dicts = convert is None or convert is as_row
         for item in items:
-            if keeps_dicts and type(item) is dict and are_plain(map(type, item.values())):
+            if keeps_dicts and type(item) is dict and has_plain_values(item):
                 yield None, item.copy()  # the same as below, without two calls
             else:
                 yield None, plain(item if convert is None else convert(item))

@@ -30,6 +30,7 @@ from mapreduce.data.formats.arrow.column_types import (
 )
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import is_missing
+from mapreduce.data.row_loops import classes_of
 
 _TIMES = (datetime, time, timedelta)
 _UNIFORM = frozenset([NoneType, bool, int, float, str, bytes, date, Decimal, list, tuple, dict])
@@ -44,7 +45,7 @@ def array(values: Sequence[Any], kind: Any = None, *, declared: bool = False) ->
     >>> array([[1, 2.5], None]).to_pylist()
     [[1.0, 2.5], None]
     """
-    classes = set(map(type, values)) - {NoneType}
+    classes = classes_of(values) - {NoneType}
     if (len(classes) == 1 and classes <= _UNIFORM) or _are_alike_moments(values, classes):
         return _of_one_variant(values, kind, declared)
     positions = defaultdict(list)
@@ -65,7 +66,7 @@ def _are_alike_moments(values: Sequence[Any], classes: set[type]) -> bool:
     """True for `datetime`s of which all or none have a zone."""
     if classes != {datetime}:
         return False
-    zones = set(map(type, map(attrgetter("tzinfo"), filter(None, values))))
+    zones = classes_of(map(attrgetter("tzinfo"), filter(None, values)))
     return len(zones) == 1 or NoneType not in zones
 
 

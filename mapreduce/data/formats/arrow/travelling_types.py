@@ -24,6 +24,7 @@ from mapreduce.data.formats.arrow.column_types import (
     parse_schema,
     schema_text,
 )
+from mapreduce.data.row_loops import classes_of
 
 
 class Preferences(NamedTuple):
@@ -38,7 +39,7 @@ class Preferences(NamedTuple):
         kind = self.schema.get(name)
         if kind is not None and any(value is not None for value in values):
             is_time = pyarrow.types.is_temporal(kind) and name not in self.texts
-            if not (is_time and str in map(type, values)):
+            if not (is_time and str in classes_of(values)):
                 with contextlib.suppress(*UNFIT):
                     return array(values, kind)
         return array(values)

@@ -2,6 +2,8 @@
 
 import itertools
 
+from mapreduce.data.row_loops import opening_brackets
+
 _NOT_STRUCTURE = bytes(set(range(256)) - set(b'"[]{}'))
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
@@ -12,7 +14,7 @@ def is_deeper(text: bytes, limit: int) -> bool:
     >>> is_deeper(b'{"a": [[]]}', 2), is_deeper(b'[["[[["], {}]', 2)
     (True, False)
     """
-    if text.count(b"[") + text.count(b"{") <= limit:
+    if opening_brackets(text) <= limit:
         return False
     without_escapes = text.replace(b"\\\\", b"").replace(b'\\"', b"")
     structure = without_escapes.translate(None, _NOT_STRUCTURE).replace(b'""', b"")

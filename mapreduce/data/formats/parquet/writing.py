@@ -1,10 +1,8 @@
 """Writes Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
-import contextlib
 import io
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from operator import itemgetter
 from typing import Any
 
 import pyarrow
@@ -19,6 +17,7 @@ from mapreduce.data.formats.arrow.travelling_types import Preferences, preferenc
 from mapreduce.data.formats.contract import BLOCK_PAIRS, checked, fitting_pairs, shown
 from mapreduce.data.formats.parquet.options import ParquetOptions
 from mapreduce.data.formats.parquet.schemas import REMEDY, describe, with_guesses
+from mapreduce.data.row_loops import alike_columns
 from mapreduce.errors import BadRecord
 
 ROW_GROUP_BYTES = 32 << 20
@@ -143,9 +142,8 @@ class ParquetEncoder:
 
 def _columns(rows: list[dict[str, Any]]) -> dict[str, list[Any]]:
     """The values of each field, with None where a row lacks it."""
-    if set(map(type, rows)) == {dict} and len(set(map(len, rows))) == 1:
-        with contextlib.suppress(KeyError):  # usually all have the fields of the first
-            return {name: list(map(itemgetter(name), rows)) for name in field_names(rows[:1])}
+    if columns := alike_columns(rows, field_names(rows[:1])):
+        return columns
     return {name: [row.get(name) for row in rows] for name in field_names(rows)}
 
 

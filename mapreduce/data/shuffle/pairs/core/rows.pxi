@@ -1,0 +1,46 @@
+# The loops of mapreduce.data.row_loops, which describes them and has the same in plain Python.
+
+
+def classes_of(values):
+    cdef set classes = set()
+    cdef object last = None
+    for value in values:
+        if type(value) is not last:
+            last = type(value)
+            classes.add(last)
+    return classes
+
+
+def has_plain_values(dict row not None):
+    for value in row.values():
+        if type(value) is str or type(value) is int or type(value) is float:
+            continue
+        if type(value) not in IMMUTABLE:
+            return False
+    return True
+
+
+def alike_columns(list rows not None, list names not None):
+    cdef tuple keys = tuple(names), columns = tuple([[] for _ in keys])
+    cdef Py_ssize_t at
+    for row in rows:  # row by row, so each is fetched from memory once
+        if type(row) is not dict or len(<dict>row) != len(keys):
+            return None
+        try:
+            for at in range(len(keys)):
+                (<list>columns[at]).append((<dict>row)[keys[at]])
+        except KeyError:
+            return None
+    return dict(zip(keys, columns))
+
+
+def opening_brackets(bytes text not None):
+    cdef Span span = span_of(text)
+    cdef size_t start, at, total = 0
+    cdef uint8_t count  # with a counter of one byte, the compiler compares many bytes at once
+    for start in range(0, span.size, 128):
+        count = 0
+        for at in range(start, min(start + 128, span.size)):
+            count += (span.data[at] == c"[") + (span.data[at] == c"{")
+        total += count
+    return total
