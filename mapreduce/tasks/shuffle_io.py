@@ -24,6 +24,11 @@ from mapreduce.tasks.piece_store import PieceSink, piece_fetch
 from mapreduce.usercode import calling, error_context
 from mapreduce.usercode.executables.streaming import Executable, ExecutableTask
 
+_UNCOMPRESSED_TASKS = 16
+_UNCOMPRESSED_BYTES = 32 << 20
+"""On one machine, the first map tasks of a run each store so much without compression. The file
+cache holds a small shuffle, so only a large one gains from being compressed."""
+
 
 def store_map_output(
     task: AttemptContext,
@@ -38,7 +43,9 @@ def store_map_output(
     writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _collector(task, pairs, writer, partitioning, combiner)
     stays_here = task.environment.files == "local" and not task.subjob.spec.reuses
-    with blocks.for_one_machine() if stays_here else contextlib.nullcontext():
+    is_early = task.subjob.step == 0 and attempt.task.index < _UNCOMPRESSED_TASKS
+    uncompressed_bytes = _UNCOMPRESSED_BYTES if is_early else 0
+    with blocks.for_one_machine(uncompressed_bytes) if stays_here else contextlib.nullcontext():
         collector.collect(pairs)
         pieces = _with_types(collector.finish(), task.context.output_types, writer)
     pieces = sink.finish(pieces, task.subjob.attached_bytes)

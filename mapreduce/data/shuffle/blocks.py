@@ -62,7 +62,9 @@ class _Zstd(threading.local):
     def __init__(self) -> None:
         self.compress = zstandard.ZstdCompressor(level=1).compress
         self.compress_quickly = zstandard.ZstdCompressor(level=-5).compress
+        self.wrap = zstandard.ZstdCompressor(level=-10_000).compress  # it hardly compresses
         self.is_for_one_machine = False
+        self.uncompressed_bytes = 0
         self.decompress = zstandard.ZstdDecompressor().decompress
 
 
@@ -70,13 +72,15 @@ _zstd = _Zstd()
 
 
 @contextlib.contextmanager
-def for_one_machine() -> Iterator[None]:
-    """Meanwhile, this thread compresses large blocks in a hurry: no network will carry them."""
-    before, _zstd.is_for_one_machine = _zstd.is_for_one_machine, True
+def for_one_machine(uncompressed_bytes: int = 0) -> Iterator[None]:
+    """Meanwhile, this thread compresses large blocks in a hurry: no network will carry them. It
+    only wraps their first `uncompressed_bytes` in zstd's format."""
+    before = _zstd.is_for_one_machine, _zstd.uncompressed_bytes
+    _zstd.is_for_one_machine, _zstd.uncompressed_bytes = True, uncompressed_bytes
     try:
         yield
     finally:
-        _zstd.is_for_one_machine = before
+        _zstd.is_for_one_machine, _zstd.uncompressed_bytes = before
 
 
 class Block(NamedTuple):
@@ -353,13 +357,21 @@ def _encoded_lines(lines: Lines) -> list[Block]:
 def encoded_content(content: bytes, records: int, key: Any) -> Block | None:
     """A block of serialized records, the first of which has the key `key`. None if they should be
     divided because the block would be too large for the store."""
-    is_hurried = _zstd.is_for_one_machine and len(content) in _HURRIED_BYTES
-    packed = (_zstd.compress_quickly if is_hurried else _zstd.compress)(content)
+    packed = _compressed(content)
     if len(packed) > MAX_BLOCK_BYTES:
         if records > 1:
             return None
         _check_fits(packed, key)
     return Block(_CHECKSUM.pack(zlib.crc32(packed)) + packed, records, len(content))
+
+
+def _compressed(content: bytes) -> bytes:
+    if not (_zstd.is_for_one_machine and len(content) in _HURRIED_BYTES):
+        return _zstd.compress(content)
+    if len(content) > _zstd.uncompressed_bytes:
+        return _zstd.compress_quickly(content)
+    _zstd.uncompressed_bytes -= len(content)
+    return _zstd.wrap(content)
 
 
 def without_pairs() -> Block:

@@ -11,6 +11,7 @@ import pandas
 import pyarrow
 import pyarrow.parquet
 import pytest
+import zstandard
 
 from dynamo.errors import DynamoError
 from mapreduce import Dataset, aggregates
@@ -19,6 +20,7 @@ from mapreduce.data.formats.dicts import dicts_of
 from mapreduce.data.once import Once
 from mapreduce.data.shuffle import blocks
 from mapreduce.snapshots import snapshot
+from mapreduce.tasks import shuffle_io
 
 INLINE = {"runner": "inline"}
 
@@ -193,3 +195,27 @@ def test_only_blocks_for_one_machine_are_compressed_in_a_hurry():
     assert len(hurried.data) > len(usual.data)
     assert blocks.decoded(hurried.data) == columns
     assert blocks.encoded_content(blocks.pickled(columns), 2, None) == usual
+
+
+def test_only_the_allowed_bytes_stay_uncompressed():
+    content = bytes(random.Random(1).choices(b"ab", k=200_000))
+    with blocks.for_one_machine(uncompressed_bytes=500_000):
+        frames = [blocks.encoded_content(content, 2, None).data[4:] for _ in range(4)]
+    assert [len(frame) > 190_000 for frame in frames] == [True, True, False, False]
+    assert set(map(zstandard.decompress, frames)) == {content}
+
+
+def test_only_the_first_map_tasks_leave_their_pieces_uncompressed(tmp_path, monkeypatch):
+    draw = random.Random(1)
+    words = [draw.randbytes(20).hex() for _ in range(300)]
+    lines = ["".join(draw.choices(words, k=5000)) for _ in range(2)]
+    (tmp_path / "in.txt").write_text("\n".join(lines))
+    distinct = Dataset.read(tmp_path / "in.txt").distinct(reducers=1)
+    stored_bytes = []
+    for tasks in (0, 1):
+        monkeypatch.setattr(shuffle_io, "_UNCOMPRESSED_TASKS", tasks)
+        result = distinct.write(tmp_path / f"out{tasks}", **INLINE)
+        [part] = tmp_path.glob(f"out{tasks}/part-*")
+        assert part.read_text().split() == sorted(lines)
+        stored_bytes.append(result.counters["shuffle_bytes"])
+    assert stored_bytes[0] < 200_000 < stored_bytes[1]
