@@ -8,6 +8,7 @@ imported         whether a new process would import the same libraries
 library_changes  whether the job's code may have changed a library
 name_use         what its bytecode does with names
 kept_results     the results of `per_process` that later runs may use
+own_objects      what such a result holds of the user's code
 sources          whether the files that such a result was made from have changed
 path_calls       hears of the paths that code tests or builds
 clock            whether it may depend on the date or the time

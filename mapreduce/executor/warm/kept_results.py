@@ -6,26 +6,25 @@ checked, it is made again, unless the user has said `keep=True`. Each run loads 
 anew, so the objects in a result then become instances of the new classes.
 """
 
+import contextlib
 import gc
 import inspect
 import threading
 import time
-from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from enum import Enum
-from types import FunctionType, ModuleType
-from typing import TYPE_CHECKING, Any
+from types import FunctionType
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from mapreduce.executor.warm import clock, contents
+from mapreduce.executor.warm import clock, contents, own_objects
 from mapreduce.executor.warm.sources import Sources
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.reuse.code import files, watching
 from mapreduce.usercode import awaiting, current
 from mapreduce.usercode.isolation import processstate, randomness
+from mapreduce.usercode.isolation.per_process import current_scope
 from mapreduce.usercode.isolation.processstate import Changes, ProcessState
-from mapreduce.usercode.shipping.ownership import is_own
 
 if TYPE_CHECKING:
     from mapreduce.reuse.code.reach import Reach
@@ -37,10 +36,12 @@ SLOW_S = 2.0
 """The user is told why a result that takes this long is not kept."""
 
 
-@dataclass
+@dataclass(eq=False)
 class _Kept:
     name: str
     value: Any
+    bases: list["_Kept"]
+    """The results that its function has used. It is dropped with any of them."""
     classes: list[type]
     """The user's classes that its function reaches."""
     markers: list[object]
@@ -60,6 +61,14 @@ class _Kept:
     """True if the current run has got it."""
 
 
+class _New(NamedTuple):
+    value: Any
+    took_s: float
+    """Without the time for inner results."""
+    used: set[int]
+    """The ids of the results that its function has asked for."""
+
+
 class KeptResults:
     """`is_large` says whether this process has too much memory to keep unused results."""
 
@@ -68,6 +77,8 @@ class KeptResults:
         self._kept: dict[object, _Kept] = {}
         self._lock = threading.Lock()
         self._has_loop = False
+        self._passing: set[int] = set()
+        """The ids of this run's results that are not kept."""
         self._notes: list[Note] = []
         self._making_s = 0.0
         """The time for making all results so far. That of an inner result counts only once."""
@@ -88,64 +99,76 @@ class KeptResults:
         """The result of an earlier run, or else that of `make`. `keep` is as for `per_process`."""
         self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
         name = f"{getattr(function, '__qualname__', '')}{arguments!r}"
-        if keep is False:
-            self._sources.unseen = "a function with keep=False"
         if keep is False or self._has_loop or inspect.iscoroutinefunction(function):
-            return self._new(make, name)[0]
+            return self._for_this_run(self._new(make, name))
         call = function, arguments, keep
         reach, seeds = _reach(call), randomness.states()
         if reach.never or (named := _named(spec, reach)) is None:
-            return self._new(make, name)[0]
+            return self._for_this_run(self._new(make, name))
         key = frozenset(reach.ingredients.items())
-        with self._lock:
-            kept = self._kept.pop(key, None)
-        if kept is not None and _adopt(kept, reach.classes, named, seeds):
-            watching.open_again(kept.sources.read)
-            self._sources.update(kept.sources)
-            self._kept[key] = kept
+        if kept := self._earlier(key, reach.classes, named, seeds):
             return kept.value
-        del kept  # its memory is needed now
         before, calls = ProcessState(), current.calls
-        value, took_s = self._new(make, name)
+        new = self._new(make, name)
+        bases = [one for one in list(self._kept.values()) if id(one.value) in new.used]
         # A later run would lack what it has changed in the code, or has from the context.
-        if calls != current.calls or _reach(call).ingredients != dict(key):
-            return value
-        drawn, settings = {} if seeds == randomness.states() else seeds, before.changes()
-        sources = self._sources.copy()
+        is_bound = calls != current.calls or _reach(call).ingredients != dict(key)
+        if is_bound or new.used & self._passing:
+            return self._for_this_run(new)
+        has_drawn = seeds != randomness.states() or any(base.seeds for base in bases)
+        settings, sources = before.changes(), self._sources.copy()
         try:
-            digest = None if keep else _first_digest(value, reach, sources, took_s)
+            digest = None if keep else _first_digest(new, reach, sources)
         except contents.Uncheckable as reason:
-            self._notes += _advice(function, value, took_s, str(reason))
-            return value
+            self._notes += _advice(function, new, str(reason))
+            return self._for_this_run(new)
+        markers, drawn = _markers(reach), seeds if has_drawn else {}
         self._kept[key] = _Kept(
-            name, value, reach.classes, _markers(reach), sources, named, drawn, settings, digest
+            name, new.value, bases, reach.classes, markers, sources, named, drawn, settings, digest
         )
-        return value
+        return new.value
 
     def take_notes(self) -> tuple[Note, ...]:
         """The advice for the user since the last call."""
         notes, self._notes = self._notes, []
         return tuple(notes)
 
-    def _new(self, make: Callable[[], Any], name: str) -> tuple[Any, float]:
-        """A new result and its own seconds. Results of earlier runs make room first: that of this
-        name, or in a large process all."""
+    def _earlier(
+        self, key: object, classes: list[type], named: dict[str, str], seeds: dict[str, bytes]
+    ) -> _Kept | None:
+        """The result of an earlier run, which is dropped if this run can't use it."""
+        if (kept := self._kept.get(key)) is None:
+            return None
+        if not _adopt(kept, classes, named, seeds):
+            self._drop(lambda one: one is kept)
+            return None
+        watching.open_again(kept.sources.read)
+        self._sources.update(kept.sources)
+        return kept
+
+    def _for_this_run(self, new: _New) -> Any:
+        self._passing.add(id(new.value))
+        return new.value
+
+    def _new(self, make: Callable[[], Any], name: str) -> _New:
+        """Results of earlier runs make room first: that of this name, or in a large process all."""
         is_large = self._is_large()
         if self._drop(lambda one: not one.is_in_use and (is_large or one.name == name)):
             gc.collect()
         start = time.monotonic() - self._making_s
-        with self._sources.noted():
+        with self._sources.noted(), _noting_results() as used:
             value = make()
         took_s = max(0, time.monotonic() - self._making_s - start)
         self._making_s += took_s
-        return value, took_s
+        return _New(value, took_s, used)
 
     def _drop(self, wanted: Callable[[_Kept], bool]) -> bool:
         with self._lock:
-            keys = [key for key, kept in self._kept.items() if wanted(kept)]
-            for key in keys:
-                del self._kept[key]
-        return bool(keys)
+            dropped: set[_Kept] = set()
+            for key, kept in list(self._kept.items()):  # bases come first, as they are older
+                if wanted(kept) or dropped.intersection(kept.bases):
+                    dropped.add(self._kept.pop(key))
+        return bool(dropped)
 
     def end_run(self) -> None:
         """Drop what no later run can use. Call it while the run's code is loaded."""
@@ -153,13 +176,26 @@ class KeptResults:
             if self._has_loop or not _is_as_made(kept):  # it may belong to the loop
                 kept.instances = None
             elif kept.instances is None or kept.contents is not None:
-                kept.instances = _instances(kept)  # slow, so with `keep=True` only once
+                # The search is slow, so with `keep=True` it is done only once.
+                kept.instances = own_objects.instances(kept.value, kept.classes, kept.markers)
             kept.markers, kept.is_in_use = [], False
         self._drop(lambda kept: kept.instances is None)
-        self._has_loop, self._sources = False, Sources()
+        self._has_loop, self._sources, self._passing = False, Sources(), set()
 
 
-def _first_digest(value: Any, reach: "Reach", sources: Sources, took_s: float) -> int:
+@contextlib.contextmanager
+def _noting_results() -> Iterator[set[int]]:
+    """Collects the ids of the results that any thread asks for during the block."""
+    used: set[int] = set()
+    listeners = current_scope().listeners
+    listeners.append(note := lambda value: used.add(id(value)))
+    try:
+        yield used
+    finally:
+        listeners.remove(note)
+
+
+def _first_digest(new: _New, reach: "Reach", sources: Sources) -> int:
     """Raises `Uncheckable` if a later run could not tell whether the result is still right."""
     if sources.unseen:
         raise contents.Uncheckable(f"it may depend on {sources.unseen}")
@@ -167,16 +203,16 @@ def _first_digest(value: Any, reach: "Reach", sources: Sources, took_s: float) -
         if word := next(clock.readings(function), ""):
             place = f"`{word}` in {function.__qualname__}"
             raise contents.Uncheckable(f"it may depend on the clock ({place})")
-    return contents.digest(value, reach.classes, took_s * COMPARING_SHARE)
+    return contents.digest(new.value, reach.classes, new.took_s * COMPARING_SHARE)
 
 
-def _advice(function: object, value: Any, took_s: float, reason: str) -> Iterator[Note]:
-    if took_s >= SLOW_S:
-        is_named = isinstance(function, FunctionType) and _is_users(function)
-        name = getattr(function if is_named else type(value), "__qualname__", "")
+def _advice(function: object, new: _New, reason: str) -> Iterator[Note]:
+    if new.took_s >= SLOW_S:
+        is_named = isinstance(function, FunctionType) and own_objects.is_users(function)
+        name = getattr(function if is_named else type(new.value), "__qualname__", "")
         text = (
-            f"{name}() took {took_s:.1f} s, and each action calls it again, because {reason}. If "
-            "what it loads stays right and tasks only read that, load it in a function with "
+            f"{name}() took {new.took_s:.1f} s, and each action calls it again, because {reason}. "
+            "If what it loads stays right and tasks only read that, load it in a function with "
             "@mapreduce.per_process(keep=True)."
         )
         yield Note(topic="reload", subject=name, text=text)
@@ -238,56 +274,3 @@ def _adopt(
         return False
     kept.classes, kept.is_in_use = classes, True
     return processstate.repeat(kept.settings)
-
-
-def _instances(kept: _Kept) -> list[Any] | None:
-    """The objects of the user's classes in a result. None if it has more of this run's code, which
-    a later run would not recognise: a class itself, a function, or a constant."""
-    found: list[Any] = []
-    references = Counter[type]()
-    markers = set(map(id, kept.markers))
-    for level in _levels(kept.value):
-        kinds = set(map(type, level))
-        own = {kind for kind in kinds if _is_users(kind)}
-        if not own.issubset(kept.classes) or any(issubclass(kind, Enum) for kind in own):
-            return None
-        if markers and not markers.isdisjoint(map(id, level)):
-            return None
-        if any(issubclass(kind, _CODE) for kind in kinds):
-            references.update(one for one in level if issubclass(type(one), _CODE))
-        found += (one for one in level if type(one) in own) if own else ()
-    instances = list({id(one): one for one in found}.values())
-    references.subtract(map(type, instances))  # each refers to its class
-    return None if any(_is_users(code) for code in +references) else instances
-
-
-_CODE = (type, FunctionType, ModuleType)
-
-
-def _is_users(code: Any) -> bool:
-    from mapreduce.reuse.code import origins
-
-    if isinstance(code, type):
-        module = str(code.__module__)  # pybind11 names one that does not exist
-        return module != "pybind11_builtins" and not origins.is_of_library(code) and is_own(module)
-    return origins.is_users(vars(code) if isinstance(code, ModuleType) else code.__globals__)
-
-
-def _levels(value: Any) -> Iterator[list[Any]]:
-    """An object, those that it refers to, and so on. Code is not entered, but its closure is."""
-    seen: set[int] = set()
-    level = [value]
-    while level:
-        yield level
-        new = {id(one): one for one in filter(_may_refer, level) if id(one) not in seen}
-        seen.update(new)
-        level = gc.get_referents(*(one for one in new.values() if not issubclass(type(one), _CODE)))
-        for one in new.values():
-            if type(one) is FunctionType:
-                level += one.__closure__ or ()
-            elif type(one).__name__ == "ndarray" and one.dtype.hasobject:
-                level += one.ravel().tolist()  # numpy hides them from the collector
-
-
-def _may_refer(value: Any) -> bool:
-    return gc.is_tracked(value) or type(value).__name__ in ("dict", "tuple", "ndarray")

@@ -129,6 +129,8 @@ class Scope:
         self._keep = keep
         self.ending = contextlib.ExitStack()
         """What to close before the results are dropped."""
+        self.listeners: list[Callable[[Any], object]] = []
+        """These are called with each result that code asks for."""
         self._seeded = seeded
         self._imported: set[str] = set()
         """The modules that were first imported while a result was made."""
@@ -276,6 +278,8 @@ def _result(
                 # A frame of this file tells reuse that the function opens files for the user.
                 call = lambda: function(*args, **kwargs)  # noqa: E731
                 result.value = scope.made(function, call, result.arguments, keep)
+    for listener in scope.listeners.copy():
+        listener(result.value)
     return result
 
 

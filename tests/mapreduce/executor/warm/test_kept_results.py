@@ -1,5 +1,7 @@
 """Which results of `per_process` a later action gets."""
 
+import functools
+
 import pytest
 
 from mapreduce import per_process
@@ -105,6 +107,30 @@ def test_keep_false_holds_also_for_what_is_made_from_the_result(notebook: Notebo
     for calls in ("load()[0], derived()", "derived(), load()[0]"):
         first, second = (notebook.run(calls)[1] for _ in range(2))
         assert first[0] == first[1] != second[0] == second[1]
+
+
+@pytest.mark.parametrize(
+    ("base", "derived"),
+    [
+        ("[context().params['n']]", "base()[0]"),
+        ("[random.random()]", "base()[0]"),
+        ("[]", "base().append(1)"),
+    ],
+)
+def test_a_result_lasts_no_longer_than_one_that_it_has_used(notebook: Notebook, base, derived):
+    notebook.cell(f"import random; base = per_process(lambda: {base})")
+    notebook.cell(f"@per_process\ndef derived(): return {derived}")
+    ask = functools.partial(notebook.run, "base(), derived()")
+    ask(params={"n": 1})
+    assert ask(params={"n": 2})[1] == ask(params={"n": 2}, is_warm=False)[1]
+
+
+def test_but_as_long_whatever_other_results_do(notebook: Notebook) -> None:
+    notebook.cell("import time; base, fresh = per_process(list), per_process(dict, keep=False)")
+    define(notebook, "base()")
+    first = notebook.run("fresh(), load()")
+    assert notebook.run("fresh(), load()") == first
+    assert notebook.run("load()[0], load()[1] is base()")[1] == (first[1][1][0], True)
 
 
 def test_keep_is_no_text() -> None:
