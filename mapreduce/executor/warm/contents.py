@@ -47,8 +47,11 @@ def digest(value: Any, classes: Collection[type], limit_s: float = math.inf) -> 
     total, count, end = 0, 0, time.monotonic() + limit_s
     with warnings.catch_warnings(action="ignore"):
         while batch := list(itertools.islice(parts, _BATCH)):
-            # Later versions of the format depend on reference counts.
-            total = zlib.crc32(marshal.dumps(batch, 2), total)
+            try:
+                # Later versions of the format depend on reference counts.
+                total = zlib.crc32(marshal.dumps(batch, 2), total)
+            except (MemoryError, ValueError) as error:  # a scalar must have less than 2 GiB
+                raise Uncheckable("its result is too large to be checked for changes") from error
             if (count := count + _BATCH) > _FEW_PARTS and time.monotonic() > end:
                 raise Uncheckable("checking its result for changes would take too long")
     return total

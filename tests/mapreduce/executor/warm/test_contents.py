@@ -117,3 +117,8 @@ def test_an_action_does_not_see_what_another_has_put_into_a_database(notebook: N
     assert notebook.run(ask) == first
     notebook.run(f"load()[1].execute({change!r}).rowcount")
     assert notebook.run(ask)[1][1] == first[1][1]
+
+
+def test_bytes_that_are_too_long_to_be_read_fail_no_task():
+    with pytest.raises(Uncheckable, match="too large"):
+        digest([bytes(1 << 31)], ())  # its pages are never touched
