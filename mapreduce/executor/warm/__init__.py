@@ -5,7 +5,12 @@ A run in such a process must give what it gives in a new one, so in doubt the pr
 spares           the program's side: the processes that wait, and which may serve a run
 resting          the child's side: what it drops after a run, and checks before the next
 imported         whether a new process would import the same libraries
-library_changes  whether the job's code may have changed a library
+library_state    whether their variables are as their imports have left them
+shallow_copies   the copies with which these are compared
+known_libraries  which are compared, and what is harmless in them
+import_spans     hears when an import begins and ends
+log_levels       restores the levels of loggers
+library_changes  whether the job's code may have changed what is not compared
 name_use         what its bytecode does with names
 kept_results     the results of `per_process` that later runs may use
 own_objects      what such a result holds of the user's code

@@ -25,7 +25,7 @@ from typing import Any
 from mapreduce.executor.warm import library_objects
 from mapreduce.executor.warm.library_objects import Reader
 
-_SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes})
+SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes})
 _COLLECTIONS = (list, tuple, set, frozenset, deque)
 _OF_THE_PROCESS = (type, ModuleType, logging.Logger, threading.Thread)
 _PICKLING = ("__reduce_ex__", "__reduce__", "__getstate__")
@@ -64,7 +64,7 @@ def _flattened(value: Any, reader_of: Callable[[type], Reader]) -> Iterator[Any]
         yield [(kind := type(one)).__name__]
         try:
             for part in reader_of(kind)(one):
-                if type(part) in _SCALARS:
+                if type(part) in SCALARS:
                     yield part
                 else:
                     if (number := numbers.setdefault(id(part), len(objects))) == len(objects):
@@ -76,7 +76,7 @@ def _flattened(value: Any, reader_of: Callable[[type], Reader]) -> Iterator[Any]
 
 
 def _reader(kind: type, is_users: bool) -> Reader:
-    if kind in _SCALARS or issubclass(kind, _OF_THE_PROCESS):
+    if kind in SCALARS or issubclass(kind, _OF_THE_PROCESS):
         return lambda value: [id(value)]
     if kind is FunctionType:
         return _closure
@@ -121,7 +121,7 @@ def _hidden_reader(kind: type) -> Reader:
     methods = (vars(base).get(name) for base in kind.__mro__[:-1] for name in _PICKLING)
     # A method in Python is not asked: it may leave out just the part that is in C.
     is_pickled_in_c = any(one and not isinstance(one, FunctionType) for one in methods)
-    if is_pickled_in_c or kind in copyreg.dispatch_table or issubclass(kind, tuple(_SCALARS)):
+    if is_pickled_in_c or kind in copyreg.dispatch_table or issubclass(kind, tuple(SCALARS)):
         return _pickled
     raise TypeError("it does not show its state")
 

@@ -12,7 +12,8 @@ import inspect
 import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import date
 from types import FunctionType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -55,6 +56,8 @@ class _Kept:
     """What its function has changed in the process, such as a variable or the level of logs."""
     contents: int | None
     """Its digest when it was new. None with `keep=True`."""
+    day: date = field(default_factory=date.today)
+    """A library may have asked for the date, as for a table of this year's holidays."""
     instances: list[Any] | None = None
     """Its objects of `classes`. None until they are known."""
     is_in_use: bool = True
@@ -70,10 +73,12 @@ class _New(NamedTuple):
 
 
 class KeptResults:
-    """`is_large` says whether this process has too much memory to keep unused results."""
+    """`is_large` says whether this process has too much memory to keep unused results.
+    `library_doubt` says why its libraries are not fit for another run, or "" if they are."""
 
-    def __init__(self, is_large: Callable[[], bool]) -> None:
+    def __init__(self, is_large: Callable[[], bool], library_doubt: Callable[[], str]) -> None:
         self._is_large = is_large
+        self._library_doubt = library_doubt
         self._kept: dict[object, _Kept] = {}
         self._lock = threading.Lock()
         self._has_loop = False
@@ -87,6 +92,11 @@ class KeptResults:
 
     def __bool__(self) -> bool:
         return bool(self._kept)
+
+    @property
+    def uses_unchecked(self) -> bool:
+        """True if the current run has got a result with `keep=True`."""
+        return any(one.is_in_use and one.contents is None for one in self._kept.values())
 
     def result(
         self,
@@ -122,6 +132,8 @@ class KeptResults:
         except contents.Uncheckable as reason:
             self._notes += _advice(function, new, str(reason))
             return self._for_this_run(new)
+        if new.took_s >= SLOW_S and not keep and (doubt := self._library_doubt()):
+            self._notes += _advice(function, new, doubt)
         markers, drawn = _markers(reach), seeds if has_drawn else {}
         self._kept[key] = _Kept(
             name, new.value, bases, reach.classes, markers, sources, named, drawn, settings, digest
@@ -265,6 +277,8 @@ def _adopt(
     if kept.is_in_use or set(map(files.absolute, changed)) - kept.sources.written:
         return False
     if not (kept.seeds.items() <= seeds.items() and kept.sources.is_current()):
+        return False
+    if kept.contents is not None and kept.day != date.today():
         return False
     twins = dict(zip(kept.classes, classes, strict=True))
     try:

@@ -1,7 +1,7 @@
 """Tells whether a job's code may have changed a library, as `numpy.seterr(...)` does.
 
-Isolation does not undo that, and the next job must not find it. The library's state can't be
-compared: much of it is in C, and its caches change all the time. So the user's code is read. It is
+Isolation does not undo that, and the next job must not find it. `library_state` can't compare what
+is in C, in Python's own modules or in the largest libraries. So the user's code is read too. It is
 suspect if it names a library's setter or mutable container, or assigns to a library's attribute.
 A false suspicion costs only a new process.
 """
@@ -33,6 +33,8 @@ _SETTER = re.compile(
     r"|use|seed|field_size_limit|putenv|unsetenv"
     r"|Config|pandas"  # of Polars and of tqdm
 )
+_CHANGING_IN_C = re.compile(r"cv2\.(rand.*|kmeans|grabCut)|lxml\.etree\.FunctionNamespace")
+"""These draw from a generator with a fixed seed, or return a global table."""
 _CONTAINERS = (MutableMapping, MutableSequence, MutableSet)
 _RESTORED = {
     *("gc", "locale", "numpy.random", "random", "signal", "warnings"),
@@ -115,7 +117,9 @@ def _suspects(roots: Iterable[tuple[str, Any]], used: NameUse) -> Iterator[str]:
         if id(value) in seen or _is_restored(path) or _is_users(value):
             continue
         seen.add(id(value))
-        if inspect.isroutine(value) or isinstance(value, classmethod | staticmethod):
+        if _CHANGING_IN_C.fullmatch(path):
+            yield path
+        elif inspect.isroutine(value) or isinstance(value, classmethod | staticmethod):
             *_, owner, name = f".{path}".split(".")
             # The `info` of a logger is not that of numpy.
             is_meant = any(f"{one}.{name}" in used.pairs for one in ("", owner, *used.aliases))

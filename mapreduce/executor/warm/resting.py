@@ -12,9 +12,12 @@ import warnings
 from pathlib import Path
 
 from mapreduce.executor.loaded_code import CodeLoader
+from mapreduce.executor.warm import import_spans
 from mapreduce.executor.warm.imported import Imported
 from mapreduce.executor.warm.kept_results import KeptResults
 from mapreduce.executor.warm.library_changes import LibraryChanges
+from mapreduce.executor.warm.library_state import LibraryState
+from mapreduce.executor.warm.log_levels import LogLevels
 from mapreduce.processes.surroundings import surroundings
 from mapreduce.reuse.code import files
 from mapreduce.usercode.shipping.ownership import is_own
@@ -36,20 +39,35 @@ class Resting:
     """Create it before any code of the user runs. `began_ns` is as for `Imported`."""
 
     def __init__(self, began_ns: int) -> None:
-        self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES)
+        self._libraries = LibraryState()
+        self._levels = LogLevels()
+        self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES, self._libraries.doubt)
         self._imported = Imported(began_ns)
         self._changes = LibraryChanges()
         self._surroundings = surroundings()
         self._modules = set(sys.modules)
         self._collected_bytes = _memory_bytes()
+        import_spans.listen(self._begin_import, self._end_import)
+
+    def _begin_import(self) -> None:
+        self._libraries.begin_import()
+        self._levels.begin_import()
+
+    def _end_import(self) -> None:
+        self._libraries.end_import()
+        self._levels.end_import()
 
     def end_run(self, code: CodeLoader) -> bool:
         """Drop all of the run that has ended. Returns True if this process may serve another."""
         if not code.is_harmless or self._changes.suspect(code.pickled):
             return False
+        is_trusted = self.results.uses_unchecked
         self.results.end_run()
         code.end_run()
         _forget_code()
+        self._levels.restore()
+        if not self._libraries.end_run(accepts_changes=is_trusted and bool(self.results)):
+            return False
         self._free_memory()
         new, self._modules = sys.modules.keys() - self._modules, set(sys.modules)
         # The user's compiled modules can't be unloaded.

@@ -133,6 +133,15 @@ def test_but_as_long_whatever_other_results_do(notebook: Notebook) -> None:
     assert notebook.run("load()[0], load()[1] is base()")[1] == (first[1][1][0], True)
 
 
+@pytest.mark.parametrize(("keep", "loads"), [(None, 2), (True, 1)])
+def test_on_another_day_a_checked_result_is_made_again(notebook: Notebook, keep, loads) -> None:
+    notebook.cell("import time")
+    define(notebook, "0", keep)
+    ask = "os.environ.update(TZ={!r}) or time.tzset() or load()"
+    runs = {notebook.run(ask.format(zone)) for zone in ("WEST+12", "EAST-12")}
+    assert (len(dict(runs)), len(runs)) == (1, loads)
+
+
 def test_keep_is_no_text() -> None:
     with pytest.raises(JobError, match="True, False or None, not 'no'"):
         per_process(keep="no")

@@ -26,9 +26,11 @@ LIBRARY = """
     def choose(level):
         global LEVEL
         LEVEL = level
+    def learn(word):
+        (lambda: SEEN.append(word))()
 """
 OBSERVER = """
-    import configparser, csv, hashlib, random, resource
+    import configparser, csv, hashlib, logging, random, resource
     class Model:
         def __init__(self):
             self.weights = open(TABLE).read(), FACTOR, random.random()
@@ -43,7 +45,7 @@ OBSERVER = """
         os.umask(umask := os.umask(0))
         return (
             (helper.VALUE, helper.CALLS, own(), hasattr(Model, "extra")),
-            (library.VERSION, library.LEVEL, bool(library.optional)),
+            (library.VERSION, library.LEVEL, bool(library.optional), logging.getLogger("a").level),
             eval("library.SEEN, csv.field_size_limit()", {"library": library, "csv": csv}),
             (model().weights, type(model()) is Model, random.random()),
             (model().has_mark, model().settings.sections(), checksum().digest()),
@@ -101,6 +103,8 @@ CHANGES: dict[str, Change] = {
     "an attribute of a library": in_a_task("library.LEVEL = n"),
     "a list of a library": in_a_task("library.SEEN.append(n)"),
     "a function of a library": in_a_task("library.choose(n)"),
+    "a change deep in a library": in_a_task("library.learn(n)"),
+    "the level of a logger": in_a_task("logging.getLogger('a').setLevel(n)"),
     "a setting in C": in_a_task("csv.field_size_limit(n)"),
     "a task's surroundings": in_a_task("os.environ['COLOUR'] = 'red'; os.chdir('/')"),
     "a failure": in_a_task("exec('library.LEVEL = n'); 1 / 0"),

@@ -115,8 +115,7 @@ def test_between_actions_there_is_no_file_and_no_thread(
 
 
 def test_a_process_that_still_has_a_file_open_or_is_large_ends(notebook: Notebook) -> None:
-    notebook.write(notebook.site / "hoard.py", "KEPT = []")
-    notebook.cell("def keep(value): eval('__import__(\"hoard\").KEPT.append(value)')")
+    notebook.cell("def keep(value): exec('import string; string.kept = value')")
     first, _ = notebook.run(f"keep(0), len(b'x' * {resting.LARGE_BYTES})")
     assert notebook.run("keep(open('log', 'w'))")[0] == first
     assert not psutil.pid_exists(first)

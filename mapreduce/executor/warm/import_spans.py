@@ -1,0 +1,41 @@
+"""Tells when the import of a library begins and ends.
+
+Python has no event for the end. A wrapped loader or `__import__` would show in each traceback and
+warning, so the hook is in the lock that importlib holds during an import. If a later Python does
+not use that class, no import is heard of, and `library_state` lets the process end.
+"""
+
+from collections.abc import Callable
+from importlib import _bootstrap
+from typing import Any
+
+from mapreduce.executor.warm.known_libraries import is_basic, is_library
+
+
+def listen(begin: Callable[[], None], end: Callable[[], None]) -> None:
+    """From now on, call these around each import that is not part of a library's import. `end` is
+    left out if it fails or is of the user's module, and both for Python's and the engine's."""
+    manager: Any = getattr(_bootstrap, "_ModuleLockManager", object)
+    running: list[str] = []
+    tried: set[str] = set()  # some code tries a missing module for each row
+
+    class Span(manager):  # type: ignore[misc]
+        def __init__(self, name: str) -> None:
+            super().__init__(name)
+            self._module = name
+            self._is_heard = not (is_basic(name) or name in tried or any(map(is_library, running)))
+
+        def __enter__(self) -> None:
+            tried.add(self._module)
+            if self._is_heard:
+                begin()
+            super().__enter__()
+            running.append(self._module)
+
+        def __exit__(self, *error: object) -> None:
+            running.remove(self._module)
+            super().__exit__(*error)
+            if self._is_heard and is_library(self._module):
+                end()
+
+    vars(_bootstrap)["_ModuleLockManager"] = Span

@@ -1,0 +1,120 @@
+"""What `library_state` knows about common libraries. It imports only those of Python."""
+
+import csv
+import functools
+import inspect
+import re
+import sys
+from collections.abc import Callable
+from types import FunctionType, ModuleType
+from typing import Any
+
+from mapreduce.executor.warm.log_levels import named_loggers
+from mapreduce.usercode.shipping.ownership import is_own, is_own_file
+
+_OF_THE_ENGINE = {
+    *("dynamo", "mapreduce", "__main__", "__mp_main__", "_distutils_hack", "coverage"),
+    *("cloudpickle", "gevent", "greenlet", "lz4", "msgpack", "msgspec", "psutil"),
+    *("typing_extensions", "zerorpc", "zmq", "zstandard"),
+}
+_LARGE = {
+    *("numpy", "pandas", "polars", "pyarrow", "scipy", "sklearn", "sympy"),
+    *("catalogue", "confection", "spacy", "thinc"),
+    *("huggingface_hub", "kernels", "sentence_transformers", "torch", "torchgen", "transformers"),
+}
+"""Comparing these would take seconds, and each release fills other tables at its first use. Only
+their `SETTINGS` and `_SETTING_MODULES` are compared."""
+_SETTING_MODULES = re.compile(
+    r"huggingface_hub\.constants|pandas\._config\.config"
+    r"|spacy\.(lang\.(\w+\.)?(punctuation|stop_words)|tokens\.underscore)"
+)
+_OFTEN_PATCHED = ("asyncio", "builtins", "datetime", "json", "socket", "ssl", "threading", "time")
+
+SETTINGS: dict[str, Callable[[Any], object]] = {
+    "builtins": lambda _: _patches(),
+    "csv": lambda _: (csv.field_size_limit(), csv.list_dialects()),
+    "logging": lambda logging: [
+        logging.root.manager.disable,
+        *(
+            (one.name, one.propagate, one.disabled, *one.filters)
+            for one in (logging.root, *named_loggers())
+            if one.disabled or one.filters or not one.propagate
+        ),
+    ],
+    "numpy": lambda numpy: (numpy.geterr(), numpy.get_printoptions()),
+    "sklearn": lambda sklearn: sklearn.get_config(),
+    "torch": lambda torch: (
+        *(torch.initial_seed(), torch.get_default_dtype(), torch.is_grad_enabled()),
+        *(torch.is_inference_mode_enabled(), torch.are_deterministic_algorithms_enabled()),
+    ),
+}
+"""For a module, a function that reads its settings."""
+DATA = {"DataFrame", "Generator", "RandomState", "Series", "Tensor", "ndarray"}
+"""The classes of the large libraries in which other libraries keep data."""
+
+_OF_PYTHON = frozenset(
+    {"__annotations__", "__annotations_cache__", "__annotate_func__", "__slotnames__"}
+    | {"_inverted_", "_value2member_map_"}  # of enums
+    | {"__builtins__", "__loader__", "__path__", "__spec__", "__warningregistry__", "_abc_impl"}
+)
+_HARMLESS = {
+    "PIL": {"_initialized"},
+    "dateutil": {
+        f"_{owner}__{name}"
+        for owner in ("GettzFunc", "TzOffsetFactory", "TzStrFactory")
+        for name in ("instances", "strong_cache")
+    },
+    "httpx": {"HTTPCORE_EXC_MAP"},
+    "httpx2": {"HTTPCORE_EXC_MAP"},
+    "jinja2": {"_lexer_cache"},
+    "joblib": {"_actual_context", "physical_cores_cache"},
+    "lightgbm": {"aliases"},
+    "nltk": {"_regexp"},
+    "pydantic": {"_plugins"},
+    "regex": {"_cache", "_locale_sensitive", "_named_args", "_replacement_cache"},
+    "soupsieve": {"_re_pattern"},
+    "tqdm": {"_instances", "_lock", "monitor", "mp_lock"},
+}
+"""By package, the variables and attributes that ordinary use fills and that change no answer."""
+_ONLY_TABLES = {"pytz", "unidecode"}
+"""These have no settings, and load their tables bit by bit."""
+
+
+def is_basic(module: str) -> bool:
+    """True for a module of Python or of the engine, whose state every task changes."""
+    package = module.partition(".")[0]
+    is_of_python = package in sys.stdlib_module_names or package.startswith("_sysconfigdata")
+    return is_of_python or package in _OF_THE_ENGINE
+
+
+def is_library(name: str) -> bool:
+    """True for a loaded module that is neither basic nor the user's. A lazy one stays lazy."""
+    if is_basic(name):
+        return False
+    kind = type(module := sys.modules.get(name))
+    if module is None or kind is ModuleType or kind.__module__.startswith("mapreduce."):
+        return not is_own(name)
+    file = inspect.getattr_static(module, "__file__", None)
+    return not (isinstance(file, str) and is_own_file(file))
+
+
+@functools.cache
+def is_compared(module: str) -> bool:
+    if (package := module.partition(".")[0]) in _LARGE:
+        return bool(_SETTING_MODULES.fullmatch(module))
+    return not (is_basic(module) or package in _ONLY_TABLES)
+
+
+@functools.cache
+def harmless_names(package: str) -> frozenset[str]:
+    return _OF_PYTHON.union(_HARMLESS.get(package, ()))
+
+
+def _patches() -> list[str]:
+    """The functions and classes of Python that a library has replaced by its own."""
+    return [
+        f"{module}.{name}"
+        for module in filter(sys.modules.get, _OFTEN_PATCHED)
+        for name, value in vars(sys.modules[module]).copy().items()
+        if issubclass(type(value), (type, FunctionType)) and is_compared(str(value.__module__))
+    ]

@@ -1,0 +1,86 @@
+"""Tells whether the variables of the libraries are still as their imports have left them.
+
+Any function may change them, as `jieba.load_userdict` does. So after an import a shallow copy is
+made of each container and object that the new modules reach. A difference counts as a change unless
+it is known to be harmless: a false alarm costs only a new process. What an import changes, as a
+plugin that registers itself, belongs to the original state.
+"""
+
+import sys
+from collections.abc import Callable
+
+from mapreduce.executor.warm.contents import Uncheckable
+from mapreduce.executor.warm.known_libraries import SETTINGS, is_compared, is_library
+from mapreduce.executor.warm.shallow_copies import Copies, Copy
+
+MOST_COMPARISONS = 3_000_000
+"""Of objects in one run; all are compared twice for each import. So many take about 3 seconds."""
+
+
+class LibraryState:
+    """Create it before any code of the user runs."""
+
+    def __init__(self) -> None:
+        self._copies = Copies()
+        self._modules: set[str] = set()
+        self._changed: set[Copy] = set()
+        """At the last comparison. An import does not make these the original state."""
+        self._comparisons = 0
+        self._failure = ""
+        """Why the state is no longer known."""
+        self._try(self._accept)
+
+    def begin_import(self) -> None:
+        self._try(self._compare)
+
+    def end_import(self) -> None:
+        self._try(self._accept)
+
+    def doubt(self) -> str:
+        """Tells the user why the libraries may differ from new ones. Empty if they don't."""
+        self._try(self._compare)
+        if self._failure:
+            return f"the libraries can't be checked for changes ({self._failure})"
+        module = min((copy.module for copy in self._changed), default="")
+        return module and f"the global state of {module} has changed"
+
+    def end_run(self, *, accepts_changes: bool) -> bool:
+        """Returns True if the libraries are fit for another run."""
+        self._comparisons = 0
+        for function in self._copies.cached_functions:  # they may have the content of a file
+            function.cache_clear()
+        if accepts_changes:
+            self._failure, self._changed = "", set()
+            self._try(self._accept)
+        return accepts_changes or not self.doubt()
+
+    def _try(self, step: Callable[[], None]) -> None:
+        if self._failure:
+            return
+        try:
+            self._comparisons += len(self._copies)
+            if self._comparisons > MOST_COMPARISONS:
+                raise Uncheckable("that would take too long")
+            step()
+        except Exception as error:  # no object of a library may let an import fail
+            self._failure = str(error) or type(error).__name__
+
+    def _compare(self) -> None:
+        if new := self._new_modules():
+            raise Uncheckable(f"{new[0]} was not loaded by an ordinary import")
+        self._changed = set(self._copies.changed())
+
+    def _accept(self) -> None:
+        for copy in self._copies.changed():
+            if copy not in self._changed:
+                self._copies.renew(copy)
+        for name in self._new_modules():
+            self._copies.add_module(name)
+            self._modules.add(name)
+
+    def _new_modules(self) -> list[str]:
+        """Those of libraries that count and have no copies yet."""
+        names = sys.modules.keys() - self._modules
+        compared, with_settings = set(filter(is_compared, names)), names & SETTINGS.keys()
+        self._modules |= names - compared - with_settings
+        return sorted([*filter(is_library, compared), *with_settings])
