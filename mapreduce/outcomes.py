@@ -117,5 +117,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     spent: bool = False
     """True: its process can't run further attempts. If there is neither a result nor an error, the
     attempt has not begun and must run in another process."""
+    is_returned: bool = False
+    """True: a process of an earlier local run has turned out to be unfit. That is no failure, but
+    the task needs a new attempt, as this one may have stored pieces."""
     keeps_results: bool = False
     """True: its process has results of `per_process`, which later tasks of the run will need."""

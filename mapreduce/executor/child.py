@@ -151,6 +151,8 @@ class Child:
                         assert self._subjob is not None
                         meter = Meter(owns_process=True)
                         outcome = self._attempt(self._subjob, message, meter)
+                        if self._resting and self._resting.inputs.is_too_late:
+                            outcome = Outcome(attempt=message.attempt, spent=True, is_returned=True)
                         if not self._clean_up():
                             outcome = msgspec.structs.replace(outcome, spent=True)
                         elif self._code.has_results:

@@ -359,7 +359,7 @@ class Executor:
             running.is_installing = False
             running.limit_time()
         outcome = process.run(subjob, task_spec, self._save_progress)
-        has_begun = bool(outcome.result or outcome.error)
+        has_begun = bool(outcome.result or outcome.error or outcome.is_returned)
         return outcome if has_begun or not outcome.spent else self._attempt(slot, subjob, task_spec)
 
     def _save_progress(self, progress: AttemptProgress) -> None:

@@ -201,8 +201,8 @@ class AttemptFailed(Event, frozen=True):
 
 
 class AttemptReturned(Event, frozen=True):
-    """A worker returned a prefetched attempt that would have waited too long for a slot. It had not
-    begun; its task may run elsewhere, and nothing is counted."""
+    """A worker returned an attempt, such as a prefetched one that would have waited too long for a
+    slot. Its task may run elsewhere, and nothing is counted."""
 
     attempt: AttemptId
     worker: str

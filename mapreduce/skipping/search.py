@@ -81,7 +81,7 @@ def run(task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outco
         probe = next(binary_search)
         while True:
             outcome = attempt(_probe(task_spec, probe))
-            if outcome.lost or outcome.is_input_changed:
+            if outcome.lost or outcome.is_input_changed or outcome.is_returned:
                 return outcome
             if outcome.result is None and probe[1] - probe[0] == 1:
                 errors[probe[0]] = outcome.error

@@ -5,6 +5,7 @@ A run in such a process must give what it gives in a new one, so in doubt the pr
 spares           the program's side: the processes that wait, and which may serve a run
 resting          the child's side: what it drops after a run, and checks before the next
 imported         whether a new process would import the same libraries
+import_inputs    whether their imports would find the same environment and files
 library_state    whether their variables are as their imports have left them
 shallow_copies   the copies with which these are compared
 known_libraries  which are compared, and what is harmless in them

@@ -7,33 +7,43 @@ not use that class, no import is heard of, and `library_state` lets the process 
 
 from collections.abc import Callable
 from importlib import _bootstrap
+from threading import get_ident
 from typing import Any
 
 from mapreduce.executor.warm.known_libraries import is_basic, is_library
+
+_running: list[tuple[int, str]] = []
+"""The modules that are being imported, each after its thread."""
+
+
+def is_in_library() -> bool:
+    """True while this thread imports a library."""
+    return any(thread == get_ident() and is_library(name) for thread, name in _running)
 
 
 def listen(begin: Callable[[], None], end: Callable[[], None]) -> None:
     """From now on, call these around each import that is not part of a library's import. `end` is
     left out if it fails or is of the user's module, and both for Python's and the engine's."""
     manager: Any = getattr(_bootstrap, "_ModuleLockManager", object)
-    running: list[str] = []
     tried: set[str] = set()  # some code tries a missing module for each row
 
     class Span(manager):  # type: ignore[misc]
         def __init__(self, name: str) -> None:
             super().__init__(name)
             self._module = name
-            self._is_heard = not (is_basic(name) or name in tried or any(map(is_library, running)))
+            self._entry = get_ident(), name
+            is_inner = any(is_library(outer) for _, outer in _running)
+            self._is_heard = not (is_inner or is_basic(name) or name in tried)
 
         def __enter__(self) -> None:
             tried.add(self._module)
             if self._is_heard:
                 begin()
             super().__enter__()
-            running.append(self._module)
+            _running.append(self._entry)
 
         def __exit__(self, *error: object) -> None:
-            running.remove(self._module)
+            _running.remove(self._entry)
             super().__exit__(*error)
             if self._is_heard and is_library(self._module):
                 end()

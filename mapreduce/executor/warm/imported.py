@@ -2,11 +2,9 @@
 
 import os
 import sys
-import traceback
 from pathlib import Path
-from types import FrameType, ModuleType
+from types import ModuleType
 
-from mapreduce.reuse.code import watching
 from mapreduce.usercode.shipping.ownership import is_own_file
 
 _PYTHON = f"{Path(os.__file__).parent}/"
@@ -20,21 +18,7 @@ class Imported:
         self._folders = {folder: _Listing(folder or ".", began_ns) for folder in sys.path}
         self._files: dict[str, str] = {}
         self._missed: set[str] = set()
-        self.variables: dict[bytes, bytes] = {}
-        """Those that libraries have set when they were imported, which happens only once."""
         sys.meta_path.append(self)
-        watching.listen("os.putenv", self._note_variable)
-        watching.listen("os.unsetenv", self._note_variable)
-
-    def _note_variable(self, caller: FrameType, name: bytes, value: bytes | None = None) -> None:
-        codes = (frame.f_code for frame, _ in traceback.walk_stack(caller))
-        file = next((code.co_filename for code in codes if code.co_name == "<module>"), "")
-        if not file.endswith(".py") or is_own_file(file):
-            return
-        if value is None:  # numpy sets one only while it loads its C code
-            self.variables.pop(name, None)
-        else:
-            self.variables[name] = value
 
     def find_spec(self, name: str, *_: object) -> None:
         """Called by Python for a module that no other finder has. A library remembers that."""

@@ -44,15 +44,15 @@ class LibraryState:
         module = min((copy.module for copy in self._changed), default="")
         return module and f"the global state of {module} has changed"
 
-    def end_run(self, *, accepts_changes: bool) -> bool:
-        """Returns True if the libraries are fit for another run."""
+    def end_run(self) -> None:
         self._comparisons = 0
         for function in self._copies.cached_functions:  # they may have the content of a file
             function.cache_clear()
-        if accepts_changes:
-            self._failure, self._changed = "", set()
-            self._try(self._accept)
-        return accepts_changes or not self.doubt()
+
+    def accept_changes(self) -> None:
+        """Take the present state for the original one."""
+        self._failure, self._changed = "", set()
+        self._try(self._accept)
 
     def _try(self, step: Callable[[], None]) -> None:
         if self._failure:

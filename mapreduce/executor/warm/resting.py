@@ -13,6 +13,7 @@ from pathlib import Path
 
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.executor.warm import import_spans
+from mapreduce.executor.warm.import_inputs import ImportInputs
 from mapreduce.executor.warm.imported import Imported
 from mapreduce.executor.warm.kept_results import KeptResults
 from mapreduce.executor.warm.library_changes import LibraryChanges
@@ -41,13 +42,17 @@ class Resting:
     def __init__(self, began_ns: int) -> None:
         self._libraries = LibraryState()
         self._levels = LogLevels()
-        self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES, self._libraries.doubt)
+        self.inputs = ImportInputs()
+        self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES, self._library_doubt)
         self._imported = Imported(began_ns)
         self._changes = LibraryChanges()
         self._surroundings = surroundings()
         self._modules = set(sys.modules)
         self._collected_bytes = _memory_bytes()
         import_spans.listen(self._begin_import, self._end_import)
+
+    def _library_doubt(self) -> str:
+        return self.inputs.doubt or self._libraries.doubt()
 
     def _begin_import(self) -> None:
         self._libraries.begin_import()
@@ -66,7 +71,10 @@ class Resting:
         code.end_run()
         _forget_code()
         self._levels.restore()
-        if not self._libraries.end_run(accepts_changes=is_trusted and bool(self.results)):
+        self._libraries.end_run()
+        if is_trusted and self.results:
+            self._libraries.accept_changes()
+        elif self._library_doubt():
             return False
         self._free_memory()
         new, self._modules = sys.modules.keys() - self._modules, set(sys.modules)
@@ -80,8 +88,9 @@ class Resting:
     def begin_run(self) -> bool:
         """Returns True if a new process would find the same modules as this one."""
         importlib.invalidate_caches()
-        if self._imported.variables:  # isolation has removed them
-            os.environb.update(self._imported.variables)
+        if not self.inputs.begin_run():
+            return False
+        if self.inputs.variables:
             self._surroundings = surroundings()
         return self._imported.is_current()
 

@@ -21,7 +21,8 @@ def alone(
 ) -> FullResult:
     """The same in an idle executor, which reports to `done`. The code stays loaded for tasks."""
     executor.start(subjob, task_spec)
-    outcome = done.get()
+    while (outcome := done.get()).is_returned:
+        executor.start(subjob, task_spec)
     if outcome.result is None:
         raise JobError(outcome.error)
     return outcome.result

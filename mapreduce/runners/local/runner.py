@@ -119,6 +119,8 @@ def _run_tasks(
 def _event(outcome: Outcome) -> events.Event:
     if outcome.result is not None:
         return events.AttemptSucceeded(outcome.attempt, WORKER, outcome.result)
+    if outcome.is_returned:
+        return events.AttemptReturned(outcome.attempt, WORKER)
     error = outcome.error
     if outcome.spent and outcome.usage:
         error = f"{error.rstrip()}\n{metering.in_words(outcome.usage)}"

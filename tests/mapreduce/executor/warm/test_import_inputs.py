@@ -1,0 +1,91 @@
+"""A library is imported again if its import would now find other variables or files."""
+
+import pytest
+
+from tests.mapreduce.executor.warm.notebook import Notebook
+
+
+@pytest.fixture(autouse=True)
+def backend(notebook: Notebook):
+    text = "import os; NAME = os.getenv('BACKEND'); os.environ.setdefault('ITS_OWN', '1')"
+    notebook.write(notebook.site / "backend.py", text)
+    notebook.cell("""
+        import contextlib
+        def ask(*swallowed, **variables):
+            with contextlib.suppress(*swallowed):
+                os.environ.update(variables)
+            import backend
+            return backend.NAME
+    """)
+
+
+@pytest.mark.parametrize("swallowed", ["", "BaseException,"])
+def test_a_variable_that_a_task_sets_before_the_import(notebook: Notebook, swallowed):
+    for name in (None, "a", "b", None):
+        variables = {"BACKEND": name} if name else {}
+        assert notebook.run(f"ask({swallowed} **{variables})")[1] == name
+
+
+def test_one_that_a_task_removes(notebook: Notebook):
+    notebook.patch.setenv("BACKEND", "a")
+    assert notebook.run("ask()")[1] == "a"
+    assert notebook.run("os.environ.pop('BACKEND') and ask()")[1] is None
+
+
+@pytest.mark.slow
+def test_no_waiting_process_answers_with_the_old_value(notebook: Notebook):
+    notebook.cell("""
+        import mapreduce
+        numbers = mapreduce.Dataset.range(20, per_task=1)
+        numbers.map(lambda _: ask()).collect(processes=3)
+        names = numbers.map(lambda _: ask(BACKEND="a")).collect(processes=2, max_attempts=1)
+    """)
+    assert notebook.names["names"] == ["a"] * 20
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("swallowed", ["", "Exception,"])
+@pytest.mark.parametrize("steps", ["map(row)", "map(row).distinct()", "distinct().map(row)"])
+def test_a_task_that_begins_again_leaves_none_of_its_rows(notebook: Notebook, swallowed, steps):
+    notebook.cell(f"""
+        import mapreduce
+        numbers = mapreduce.Dataset.range(30_000, per_task=30_000)
+        numbers.map(lambda n: n or ask()).count(processes=1)
+        def row(n): return ask({swallowed} BACKEND="a") or "old" if n == 29_000 else str(n)
+        rows = numbers.{steps}.collect(processes=1, max_attempts=1, memory_bytes=1 << 20)
+    """)
+    expected = ["a" if n == 29_000 else str(n) for n in range(30_000)]
+    assert sorted(notebook.names["rows"]) == sorted(expected)
+
+
+def test_its_record_is_not_skipped_as_bad(notebook: Notebook):
+    notebook.run("ask()")
+    assert notebook.run("ask(BACKEND='a')", skip_bad_records=1)[1] == "a"
+
+
+@pytest.mark.parametrize("reuse", [False, True])
+def test_a_variable_that_is_set_while_the_code_is_loaded(notebook: Notebook, reuse):
+    notebook.patch.setenv("XDG_CACHE_HOME", str(notebook.home.with_name("cache")))
+    notebook.write(notebook.home / "own.py", "import os; os.environ['BACKEND'] = 'a'")
+    notebook.cell("import own; del os.environ['BACKEND']")
+    notebook.run("ask()")
+    assert notebook.run("own and ask()", reuse=reuse)[1] == "a"
+
+
+def test_other_variables_keep_the_process(notebook: Notebook):
+    assert len({notebook.run(f"ask(OTHER='{n}')") for n in range(3)}) == 1
+
+
+def test_so_does_keep_true_until_the_value_differs(notebook: Notebook):
+    notebook.cell("load = per_process(lambda name: ask(BACKEND=name), keep=True)")
+    assert len({notebook.run("load('a')") for _ in range(3)}) == 1
+    assert notebook.run("load('b')")[1] == "b"
+
+
+def test_a_file_with_settings(notebook: Notebook):
+    notebook.write(notebook.site / "styled.py", "with open('rc') as file: STYLE = file.read()")
+    for style in ("old", "new"):
+        notebook.write(notebook.home / "rc", style)
+        first = notebook.run("__import__('styled').STYLE")
+        assert first[1] == style
+        assert notebook.run("__import__('styled').STYLE") == first
