@@ -2,6 +2,7 @@
 
 import csv
 import functools
+import gc
 import inspect
 import re
 import sys
@@ -32,7 +33,11 @@ _OFTEN_PATCHED = ("asyncio", "builtins", "datetime", "json", "socket", "ssl", "t
 
 SETTINGS: dict[str, Callable[[Any], object]] = {
     "builtins": lambda _: _patches(),
+    "catalogue": lambda catalogue: [  # the registry of spaCy, which adds its own at the first use
+        name for name, entry in catalogue.REGISTRY.items() if _has_users_code(entry)
+    ],
     "csv": lambda _: (csv.field_size_limit(), csv.list_dialects()),
+    "decimal": lambda decimal: decimal.DefaultContext,
     "logging": lambda logging: [
         logging.root.manager.disable,
         *(
@@ -46,7 +51,9 @@ SETTINGS: dict[str, Callable[[Any], object]] = {
     "torch": lambda torch: (
         *(torch.initial_seed(), torch.get_default_dtype(), torch.is_grad_enabled()),
         *(torch.is_inference_mode_enabled(), torch.are_deterministic_algorithms_enabled()),
+        *(torch.is_autocast_enabled(), _depth_of_autocast(torch), torch.is_anomaly_enabled()),
     ),
+    "tracemalloc": lambda tracemalloc: tracemalloc.is_tracing(),
 }
 """For a module, a function that reads its settings."""
 DATA = {"DataFrame", "Generator", "RandomState", "Series", "Tensor", "ndarray"}
@@ -108,6 +115,19 @@ def is_compared(module: str) -> bool:
 @functools.cache
 def harmless_names(package: str) -> frozenset[str]:
     return _OF_PYTHON.union(_HARMLESS.get(package, ()))
+
+
+def _has_users_code(entry: Any) -> bool:
+    """True for a function or class of the user, and for a library's closure around one."""
+    parts = entry, *gc.get_referents(*getattr(entry, "__closure__", None) or ())
+    modules = {str(part.__module__) for part in parts if isinstance(part, type | FunctionType)}
+    return any(name == "__main__" or name not in sys.modules or is_own(name) for name in modules)
+
+
+def _depth_of_autocast(torch: Any) -> Any:
+    """The number of open `autocast` blocks, for any device. torch has no getter for it."""
+    torch.autocast_increment_nesting()
+    return torch.autocast_decrement_nesting()
 
 
 def _patches() -> list[str]:

@@ -88,6 +88,7 @@ def test_but_not_those_that_it_has_removed_again(notebook: Notebook) -> None:
         "import library; library.fast = True",
         "import library; library.note('a')",
         "import library; library.note_inside('a')",
+        pytest.param("import cv2, numpy; cv2.randu(numpy.zeros(1), 0, 1)", marks=pytest.mark.slow),
         "import fsspec; fsspec.filesystem('memory').pipe('a', b'')",
     ],
 )

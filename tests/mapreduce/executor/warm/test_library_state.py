@@ -1,5 +1,6 @@
 """What a library's own functions do to its global state does not reach the next action."""
 
+import importlib.util
 import sys
 import textwrap
 import types
@@ -153,6 +154,8 @@ def test_loggers_get_the_levels_of_their_import(notebook: Notebook, words):
     "statement",
     [
         "import time, words; time.ctime = words.Dictionary",
+        "import decimal; decimal.DefaultContext.prec = 3",
+        "import tracemalloc; tracemalloc.start()",
         "import csv; csv.field_size_limit(9)",
         "import logging; logging.getLogger('a').propagate = False",
         "import numpy; numpy.seterr(all='raise')",
@@ -161,6 +164,26 @@ def test_loggers_get_the_levels_of_their_import(notebook: Notebook, words):
 )
 def test_the_settings_of_python_and_of_large_libraries_count(notebook: Notebook, words, statement):
     assert not psutil.pid_exists(notebook.run(f"exec({statement!r})")[0])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("module", "use", "change"),
+    [
+        ("spacy", "spacy.blank('en')('a')", "spacy.Language.component('own')(lambda doc: doc)"),
+        ("spacy", "spacy.blank('en').add_pipe('ner')", "spacy.registry.misc('own')(lambda: 1)"),
+        ("spacy", "spacy.blank('en')", "found = spacy.blank('en').Defaults.infixes; found.pop()"),
+        ("torch", "with torch.autocast('cpu'): pass", "torch.autocast('cpu').__enter__()"),
+        ("lxml.etree", "lxml.etree.XML('<a/>')", "lxml.etree.FunctionNamespace(None)['f'] = len"),
+    ],
+)
+def test_real_libraries_stay_until_they_are_changed(notebook: Notebook, module, use, change):
+    if not importlib.util.find_spec(module.partition(".")[0]):
+        pytest.skip(f"{module} is not installed")
+    notebook.cell(f"def use():\n import {module}\n {use}")
+    notebook.cell(f"def change():\n import {module}\n {change}")
+    assert notebook.run("use()") == notebook.run("use()")
+    assert not psutil.pid_exists(notebook.run("change()")[0])
 
 
 def test_keep_true_accepts_the_changes_of_the_actions_that_use_it(notebook: Notebook, words):
