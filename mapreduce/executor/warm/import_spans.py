@@ -6,6 +6,7 @@ not use that class, no import is heard of, and `library_state` lets the process 
 """
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from importlib import _bootstrap
 from threading import get_ident
 from typing import Any
@@ -21,9 +22,9 @@ def is_in_library() -> bool:
     return any(thread == get_ident() and is_library(name) for thread, name in _running)
 
 
-def listen(begin: Callable[[], None], end: Callable[[], None]) -> None:
-    """From now on, call these around each import that is not part of a library's import. `end` is
-    left out if it fails or is of the user's module, and both for Python's and the engine's."""
+def listen(around: Callable[[str], AbstractContextManager[None]]) -> None:
+    """From now on, run each import in the block `around(module)`. Left out are those of Python's
+    and the engine's modules, and those that are part of a library's import."""
     manager: Any = getattr(_bootstrap, "_ModuleLockManager", object)
     tried: set[str] = set()  # some code tries a missing module for each row
 
@@ -33,19 +34,18 @@ def listen(begin: Callable[[], None], end: Callable[[], None]) -> None:
             self._module = name
             self._entry = get_ident(), name
             is_inner = any(is_library(outer) for _, outer in _running)
-            self._is_heard = not (is_inner or is_basic(name) or name in tried)
+            is_heard = not (is_inner or is_basic(name) or name in tried)
+            self._block = around(name) if is_heard else nullcontext()
 
         def __enter__(self) -> None:
             tried.add(self._module)
-            if self._is_heard:
-                begin()
+            self._block.__enter__()
             super().__enter__()
             _running.append(self._entry)
 
         def __exit__(self, *error: object) -> None:
             _running.remove(self._entry)
             super().__exit__(*error)
-            if self._is_heard and is_library(self._module):
-                end()
+            self._block.__exit__(None, None, None)  # the block stays out of the traceback
 
     vars(_bootstrap)["_ModuleLockManager"] = Span

@@ -2,7 +2,7 @@
 
 Python has no audit event for `os.path.exists`, or for a file that a library opens in C. But such a
 path nearly always passes one of a few functions of Python's library, so these are wrapped while a
-`per_process` function runs. A profile function would hear them too, but slow down the whole load.
+`per_process` function or an import runs. A profile function would slow down the whole load.
 """
 
 import contextlib
@@ -11,14 +11,14 @@ import os
 import pkgutil
 import sys
 import threading
-from collections.abc import Callable, Iterator
-from types import FunctionType, MethodType
+from collections.abc import Callable, Collection, Iterator
+from pathlib import PurePath
+from types import FrameType, FunctionType, MethodType
 from typing import Any, Literal
 
-from mapreduce.reuse.code import watching
-
 Use = Literal["tested", "built", "loaded"]
-Listener = Callable[[str, Use], None]
+Listener = Callable[[FrameType, str, Use], None]
+"""Gets the frame of the caller first."""
 
 _FUNCTIONS: dict[str, Use] = {
     "os.access": "tested",
@@ -32,37 +32,44 @@ _FUNCTIONS: dict[str, Use] = {
     "os.path.expanduser": "loaded",
 }
 """A tested path is the function's argument; any other is its result."""
+_OWNERS = {"os": os, "os.path": os.path, "pathlib.PurePath": PurePath}
+"""Looking these up by name would be an import, which calls `heard_by` too."""
 
-_listeners: list[Listener] = []
+_listeners: dict[str, list[Listener]] = {name: [] for name in _FUNCTIONS}
 _lock = threading.Lock()
-_unwrapping = contextlib.ExitStack()
 _telling: set[int] = set()
 """The threads that are in a listener, which uses these functions too."""
 
 
 @contextlib.contextmanager
-def heard_by(listener: Listener) -> Iterator[None]:
-    """Tell `listener` of the calls that any thread makes for the user during the block."""
+def heard_by(listener: Listener, functions: Collection[str] = _FUNCTIONS) -> Iterator[None]:
+    """Tell `listener` of the calls that any thread makes during the block."""
     with _lock:
-        if not _listeners:
-            for name in _FUNCTIONS:
+        for name in functions:
+            if not _listeners[name]:
                 _wrap(name)
-        _listeners.append(listener)
+            _listeners[name].append(listener)
     try:
         yield
     finally:
         with _lock:
-            _listeners.remove(listener)
-            if not _listeners:
-                _unwrapping.close()
+            for name in functions:
+                _listeners[name].remove(listener)
+                if not _listeners[name]:
+                    _unwrap(name)
 
 
 def _wrap(name: str) -> None:
     place, _, attribute = name.rpartition(".")
-    owner = pkgutil.resolve_name(place)
-    function = getattr(owner, attribute)
-    setattr(owner, attribute, _Wrapper(name, function))
-    _unwrapping.callback(setattr, owner, attribute, function)
+    owner = _OWNERS[place]
+    setattr(owner, attribute, _Wrapper(name, getattr(owner, attribute)))
+
+
+def _unwrap(name: str) -> None:
+    """A function that a library has put there meanwhile stays."""
+    place, _, attribute = name.rpartition(".")
+    if type(wrapper := getattr(_OWNERS[place], attribute)) is _Wrapper:
+        setattr(_OWNERS[place], attribute, wrapper.__wrapped__)
 
 
 class _Wrapper:
@@ -74,11 +81,10 @@ class _Wrapper:
         self._name, self._function = name, function
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
-        use = _FUNCTIONS[self._name]
-        if use == "tested":
-            _tell(args[0] if args else kwargs.get("path"), use)
+        if _FUNCTIONS[self._name] == "tested":
+            _tell(args[0] if args else kwargs.get("path"), self._name)
             return self._function(*args, **kwargs)
-        _tell(path := self._function(*args, **kwargs), use)
+        _tell(path := self._function(*args, **kwargs), self._name)
         return path
 
     @property  # type: ignore[misc]
@@ -102,14 +108,13 @@ class _Wrapper:
         return pkgutil.resolve_name, (self._name,)
 
 
-def _tell(path: Any, use: Use) -> None:
-    if not _listeners or (thread := threading.get_ident()) in _telling:
+def _tell(path: Any, function: str) -> None:
+    if not _listeners[function] or (thread := threading.get_ident()) in _telling:
         return
     _telling.add(thread)
     try:
-        if watching.is_for_user(sys._getframe(2)):
-            for listener in _listeners.copy():
-                listener(os.fsdecode(path), use)
+        for listener in _listeners[function].copy():
+            listener(sys._getframe(2), os.fsdecode(path), _FUNCTIONS[function])
     except (OSError, TypeError, ValueError):
         pass  # it is a descriptor or no path at all, on which the function has its own view
     finally:

@@ -9,6 +9,7 @@ import os
 import sys
 import tempfile
 import warnings
+from collections.abc import Iterator
 from pathlib import Path
 
 from mapreduce.executor.loaded_code import CodeLoader
@@ -16,6 +17,7 @@ from mapreduce.executor.warm import import_spans
 from mapreduce.executor.warm.import_inputs import ImportInputs
 from mapreduce.executor.warm.imported import Imported
 from mapreduce.executor.warm.kept_results import KeptResults
+from mapreduce.executor.warm.known_libraries import is_library
 from mapreduce.executor.warm.library_changes import LibraryChanges
 from mapreduce.executor.warm.library_state import LibraryState
 from mapreduce.executor.warm.log_levels import LogLevels
@@ -49,18 +51,20 @@ class Resting:
         self._surroundings = surroundings()
         self._modules = set(sys.modules)
         self._collected_bytes = _memory_bytes()
-        import_spans.listen(self._begin_import, self._end_import)
+        import_spans.listen(self._importing)
 
     def _library_doubt(self) -> str:
         return self.inputs.doubt or self._libraries.doubt()
 
-    def _begin_import(self) -> None:
+    @contextlib.contextmanager
+    def _importing(self, module: str) -> Iterator[None]:
         self._libraries.begin_import()
         self._levels.begin_import()
-
-    def _end_import(self) -> None:
-        self._libraries.end_import()
-        self._levels.end_import()
+        with self.inputs.noting_searches():
+            yield
+        if is_library(module):  # what a module of the user changes is no original state
+            self._libraries.end_import()
+            self._levels.end_import()
 
     def end_run(self, code: CodeLoader) -> bool:
         """Drop all of the run that has ended. Returns True if this process may serve another."""

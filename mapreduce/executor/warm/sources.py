@@ -52,7 +52,7 @@ class Sources:
         watching.listen("sqlite3.connect", _hear_of_database)
         _noting.append(self)
         try:
-            with watching.noting(self), path_calls.heard_by(self.use):
+            with watching.noting(self), path_calls.heard_by(self._hear_of_path):
                 yield
         finally:
             _noting.remove(self)
@@ -66,6 +66,10 @@ class Sources:
             self.written.add(whole)
         elif flags is None or not Path(path).is_dir():
             self.read[path] = files.version(path)
+
+    def _hear_of_path(self, caller: FrameType, path: str, use: Use) -> None:
+        if watching.is_for_user(caller):
+            self.use(path, use)
 
     def use(self, path: str, use: Use) -> None:
         path = path.removeprefix("file://")

@@ -89,3 +89,51 @@ def test_a_file_with_settings(notebook: Notebook):
         first = notebook.run("__import__('styled').STYLE")
         assert first[1] == style
         assert notebook.run("__import__('styled').STYLE") == first
+
+
+@pytest.mark.parametrize(
+    "search",
+    [
+        "os.path.exists('conf/rc')",
+        "pathlib.Path('conf', 'rc').is_file()",
+        "os.listdir('conf')",
+        "glob.glob('conf/*')",
+    ],
+)
+def test_a_file_that_comes_and_goes(notebook: Notebook, search):
+    notebook.write(notebook.site / "styled.py", f"import glob, os, pathlib; HAS = bool({search})")
+    file = notebook.home / "conf" / "rc"
+    for change in (file.parent.mkdir, file.touch, file.unlink):
+        change()
+        first = notebook.run("__import__('styled').HAS")
+        assert first[1] == file.exists()
+        assert notebook.run("__import__('styled').HAS") == first
+
+
+def test_a_librarys_own_folder_and_other_new_files_keep_the_process(notebook: Notebook):
+    text = """
+        import importlib.metadata, inspect, os
+        inspect.stack()
+        importlib.metadata.version("pytest"), os.path.exists("\\0")
+        os.path.exists("cache") or os.mkdir("cache")
+    """
+    notebook.write(notebook.site / "caching.py", text)
+    notebook.cell("""
+        import mapreduce
+        process = mapreduce.Dataset.range(1).map(lambda _: __import__("caching").os.getpid())
+    """)
+    first = notebook.names["process"].collect()
+    for name in ("output", "cache/entry"):
+        notebook.write(notebook.home / name, "")
+    assert notebook.names["process"].collect() == first
+
+
+def test_a_library_may_put_its_own_function_in_place_of_the_wrapper(notebook: Notebook):
+    text = "import os\nold = os.stat\ndef own(*a, **k): return old(*a, **k)\nos.stat = own"
+    notebook.write(notebook.site / "patching.py", text)
+    assert notebook.run("__import__('patching').own is os.stat and os.path.isdir('.')")[1]
+
+
+def test_a_failed_import_leaves_no_wrapper(notebook: Notebook):
+    notebook.cell("def miss():\n with contextlib.suppress(ImportError): import nowhere")
+    assert notebook.run("miss() or type(os.stat) is type(len)")[1]
