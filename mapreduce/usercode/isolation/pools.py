@@ -35,7 +35,7 @@ def code_importable(spec: JobSpec, code: bytes, run: str, scratch: Path) -> Iter
         loader.write_text(_LOADER)
         sys.path.append(folder)
         stack.callback(sys.path_importer_cache.pop, folder, None)
-        stack.callback(sys.path.remove, folder)
+        stack.callback(lambda: sys.path.remove(folder))  # nltk replaces the list by a copy
         if spec.code.kind == "pickle":
             stack.callback(sys.modules.update, __main__=sys.modules["__main__"])
             main = sys.modules["__main__"] = ModuleType("__main__")
