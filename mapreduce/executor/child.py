@@ -29,7 +29,7 @@ from mapreduce.diagnostics.metering import Meter, process_cpu_s
 from mapreduce.environments import masking
 from mapreduce.errors import InputChanged, OutputChanged, PieceLost, ScratchFailed
 from mapreduce.executor import handlers
-from mapreduce.executor.loaded_code import CodeLoader
+from mapreduce.executor.loaded_code import CodeLoader, Loaded
 from mapreduce.executor.messages import ChildConfig, Message, Ready, Rest, Resume
 from mapreduce.executor.warm.resting import Resting
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
@@ -151,7 +151,7 @@ class Child:
                         assert self._subjob is not None
                         meter = Meter(owns_process=True)
                         outcome = self._attempt(self._subjob, message, meter)
-                        if self._resting and self._resting.inputs.is_too_late:
+                        if self._resting and self._resting.is_too_late:
                             outcome = Outcome(attempt=message.attempt, spent=True, is_returned=True)
                         if not self._clean_up():
                             outcome = msgspec.structs.replace(outcome, spent=True)
@@ -242,7 +242,7 @@ class Child:
             worker_limits.apply_rlimits(self._config.allowance)
             self._threads = self._threads or threading.active_count()
         tell = functools.partial(self._tell_of_installing, task_spec.attempt)
-        load = functools.partial(self._code.load, subjob, self._store, tell)
+        load = functools.partial(self._load, subjob, self._store, tell)
         host = handlers.Host(
             self._store,
             self._config.files,
@@ -255,9 +255,15 @@ class Child:
             tell,
         )
         result = handlers.run(host, subjob, task_spec)
-        if self._resting and (notes := self._resting.results.take_notes()):
+        if self._resting and (notes := self._resting.take_notes(self._code)):
             return msgspec.structs.replace(result, notes=result.notes + notes)
         return result
+
+    def _load(self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None]) -> Loaded:
+        loaded = self._code.load(subjob, store, tell)
+        if self._resting:
+            self._resting.results.admit(loaded.code.program)
+        return loaded
 
     def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
         """While the job's requirements are installed, that is the attempt's status."""

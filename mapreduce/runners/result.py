@@ -6,6 +6,7 @@ import numbers
 import shutil
 import sys
 import weakref
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, overload
@@ -147,10 +148,22 @@ class RunResult:
         weakref.finalize(self, shutil.rmtree, folder, True)
 
 
+_reloads = Counter[str]()
+"""For a slow `per_process` function, how many of this program's runs have called it."""
+
+
+def _is_repeated(note: Note) -> bool:
+    """True at the second note about a load. A program with one action needs no advice."""
+    if note.topic != "reload":
+        return False
+    _reloads[note.subject] += 1
+    return _reloads[note.subject] == 2
+
+
 def report(result: RunResult) -> None:
     """Print the warnings, repeated loads, what was skipped or rejected, and the profile, for a
     caller that hands on only the items of a result."""
-    lines = [str(note) for note in result.notes if note.topic in ("warning", "reload")]
+    lines = [str(note) for note in result.notes if note.topic == "warning" or _is_repeated(note)]
     if count := result.counters.get("skipped_records"):
         errors = (f"; the first error: {one.error}" for one in result._summary.skipped)
         lines.append(f"warning: skipped records: {count:,}{next(errors, '')}")

@@ -5,6 +5,7 @@ A run in such a process must give what it gives in a new one, so in doubt the pr
 spares           the program's side: the processes that wait, and which may serve a run
 resting          the child's side: what it drops after a run, and checks before the next
 imported         whether a new process would import the same libraries
+libraries        whether runs have changed these; it asks the following
 import_inputs    whether their imports would find the same environment and files
 library_state    whether their variables are as their imports have left them
 shallow_copies   the copies with which these are compared
@@ -13,11 +14,9 @@ import_spans     hears when an import begins and ends
 log_levels       restores the levels of loggers
 library_changes  whether the job's code may have changed what is not compared
 name_use         what its bytecode does with names
-kept_results     the results of `per_process` that later runs may use
+kept_results     the results of `per_process(keep=True)`, which later runs may use
 own_objects      what such a result holds of the user's code
 sources          whether the files that such a result was made from have changed
 path_calls       hears of the paths that code tests or builds
-clock            whether it may depend on the date or the time
-contents         whether tasks have changed such a result
-library_objects  how arrays, tensors and other objects of known libraries are compared
+reloads          tells the user why a slow result is not kept
 """

@@ -1,9 +1,12 @@
-"""Keeps the results of `per_process` in a process for its later runs.
+"""Keeps the results of `per_process(keep=True)` in a process for its later runs.
 
-A result is used again if making it would give the same: the function and its arguments have the
-same fingerprint as for reuse, and its sources and contents are unchanged. Where that can't be
-checked, it is made again, unless the user has said `keep=True`. Each run loads the user's classes
-anew, so the objects in a result then become instances of the new classes.
+A result is used again while the function and its arguments have the same fingerprint as for reuse,
+and its files are unchanged. Only the user can tell whether that is enough: any library may ask the
+clock, a server or `os.urandom`. Each run loads the user's classes anew, so the objects in a result
+then become instances of the new classes.
+
+A function may also change a library, as `jieba.load_userdict` does. Its result then *ties* the
+process, which serves only runs that call this function, and ends when the result is dropped.
 """
 
 import contextlib
@@ -12,37 +15,44 @@ import inspect
 import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
-from datetime import date
-from types import FunctionType
+from dataclasses import dataclass
+from types import CodeType, FunctionType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from mapreduce.executor.warm import clock, contents, own_objects
+from mapreduce.executor.warm import own_objects
+from mapreduce.executor.warm.libraries import Libraries
+from mapreduce.executor.warm.name_use import with_inner
+from mapreduce.executor.warm.reloads import Load, Reloads
 from mapreduce.executor.warm.sources import Sources
-from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.reuse.code import files, watching
 from mapreduce.usercode import awaiting, current
 from mapreduce.usercode.isolation import processstate, randomness
 from mapreduce.usercode.isolation.per_process import current_scope
 from mapreduce.usercode.isolation.processstate import Changes, ProcessState
+from mapreduce.usercode.isolation.taskcode import LoadedOnce
+from mapreduce.usercode.shipping.loading import Program
 
 if TYPE_CHECKING:
     from mapreduce.reuse.code.reach import Reach
 
-COMPARING_SHARE = 1 / 3
-"""A result is kept only if its digest takes at most this share of the time for making it. A table
-of millions of small objects is made faster than it is compared."""
-SLOW_S = 2.0
-"""The user is told why a result that takes this long is not kept."""
+_NOT_ASKED = (
+    "to keep what it loads, do that in a function with @mapreduce.per_process(keep=True). It must "
+    "stay right, and tasks must only read it"
+)
+_HAS_LOOP = "the job has async functions, and the result may belong to their event loop"
+_HOLDS_CODE = "its result holds a function, a class or a global of yours"
+_HAS_SOURCES = "files that it has used change while it runs, or are too many to be checked"
 
 
 @dataclass(eq=False)
 class _Kept:
-    name: str
+    load: Load
     value: Any
     bases: list["_Kept"]
     """The results that its function has used. It is dropped with any of them."""
+    code: frozenset[CodeType]
+    """The user's code that its function reaches."""
     classes: list[type]
     """The user's classes that its function reaches."""
     markers: list[object]
@@ -54,10 +64,6 @@ class _Kept:
     """The states of the random generators, if it has drawn numbers."""
     settings: Changes
     """What its function has changed in the process, such as a variable or the level of logs."""
-    contents: int | None
-    """Its digest when it was new. None with `keep=True`."""
-    day: date = field(default_factory=date.today)
-    """A library may have asked for the date, as for a table of this year's holidays."""
     instances: list[Any] | None = None
     """Its objects of `classes`. None until they are known."""
     is_in_use: bool = True
@@ -66,25 +72,29 @@ class _Kept:
 
 class _New(NamedTuple):
     value: Any
-    took_s: float
-    """Without the time for inner results."""
+    load: Load
     used: set[int]
     """The ids of the results that its function has asked for."""
 
 
 class KeptResults:
-    """`is_large` says whether this process has too much memory to keep unused results.
-    `library_doubt` says why its libraries are not fit for another run, or "" if they are."""
+    """`is_large` says whether this process has too much memory to keep unused results."""
 
-    def __init__(self, is_large: Callable[[], bool], library_doubt: Callable[[], str]) -> None:
+    def __init__(self, libraries: Libraries, is_large: Callable[[], bool]) -> None:
+        self.reloads = Reloads()
+        self.is_too_late = False
+        """True if this run needs a new process, because of a tie."""
+        self._libraries = libraries
         self._is_large = is_large
-        self._library_doubt = library_doubt
         self._kept: dict[object, _Kept] = {}
+        self._ties: set[_Kept] = set()
+        self._earlier_ties: set[_Kept] = set()
+        """Those from before the current run."""
+        self._is_admitted = True
         self._lock = threading.Lock()
         self._has_loop = False
         self._passing: set[int] = set()
         """The ids of this run's results that are not kept."""
-        self._notes: list[Note] = []
         self._making_s = 0.0
         """The time for making all results so far. That of an inner result counts only once."""
         self._sources = Sources()
@@ -94,9 +104,36 @@ class KeptResults:
         return bool(self._kept)
 
     @property
-    def uses_unchecked(self) -> bool:
-        """True if the current run has got a result with `keep=True`."""
-        return any(one.is_in_use and one.contents is None for one in self._kept.values())
+    def code_in_use(self) -> set[CodeType]:
+        """The user's code behind the results that the current run has got."""
+        return {code for kept in self._in_use() for code in kept.code}
+
+    def _in_use(self) -> set[_Kept]:
+        return {kept for kept in list(self._kept.values()) if kept.is_in_use}
+
+    def tie(self) -> bool:
+        """Tie the process to the results that the current run has got. False if there are none."""
+        self._ties |= (in_use := self._in_use())
+        return bool(in_use)
+
+    def begin_run(self) -> None:
+        self._earlier_ties, self._is_admitted = self._ties.copy(), not self._ties
+        for kept in self._kept.values():
+            kept.is_in_use = False
+
+    def admit(self, program: Program) -> None:
+        """Raises `LoadedOnce` unless the program has the functions that tie this process."""
+        if not self._is_admitted:
+            from mapreduce.reuse.code.steps import reach_of  # slow to import
+
+            code = _code_of(reach_of(program))
+            if not all(tie.code and tie.code <= code for tie in self._earlier_ties):
+                self._refuse()
+            self._is_admitted = True
+
+    def _refuse(self) -> None:
+        self.is_too_late = True  # the user's code may catch the error
+        raise LoadedOnce("a per_process function of an earlier action has changed a library")
 
     def result(
         self,
@@ -108,42 +145,48 @@ class KeptResults:
     ) -> Any:
         """The result of an earlier run, or else that of `make`. `keep` is as for `per_process`."""
         self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
-        name = f"{getattr(function, '__qualname__', '')}{arguments!r}"
-        if keep is False or self._has_loop or inspect.iscoroutinefunction(function):
-            return self._for_this_run(self._new(make, name))
-        call = function, arguments, keep
-        reach, seeds = _reach(call), randomness.states()
-        if reach.never or (named := _named(spec, reach)) is None:
-            return self._for_this_run(self._new(make, name))
-        key = frozenset(reach.ingredients.items())
-        if kept := self._earlier(key, reach.classes, named, seeds):
+        if self._has_loop or inspect.iscoroutinefunction(function):
+            return self._pass(self._new(function, arguments, make), _HAS_LOOP if keep else "")
+        if not keep:
+            advice = _NOT_ASKED if keep is None else ""
+            return self._pass(self._new(function, arguments, make), advice)
+        reach, seeds = _reach(function, arguments), randomness.states()
+        key, named = frozenset(reach.ingredients.items()), _named(spec, reach)
+        if not reach.never and (kept := self._earlier(key, reach.classes, named, seeds)):
             return kept.value
-        before, calls = ProcessState(), current.calls
-        new = self._new(make, name)
-        bases = [one for one in list(self._kept.values()) if id(one.value) in new.used]
-        # A later run would lack what it has changed in the code, or has from the context.
-        is_bound = calls != current.calls or _reach(call).ingredients != dict(key)
-        if is_bound or new.used & self._passing:
-            return self._for_this_run(new)
-        has_drawn = seeds != randomness.states() or any(base.seeds for base in bases)
-        settings, sources = before.changes(), self._sources.copy()
-        try:
-            digest = None if keep else _first_digest(new, reach, sources)
-        except contents.Uncheckable as reason:
-            self._notes += _advice(function, new, str(reason))
-            return self._for_this_run(new)
-        if new.took_s >= SLOW_S and not keep and (doubt := self._library_doubt()):
-            self._notes += _advice(function, new, doubt)
-        markers, drawn = _markers(reach), seeds if has_drawn else {}
-        self._kept[key] = _Kept(
-            name, new.value, bases, reach.classes, markers, sources, named, drawn, settings, digest
-        )
-        return new.value
 
-    def take_notes(self) -> tuple[Note, ...]:
-        """The advice for the user since the last call."""
-        notes, self._notes = self._notes, []
-        return tuple(notes)
+        self._make_room(_call(function, arguments))
+        before, calls, was_changed = ProcessState(), current.calls, self._libraries.change()
+        with self._sources.noted():
+            new = self._new(function, arguments, make)
+        if reach.never:
+            return self._pass(new, reach.never)
+        if calls != current.calls:
+            return self._pass(new, "it calls mapreduce.context(); give it arguments instead")
+        if _reach(function, arguments).ingredients != dict(key):
+            return self._pass(new, "it changes a global, or is the first to import your module")
+        if new.used & self._passing:
+            return self._pass(new, "it calls a per_process function whose result is not kept")
+
+        bases = [one for one in list(self._kept.values()) if id(one.value) in new.used]
+        has_drawn = seeds != randomness.states() or any(base.seeds for base in bases)
+        kept = self._kept[key] = _Kept(
+            load=new.load,
+            value=new.value,
+            bases=bases,
+            code=_code_of(reach),
+            classes=reach.classes,
+            markers=_markers(reach),
+            sources=self._sources.copy(),
+            named=named,
+            seeds=seeds if has_drawn else {},
+            settings=before.changes(),
+        )
+        self.reloads.kept(new.load)
+        if not was_changed and self._libraries.change():
+            self._libraries.accept_changes()
+            self._ties.add(kept)
+        return new.value
 
     def _earlier(
         self, key: object, classes: list[type], named: dict[str, str], seeds: dict[str, bytes]
@@ -158,21 +201,29 @@ class KeptResults:
         self._sources.update(kept.sources)
         return kept
 
-    def _for_this_run(self, new: _New) -> Any:
-        self._passing.add(id(new.value))
-        return new.value
-
-    def _new(self, make: Callable[[], Any], name: str) -> _New:
-        """Results of earlier runs make room first: that of this name, or in a large process all."""
+    def _make_room(self, call: str) -> None:
+        """Drop the earlier result of this call, and in a large process all unused ones."""
+        if not self._earlier_ties <= self._in_use():
+            self._refuse()  # the new result may replace one whose changes can't be undone
         is_large = self._is_large()
-        if self._drop(lambda one: not one.is_in_use and (is_large or one.name == name)):
+        if self._drop(lambda one: not one.is_in_use and (is_large or one.load.call == call)):
             gc.collect()
+
+    def _new(self, function: object, arguments: object, make: Callable[[], Any]) -> _New:
         start = time.monotonic() - self._making_s
-        with self._sources.noted(), _noting_results() as used:
+        with _noting_results() as used:
             value = make()
         took_s = max(0, time.monotonic() - self._making_s - start)
         self._making_s += took_s
-        return _New(value, took_s, used)
+        is_named = isinstance(function, FunctionType) and own_objects.is_users(function)
+        title = getattr(function if is_named else type(value), "__qualname__", "")
+        return _New(value, Load(_call(function, arguments), title, took_s), used)
+
+    def _pass(self, new: _New, reason: str) -> Any:
+        """Leave a result to this run alone. `reason` is for the user, who may not need one."""
+        self._passing.add(id(new.value))
+        self.reloads.lost(new.load, reason)
+        return new.value
 
     def _drop(self, wanted: Callable[[_Kept], bool]) -> bool:
         with self._lock:
@@ -182,17 +233,27 @@ class KeptResults:
                     dropped.add(self._kept.pop(key))
         return bool(dropped)
 
-    def end_run(self) -> None:
-        """Drop what no later run can use. Call it while the run's code is loaded."""
-        for kept in [one for one in self._kept.values() if one.is_in_use]:
-            if self._has_loop or not _is_as_made(kept):  # it may belong to the loop
-                kept.instances = None
-            elif kept.instances is None or kept.contents is not None:
-                # The search is slow, so with `keep=True` it is done only once.
-                kept.instances = own_objects.instances(kept.value, kept.classes, kept.markers)
-            kept.markers, kept.is_in_use = [], False
-        self._drop(lambda kept: kept.instances is None)
+    def end_run(self) -> bool:
+        """Drop what no later run can use. Call it while the run's code is loaded. Returns False if
+        a dropped result has tied the process."""
+        unfit = set()
+        for kept in self._in_use():
+            if reason := self._unfitness(kept):
+                self.reloads.lost(kept.load, reason)
+                unfit.add(kept)
+            kept.markers = []
+        self._drop(unfit.__contains__)
         self._has_loop, self._sources, self._passing = False, Sources(), set()
+        return self._ties.issubset(self._kept.values())
+
+    def _unfitness(self, kept: _Kept) -> str:
+        if self._has_loop:
+            return _HAS_LOOP
+        if not kept.sources.is_current():
+            return _HAS_SOURCES
+        if kept.instances is None:  # the search is slow, so it is done only once
+            kept.instances = own_objects.instances(kept.value, kept.classes, kept.markers)
+        return _HOLDS_CODE if kept.instances is None else ""
 
 
 @contextlib.contextmanager
@@ -207,44 +268,16 @@ def _noting_results() -> Iterator[set[int]]:
         listeners.remove(note)
 
 
-def _first_digest(new: _New, reach: "Reach", sources: Sources) -> int:
-    """Raises `Uncheckable` if a later run could not tell whether the result is still right."""
-    if sources.unseen:
-        raise contents.Uncheckable(f"it may depend on {sources.unseen}")
-    for function in reach.functions:
-        if word := next(clock.readings(function), ""):
-            place = f"`{word}` in {function.__qualname__}"
-            raise contents.Uncheckable(f"it may depend on the clock ({place})")
-    return contents.digest(new.value, reach.classes, new.took_s * COMPARING_SHARE)
+def _call(function: object, arguments: object) -> str:
+    return f"{getattr(function, '__qualname__', '')}{arguments!r}"
 
 
-def _advice(function: object, new: _New, reason: str) -> Iterator[Note]:
-    if new.took_s >= SLOW_S:
-        is_named = isinstance(function, FunctionType) and own_objects.is_users(function)
-        name = getattr(function if is_named else type(new.value), "__qualname__", "")
-        text = (
-            f"{name}() took {new.took_s:.1f} s, and each action calls it again, because {reason}. "
-            "If what it loads stays right and tasks only read that, load it in a function with "
-            "@mapreduce.per_process(keep=True)."
-        )
-        yield Note(topic="reload", subject=name, text=text)
-
-
-def _is_as_made(kept: _Kept) -> bool:
-    if not kept.sources.is_current():
-        return False
-    try:
-        return kept.contents is None or kept.contents == contents.digest(kept.value, kept.classes)
-    except contents.Uncheckable:
-        return False
-
-
-def _reach(call: object) -> "Reach":
+def _reach(function: object, arguments: object) -> "Reach":
     from mapreduce.reuse.code.origins import Modules  # slow to import
     from mapreduce.reuse.code.reach import Reach
 
     reach = Reach(Modules())
-    reach.add("the call", call)
+    reach.add("the call", (function, arguments))
     try:
         reach.follow_values()
     except OSError as error:  # the file of a module has gone
@@ -252,19 +285,26 @@ def _reach(call: object) -> "Reach":
     return reach
 
 
+def _code_of(reach: "Reach") -> frozenset[CodeType]:
+    """Code objects are equal to their twins in a later run."""
+    return frozenset(code for one in reach.functions for code in with_inner(one.__code__))
+
+
 def _markers(reach: "Reach") -> list[object]:
     kinds = {object, dict, list, set, *reach.classes}
     return [one for one in reach.objects if type(one) in kinds]
 
 
-def _named(spec: JobSpec, reach: "Reach") -> dict[str, str] | None:
+def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
+    """Sets `reach.never` if a file can't be read."""
     from mapreduce.reuse.code.named import Files, completions, variables
 
     code = [*reach.paths, *reach.code_files]
     try:
         found = Files(spec).versions([*reach.texts, *completions(reach.texts, code)], code)
-    except OSError:
-        return None
+    except OSError as error:
+        reach.never = str(error)
+        return {}
     sent = {one.path: files.stamp(one.path) for one in spec.files if one.path in reach.texts}
     return found | sent | variables(reach.texts, "")
 
@@ -277,8 +317,6 @@ def _adopt(
     if kept.is_in_use or set(map(files.absolute, changed)) - kept.sources.written:
         return False
     if not (kept.seeds.items() <= seeds.items() and kept.sources.is_current()):
-        return False
-    if kept.contents is not None and kept.day != date.today():
         return False
     twins = dict(zip(kept.classes, classes, strict=True))
     try:

@@ -59,13 +59,17 @@ class LibraryChanges:
         if (file := getattr(code, "co_filename", "")).endswith(".py") and is_own_file(file):
             self._bodies.add(code)
 
-    def suspect(self, pickled: bytes) -> str:
-        """What the loaded job may have changed, or "". `pickled` is its code."""
-        bodies = self._bodies.copy()
+    def end_run(self) -> None:
         self._bodies.clear()
+
+    def suspect(self, pickled: bytes, exempt: Set[CodeType]) -> str:
+        """What the loaded job may have changed, or "". `pickled` is all its code, and `exempt`
+        the part to leave out."""
+        bodies = self._bodies.copy()
         sent = [one for one in gc.get_objects() if type(one) is FunctionType and _is_sent(one)]
+        sent = [one for one in sent if one.__code__ not in exempt]
         codes = [code for function in sent for code in with_inner(function.__code__)]
-        used = joined(map(use_of, [*codes, *bodies, *_called(bodies, codes, pickled)]))
+        used = joined(map(use_of, {*codes, *bodies, *_called(bodies, codes, pickled)} - exempt))
         roots = [(name, sys.modules.get(name)) for name in used.imports]
         given = [pair for function in sent for pair in _values_of(function)]
         roots += ((path, value) for _, value in given if (path := _path_of(value)))

@@ -9,9 +9,8 @@ plugin that registers itself, belongs to the original state.
 import sys
 from collections.abc import Callable
 
-from mapreduce.executor.warm.contents import Uncheckable
 from mapreduce.executor.warm.known_libraries import SETTINGS, is_compared, is_library
-from mapreduce.executor.warm.shallow_copies import Copies, Copy
+from mapreduce.executor.warm.shallow_copies import Copies, Copy, Uncheckable
 
 MOST_COMPARISONS = 3_000_000
 """Of objects in one run; all are compared twice for each import. So many take about 3 seconds."""
@@ -26,8 +25,8 @@ class LibraryState:
         self._changed: set[Copy] = set()
         """At the last comparison. An import does not make these the original state."""
         self._comparisons = 0
-        self._failure = ""
-        """Why the state is no longer known."""
+        self.is_known = True
+        """False since a comparison has failed."""
         self._try(self._accept)
 
     def begin_import(self) -> None:
@@ -36,13 +35,10 @@ class LibraryState:
     def end_import(self) -> None:
         self._try(self._accept)
 
-    def doubt(self) -> str:
-        """Tells the user why the libraries may differ from new ones. Empty if they don't."""
+    def changed_module(self) -> str:
+        """A module whose state has changed. Empty if there is none, or the state is not known."""
         self._try(self._compare)
-        if self._failure:
-            return f"the libraries can't be checked for changes ({self._failure})"
-        module = min((copy.module for copy in self._changed), default="")
-        return module and f"the global state of {module} has changed"
+        return min((copy.module for copy in self._changed), default="")
 
     def end_run(self) -> None:
         self._comparisons = 0
@@ -51,19 +47,19 @@ class LibraryState:
 
     def accept_changes(self) -> None:
         """Take the present state for the original one."""
-        self._failure, self._changed = "", set()
+        self._changed = set()
         self._try(self._accept)
 
     def _try(self, step: Callable[[], None]) -> None:
-        if self._failure:
+        if not self.is_known:
             return
         try:
             self._comparisons += len(self._copies)
             if self._comparisons > MOST_COMPARISONS:
                 raise Uncheckable("that would take too long")
             step()
-        except Exception as error:  # no object of a library may let an import fail
-            self._failure = str(error) or type(error).__name__
+        except Exception:  # no object of a library may let an import fail
+            self.is_known, self._changed = False, set()
 
     def _compare(self) -> None:
         if new := self._new_modules():

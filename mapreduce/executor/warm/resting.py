@@ -9,20 +9,14 @@ import os
 import sys
 import tempfile
 import warnings
-from collections.abc import Iterator
 from pathlib import Path
 
 from mapreduce.executor.loaded_code import CodeLoader
-from mapreduce.executor.warm import import_spans
-from mapreduce.executor.warm.import_inputs import ImportInputs
 from mapreduce.executor.warm.imported import Imported
 from mapreduce.executor.warm.kept_results import KeptResults
-from mapreduce.executor.warm.known_libraries import is_library
-from mapreduce.executor.warm.library_changes import LibraryChanges
-from mapreduce.executor.warm.library_state import LibraryState
-from mapreduce.executor.warm.log_levels import LogLevels
+from mapreduce.executor.warm.libraries import Libraries
+from mapreduce.jobs.notes import Note
 from mapreduce.processes.surroundings import surroundings
-from mapreduce.reuse.code import files
 from mapreduce.usercode.shipping.ownership import is_own
 
 LARGE_BYTES = 512 << 20
@@ -42,59 +36,57 @@ class Resting:
     """Create it before any code of the user runs. `began_ns` is as for `Imported`."""
 
     def __init__(self, began_ns: int) -> None:
-        self._libraries = LibraryState()
-        self._levels = LogLevels()
-        self.inputs = ImportInputs()
-        self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES, self._library_doubt)
+        self._libraries = Libraries()
+        self.results = KeptResults(self._libraries, lambda: _memory_bytes() > LARGE_BYTES)
         self._imported = Imported(began_ns)
-        self._changes = LibraryChanges()
         self._surroundings = surroundings()
         self._modules = set(sys.modules)
         self._collected_bytes = _memory_bytes()
-        import_spans.listen(self._importing)
 
-    def _library_doubt(self) -> str:
-        return self.inputs.doubt or self._libraries.doubt()
+    @property
+    def is_too_late(self) -> bool:
+        """True if the current run has turned out to need a new process."""
+        return self._libraries.inputs.is_too_late or self.results.is_too_late
 
-    @contextlib.contextmanager
-    def _importing(self, module: str) -> Iterator[None]:
-        self._libraries.begin_import()
-        self._levels.begin_import()
-        with self.inputs.noting_searches():
-            yield
-        if is_library(module):  # what a module of the user changes is no original state
-            self._libraries.end_import()
-            self._levels.end_import()
+    def take_notes(self, code: CodeLoader) -> tuple[Note, ...]:
+        """The advice for the user since the last call."""
+        return self.results.reloads.take_notes(
+            lambda: self._suspicion_of_tasks(code) or self._libraries.change()
+        )
+
+    def _suspicion_of_tasks(self, code: CodeLoader) -> str:
+        return self._libraries.suspicion(code.pickled, exempt=self.results.code_in_use)
 
     def end_run(self, code: CodeLoader) -> bool:
         """Drop all of the run that has ended. Returns True if this process may serve another."""
-        if not code.is_harmless or self._changes.suspect(code.pickled):
+        if not code.is_harmless:
             return False
-        is_trusted = self.results.uses_unchecked
-        self.results.end_run()
+        is_suspect = self._libraries.suspicion(code.pickled)
+        if is_suspect and (self._suspicion_of_tasks(code) or not self.results.tie()):
+            return False
+        if not self.results.end_run():
+            return False
         code.end_run()
         _forget_code()
-        self._levels.restore()
         self._libraries.end_run()
-        if is_trusted and self.results:
-            self._libraries.accept_changes()
-        elif self._library_doubt():
+        if self._libraries.change() or not (self._libraries.are_comparable or self.results.tie()):
             return False
         self._free_memory()
         new, self._modules = sys.modules.keys() - self._modules, set(sys.modules)
         # The user's compiled modules can't be unloaded.
         if any(name in _STATEFUL or (sys.modules[name] and is_own(name)) for name in new):
             return False
-        if not self.results and (_memory_bytes() > LARGE_BYTES or _has_open_files()):
+        if not self.results and (_memory_bytes() > LARGE_BYTES or self._libraries.has_open_files()):
             return False
         return surroundings() == self._surroundings
 
     def begin_run(self) -> bool:
         """Returns True if a new process would find the same modules as this one."""
         importlib.invalidate_caches()
-        if not self.inputs.begin_run():
+        self.results.begin_run()
+        if not self._libraries.inputs.begin_run():
             return False
-        if self.inputs.variables:
+        if self._libraries.inputs.variables:
             self._surroundings = surroundings()
         return self._imported.is_current()
 
@@ -129,16 +121,3 @@ def _memory_bytes() -> int:
 
         return int(psutil.Process().memory_info().rss)
     return (resident - of_files) * os.sysconf("SC_PAGE_SIZE")
-
-
-def _has_open_files() -> bool:
-    """True if a file of the user is open."""
-    if not (descriptors := Path("/proc/self/fd")).exists():
-        import psutil
-
-        return any(files.is_data(one.path) for one in psutil.Process().open_files())
-    for link in descriptors.iterdir():
-        with contextlib.suppress(OSError):  # that of this listing
-            if (path := str(link.readlink())).startswith("/") and files.is_data(path):
-                return True
-    return False

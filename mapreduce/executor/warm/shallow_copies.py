@@ -8,10 +8,12 @@ import itertools
 import logging
 import operator
 import os
+import pickle
 import random
 import sys
 import threading
 import weakref
+import zlib
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -19,12 +21,12 @@ from pathlib import PurePath
 from types import CodeType, FrameType, FunctionType, GetSetDescriptorType, ModuleType
 from typing import Any
 
-from mapreduce.executor.warm import contents, known_libraries
-from mapreduce.executor.warm.contents import SCALARS
+from mapreduce.executor.warm import known_libraries
 
 MOST_OBJECTS = 300_000
 """Copying so many takes a few seconds."""
 
+_SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes})
 _NOT_ENTERED = (
     *(CodeType, FrameType, GetSetDescriptorType, ModuleType, PurePath, ctypes.CDLL, io.IOBase),
     *(logging.Logger, logging.Handler, random.SystemRandom, threading.Thread, weakref.ref),
@@ -35,6 +37,10 @@ _CODE = (type, FunctionType, _CACHED_FUNCTION)
 
 _Read = Callable[[Any], list[Any]]
 """Lists the present parts of an object."""
+
+
+class Uncheckable(Exception):
+    """Nothing would show that the libraries have changed."""
 
 
 @dataclass(slots=True, eq=False)
@@ -100,10 +106,10 @@ class Copies:
         todo = [(module, values)]
         while todo:
             if len(self) > MOST_OBJECTS:
-                raise contents.Uncheckable(f"they have more than {MOST_OBJECTS:,} objects")
+                raise Uncheckable(f"they have more than {MOST_OBJECTS:,} objects")
             module, values = todo.pop()
             for value in values:
-                if type(value) not in SCALARS and id(value) not in self._seen:
+                if type(value) not in _SCALARS and id(value) not in self._seen:
                     self._seen[id(value)] = value
                     if known_libraries.is_compared(home := _home(value) or module):
                         todo.append((home, self._enter(home, value)))
@@ -152,7 +158,7 @@ def _reader(kind: type) -> _Read | None:
     if kind is itertools.count:
         return lambda counter: [repr(counter)]
     if issubclass(kind, random.Random | bytearray) or kind.__name__ in known_libraries.DATA:
-        return lambda value: [contents.digest(value, ())]
+        return lambda value: [zlib.crc32(pickle.dumps(value))]
     return gc.get_referents
 
 
@@ -161,7 +167,7 @@ def _keys_and_values(table: dict[Any, Any]) -> list[Any]:
 
 
 def _is_same(old: Any, new: Any) -> bool:
-    return old is new or (type(old) is type(new) and type(old) in SCALARS and old == new)
+    return old is new or (type(old) is type(new) and type(old) in _SCALARS and old == new)
 
 
 def _home(value: Any) -> str:

@@ -4,7 +4,6 @@ import contextlib
 import glob
 import itertools
 import os
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -18,19 +17,6 @@ from mapreduce.reuse.code import files, watching
 
 MOST_PATHS = 20_000
 """A result that depends on more is not kept."""
-_ASKING = (
-    *("socket.connect", "socket.sendto", "http.client.send"),
-    *("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork"),
-)
-"""The audit events of code that asks a server or another process."""
-_CLIENTS_IN_C = {
-    *("MySQLdb", "_mysql_connector", "adbc_driver_manager", "confluent_kafka", "connectorx"),
-    *("mariadb", "oracledb", "psycopg", "psycopg2", "pycurl", "pymssql", "pyodbc", "zmq"),
-    *("grpc", "pyarrow._flight"),
-}
-"""These modules ask servers without any event."""
-_MODEL_HUB = "/huggingface_hub/"
-"""At each load it asks whether a model has a new release. The model itself is in local files."""
 
 
 @dataclass(eq=False)
@@ -41,14 +27,11 @@ class Sources:
     """Absolute paths."""
     used: dict[tuple[str, Use], object] = field(default_factory=dict)
     """The states of the paths that `path_calls` has heard of, made absolute."""
-    unseen: str = ""
-    """A source whose change would not be seen, such as "a server or a program"."""
+    has_too_many: bool = False
 
     @contextlib.contextmanager
     def noted(self) -> Iterator[None]:
         """Add what any thread uses during the block."""
-        for event in _ASKING:
-            watching.listen(event, _hear_of_asking)
         watching.listen("sqlite3.connect", _hear_of_database)
         _noting.append(self)
         try:
@@ -56,8 +39,6 @@ class Sources:
                 yield
         finally:
             _noting.remove(self)
-            if clients := _CLIENTS_IN_C & sys.modules.keys():
-                self.unseen = f"a server, through {min(clients)}"
 
     def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
         if path in self.read or not files.is_data(whole := files.absolute(path)):
@@ -74,15 +55,16 @@ class Sources:
     def use(self, path: str, use: Use) -> None:
         path = path.removeprefix("file://")
         if "://" in path:
-            if use == "loaded":
-                self.unseen = "a URL"
-        elif len(self.used) >= MOST_PATHS:
-            self.unseen = f"more than {MOST_PATHS:,} paths"
+            return
+        if len(self.used) >= MOST_PATHS:
+            self.has_too_many = True
         elif (whole := files.absolute(path), use) not in self.used and files.is_data(whole):
             self.used[whole, use] = _state(whole, use)
 
     def is_current(self) -> bool:
         """A path that was only built to be written, such as that of a log, may have changed."""
+        if self.has_too_many:
+            return False
         return all(files.version(path) == version for path, version in self.read.items()) and all(
             (use != "tested" and path in self.written) or _state(path, use) == state
             for (path, use), state in self.used.items()
@@ -94,17 +76,10 @@ class Sources:
         self.used |= other.used
 
     def copy(self) -> "Sources":
-        return Sources(self.read.copy(), self.written.copy(), self.used.copy(), self.unseen)
+        return Sources(self.read.copy(), self.written.copy(), self.used.copy(), self.has_too_many)
 
 
 _noting: list[Sources] = []
-
-
-def _hear_of_asking(caller: FrameType, *_: object) -> None:
-    is_heard = _noting and watching.is_for_user(caller)
-    if is_heard and not any(_MODEL_HUB in file for file in watching.files_of(caller)):
-        for sources in _noting:
-            sources.unseen = "a server or a program"
 
 
 def _hear_of_database(_caller: object, database: Any) -> None:

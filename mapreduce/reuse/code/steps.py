@@ -49,11 +49,16 @@ def of_program(
 
 def libraries_of(program: Program) -> dict[str, str]:
     """Distribution -> version, for the libraries that a loaded program uses."""
+    return libraries.versions_of(reach_of(program).libraries)
+
+
+def reach_of(program: Program) -> Reach:
+    """What the tasks of all steps can reach."""
     reach = Reach(Modules())
     for number, code in enumerate(_all_code(program)):
         reach.add(str(number), code)
     reach.follow_values()
-    return libraries.versions_of(reach.libraries)
+    return reach
 
 
 class _Stage(NamedTuple):

@@ -36,9 +36,9 @@ def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
     run ends. What tasks change in it is not undone. An error is not kept: the next call tries
     again. The function may be `async`. Outside of a run, a result lives as long as the function.
 
-    With the runner "local", the program's next runs get the result too, if checks show that it is
-    still right. With `keep=True` only the function, its values and its files are checked, and with
-    `keep=False` each run makes its own result.
+    With `keep=True` and the runner "local", the program's next runs get the result too, while the
+    function, its values and its files are the same. Without `keep`, a note says so when a slow
+    function is called again; `keep=False` turns that note off.
 
     >>> @per_process
     ... def squares(count):

@@ -49,11 +49,12 @@ class ProcessState:
                 write(value)
 
     def changes(self) -> Changes:
-        """All changes since then."""
+        """All changes since then. Each environment variable counts as a setting of its own."""
+        (_, _, variables), *others = self._saved
+        names = {name for name, _ in variables.items() ^ _environment.items()}
+        saved = [*((*_variable(name), variables.get(name)) for name in names), *others]
         return [
-            (read, write, old, copy.copy(read()))
-            for read, write, old in self._saved
-            if read() != old
+            (read, write, old, copy.copy(read())) for read, write, old in saved if read() != old
         ]
 
 
@@ -77,6 +78,16 @@ def _set_environment(variables: dict[bytes, bytes]) -> None:
         del os.environb[name]
     os.environb.update(variables)
     time.tzset()
+
+
+def _variable(name: bytes) -> tuple[Callable[[], Any], Callable[[Any], object]]:
+    """The functions that read and set it. None stands for a missing one."""
+
+    def write(value: bytes | None) -> None:
+        variables = _environment | {name: value}
+        _set_environment({key: one for key, one in variables.items() if one is not None})
+
+    return functools.partial(_environment.get, name), write
 
 
 def _umask() -> int:
@@ -198,4 +209,4 @@ _SETTINGS: tuple[tuple[Callable[[], Any], Callable[[Any], object]], ...] = (
     (_loggers, _set_loggers),
     (_event_loop, _set_event_loop),
 )
-"""A function that reads each setting, and one that sets it."""
+"""A function that reads each setting, and one that sets it. The environment comes first."""

@@ -77,9 +77,10 @@ def test_other_variables_keep_the_process(notebook: Notebook):
 
 
 def test_so_does_keep_true_until_the_value_differs(notebook: Notebook):
-    notebook.cell("load = per_process(lambda name: ask(BACKEND=name), keep=True)")
-    assert len({notebook.run("load('a')") for _ in range(3)}) == 1
-    assert notebook.run("load('b')")[1] == "b"
+    notebook.cell("load = per_process(lambda name: (ask(BACKEND=name), os.urandom(9)), keep=True)")
+    assert len({notebook.run("load('a'), os.environ['BACKEND']") for _ in range(3)}) == 1
+    assert notebook.run("load('b')[0]")[1] == "b"
+    assert notebook.run("ask()")[1] is None
 
 
 def test_a_file_with_settings(notebook: Notebook):

@@ -6,11 +6,10 @@ import pytest
 
 from mapreduce import per_process
 from mapreduce.errors import JobError
-from mapreduce.executor.warm.kept_results import SLOW_S
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 MODELS = """
-    import dataclasses, datetime, enum, hashlib, logging, os, random, sqlite3, time
+    import dataclasses, enum, hashlib, logging, os, random, sqlite3, time
     MISSING = object()
     @dataclasses.dataclass(frozen=True)
     class Row:
@@ -30,8 +29,17 @@ MODELS = """
 """
 
 
-def define(notebook: Notebook, value: str, keep: bool | None = None) -> None:
+def define(notebook: Notebook, value: str, keep: bool | None = True) -> None:
     notebook.cell(f"@per_process({keep=})\ndef load(*given): return time.monotonic_ns(), ({value})")
+
+
+@pytest.mark.parametrize("keep", [None, False])
+def test_without_keep_each_action_makes_its_own_result_in_the_same_process(notebook, keep):
+    notebook.cell("import email.utils, tempfile, time, uuid")
+    define(notebook, "uuid.uuid4(), tempfile.mkdtemp(dir='.'), email.utils.localtime()", keep)
+    processes, values = zip(*(notebook.run("load()[1]") for _ in range(3)))
+    assert len(set(processes)) == 1
+    assert [len(set(part)) for part in zip(*values)] == [3, 3, 3]
 
 
 def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recognise(
@@ -47,13 +55,6 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
         ("Colour.RED", "load()[1] is Colour.RED", False),
         ("{'a': MISSING}", "load()[1]['a'] is MISSING", False),
         ("{'a': UNKNOWN}", "load()[1]['a'] is UNKNOWN", False),
-        ("{'seen': []}", "load()[1]['seen'].append(1) or load()[1]['seen'] == [1]", False),
-        ("Model()", "load()[1].rows.pop() == Row('a')", False),
-        ("Model()", "not hasattr(load()[1], 'n') and not setattr(load()[1], 'n', 1)", False),
-        ("hashlib.md5()", "load()[1].update(b'a') or load()[1].hexdigest()[:4] == '0cc1'", False),
-        ("datetime.date.today()", "True", False),
-        ("iter([1, 2, 3])", "next(load()[1]) == 1", False),
-        ("random.Random(1)", "load()[1].random() == random.Random(1).random()", False),
         ("random.Random(2), random.SystemRandom()", "True", True),
         ("os.environ.update(MODE='fast')", "os.environ['MODE'] == 'fast'", True),
         ("logging.basicConfig(level=20)", "logging.getLogger().level == 20", True),
@@ -68,22 +69,22 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
         assert len({made for _, (made, _, _) in runs}) == (1 if is_kept else 3), value
 
 
-def test_keep_true_checks_only_the_function_and_its_files(notebook: Notebook) -> None:
+def test_only_the_function_and_its_files_are_checked(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     value = "open('table').read(), time.time(), os.system('true'), hashlib.md5()"
-    define(notebook, value, keep=True)
+    define(notebook, value)
     for content in ("old", "new"):
         notebook.write(notebook.home / "table", content)
         first = notebook.run("load()[1][:2]")
         assert first[1][0] == content
         assert notebook.run("load()[1][:2]") == first
-    define(notebook, value)
+    define(notebook, value, keep=None)
     assert notebook.run("load()[1][:2]")[1] != first[1]
 
 
-def test_with_keep_true_its_objects_get_the_classes_of_each_action(notebook: Notebook) -> None:
+def test_its_objects_get_the_classes_of_each_action(notebook: Notebook) -> None:
     notebook.cell(MODELS)
-    define(notebook, "Model()", keep=True)
+    define(notebook, "Model()")
     answers = {notebook.run("load()[0], load()[1].rows == [Row('a')]")[1] for _ in range(3)}
     assert [is_equal for _, is_equal in answers] == [True]
 
@@ -101,9 +102,10 @@ def test_its_warning_filters_join_those_of_the_later_task(notebook: Notebook) ->
     assert notebook.run("ask('second')")[1] == (made, filters)
 
 
-def test_keep_false_holds_also_for_what_is_made_from_the_result(notebook: Notebook) -> None:
-    notebook.cell("import time; derived = per_process(lambda: load()[0])")
-    define(notebook, "0", keep=False)
+@pytest.mark.parametrize("keep", [None, False])
+def test_what_is_made_from_a_result_without_keep_is_not_kept(notebook: Notebook, keep) -> None:
+    notebook.cell("import time; derived = per_process(lambda: load()[0], keep=True)")
+    define(notebook, "0", keep)
     for calls in ("load()[0], derived()", "derived(), load()[0]"):
         first, second = (notebook.run(calls)[1] for _ in range(2))
         assert first[0] == first[1] != second[0] == second[1]
@@ -114,51 +116,27 @@ def test_keep_false_holds_also_for_what_is_made_from_the_result(notebook: Notebo
     [
         ("[context().params['n']]", "base()[0]"),
         ("[random.random()]", "base()[0]"),
-        ("[]", "base().append(1)"),
     ],
 )
 def test_a_result_lasts_no_longer_than_one_that_it_has_used(notebook: Notebook, base, derived):
-    notebook.cell(f"import random; base = per_process(lambda: {base})")
-    notebook.cell(f"@per_process\ndef derived(): return {derived}")
+    notebook.cell(f"import random; base = per_process(lambda: {base}, keep=True)")
+    notebook.cell(f"@per_process(keep=True)\ndef derived(): return {derived}")
     ask = functools.partial(notebook.run, "base(), derived()")
     ask(params={"n": 1})
     assert ask(params={"n": 2})[1] == ask(params={"n": 2}, is_warm=False)[1]
 
 
 def test_but_as_long_whatever_other_results_do(notebook: Notebook) -> None:
-    notebook.cell("import time; base, fresh = per_process(list), per_process(dict, keep=False)")
+    notebook.cell("import time; base, fresh = per_process(list, keep=True), per_process(dict)")
     define(notebook, "base()")
     first = notebook.run("fresh(), load()")
     assert notebook.run("fresh(), load()") == first
     assert notebook.run("load()[0], load()[1] is base()")[1] == (first[1][1][0], True)
 
 
-@pytest.mark.parametrize(("keep", "loads"), [(None, 2), (True, 1)])
-def test_on_another_day_a_checked_result_is_made_again(notebook: Notebook, keep, loads) -> None:
-    notebook.cell("import time")
-    define(notebook, "0", keep)
-    ask = "os.environ.update(TZ={!r}) or time.tzset() or load()"
-    runs = {notebook.run(ask.format(zone)) for zone in ("WEST+12", "EAST-12")}
-    assert (len(dict(runs)), len(runs)) == (1, loads)
-
-
 def test_keep_is_no_text() -> None:
     with pytest.raises(JobError, match="True, False or None, not 'no'"):
         per_process(keep="no")
-
-
-@pytest.mark.slow
-def test_the_user_learns_why_a_slow_result_is_not_kept(notebook: Notebook, capsys) -> None:
-    notebook.cell(f"""
-        import hashlib, mapreduce, time
-        @per_process
-        def load(): return time.sleep({SLOW_S}), hashlib.md5()
-        outer = per_process(lambda: load())
-        mapreduce.Dataset.range(1).map(lambda _: len(outer())).collect()
-    """)
-    said = capsys.readouterr().err
-    assert "reload: load() took" in said
-    assert "HASH in its result can't be checked" in said
 
 
 def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Notebook) -> None:
@@ -168,7 +146,7 @@ def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Noteboo
         class Model:
             def __init__(self): self.made = time.monotonic_ns()
             def answer(self): return {}
-        load = per_process(lambda: Model())
+        load = per_process(lambda: Model(), keep=True)
         def ask(): return load().made, load().answer(), isinstance(load(), Model)
     """
     notebook.write(notebook.home / "models.py", text.format(1))
@@ -182,27 +160,29 @@ def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Noteboo
     assert made != first[1][0]
 
 
-def test_the_object_of_a_class_in_map_batches_is_kept(notebook: Notebook) -> None:
+def test_a_class_in_map_batches_gets_a_new_object_which_may_hold_a_kept_result(notebook) -> None:
+    define(notebook, "0")
     notebook.cell("""
-        import mapreduce, numpy, time
+        import mapreduce, time
         class Embed:
-            def __init__(self): self.weights = numpy.array([time.monotonic_ns()])
-            def __call__(self, batch): return self.weights.tolist()
-        made = [mapreduce.Dataset.range(1).map_batches(Embed).collect() for _ in range(2)]
+            def __init__(self): self.made, self.model = time.monotonic_ns(), load()
+            def __call__(self, batch): return [(self.made, self.model)]
+        made = [mapreduce.Dataset.range(1).map_batches(Embed).collect()[0] for _ in range(2)]
     """)
-    first, second = notebook.names["made"]
-    assert first == second
+    assert [len(set(part)) for part in zip(*notebook.names["made"])] == [2, 1]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("kind", ["default_rng", "RandomState"])
-def test_a_generator_of_numpy_starts_from_its_seed_in_each_action(
-    notebook: Notebook, kind: str
-) -> None:
-    notebook.cell("import numpy.random, time")
-    define(notebook, f"numpy.random.{kind}(0)")
-    assert notebook.run("load()[0]") == notebook.run("load()[0]")
-    assert notebook.run("load()[1].random()") == notebook.run("load()[1].random()")
+def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(notebook) -> None:
+    notebook.cell("""
+        import time, mapreduce.executor.warm.resting
+        def count_as_large(): exec("resting.LARGE_BYTES = 0", vars(mapreduce.executor.warm))
+        passing, other = per_process(dict), per_process(list, keep=True)
+    """)
+    define(notebook, "0")
+    first = notebook.run("count_as_large() or load()")
+    assert notebook.run("passing() or load()") == first
+    process, result = notebook.run("other() or load()")
+    assert (process, result != first[1]) == (first[0], True)
 
 
 def test_a_variable_that_a_task_sets_counts(notebook: Notebook) -> None:

@@ -10,7 +10,6 @@ import pytest
 
 from mapreduce.errors import JobFailed
 from mapreduce.executor.warm import library_state, shallow_copies
-from mapreduce.executor.warm.kept_results import SLOW_S
 from mapreduce.executor.warm.library_state import LibraryState
 from tests.mapreduce.executor.warm.notebook import Notebook
 
@@ -77,16 +76,16 @@ def library(monkeypatch):
 )
 def test_a_change_is_seen_wherever_the_state_is(library, statement):
     state = LibraryState()
-    assert state.doubt() == ""
+    assert (state.changed_module(), state.is_known) == ("", True)
     exec(statement, library)
-    assert state.doubt() == "the global state of stateful has changed"
+    assert state.changed_module() == "stateful"
 
 
 def test_what_python_notes_on_its_own_and_lazy_imports_are_no_change(library):
     state = LibraryState()
     exec("copy.copy(plain), Plain.__annotations__, ~(Flags.A | Flags.B), re.compile('q')", library)
     exec("from json import loads; table['b'] = 1; del table['b']; rand(), choice('ab')", library)
-    assert state.doubt() == ""
+    assert (state.changed_module(), state.is_known) == ("", True)
 
 
 @pytest.mark.parametrize(
@@ -94,14 +93,15 @@ def test_what_python_notes_on_its_own_and_lazy_imports_are_no_change(library):
 )
 def test_too_much_state_is_a_doubt(library, monkeypatch, module, limit):
     monkeypatch.setattr(module, limit, 3)
-    assert "can't be checked" in LibraryState().doubt()
+    state = LibraryState()
+    assert (state.changed_module(), state.is_known) == ("", False)
 
 
 def test_so_is_a_module_whose_import_was_not_heard(library):
     module = sys.modules.pop("stateful")
     state = LibraryState()
     sys.modules["stateful"] = module
-    assert "stateful was not loaded by an ordinary import" in state.doubt()
+    assert (state.changed_module(), state.is_known) == ("", False)
 
 
 @pytest.fixture
@@ -123,6 +123,8 @@ def words(notebook: Notebook):
         "import own",
         "with contextlib.suppress(Exception): import broken",
         "per_process(lambda: words.learn('a'))()",
+        "per_process(lambda: words.learn('a'), keep=True)()",
+        "per_process(lambda: words.learn(context().params), keep=True)()",
     ],
 )
 def test_the_next_action_finds_the_library_as_new(notebook: Notebook, words, body):
@@ -184,24 +186,6 @@ def test_real_libraries_stay_until_they_are_changed(notebook: Notebook, module, 
     notebook.cell(f"def change():\n import {module}\n {change}")
     assert notebook.run("use()") == notebook.run("use()")
     assert not psutil.pid_exists(notebook.run("change()")[0])
-
-
-def test_keep_true_accepts_the_changes_of_the_actions_that_use_it(notebook: Notebook, words):
-    notebook.cell("load = per_process(lambda: words.learn('a'), keep=True)")
-    first = notebook.run("load() or words.show()")
-    notebook.run("'another action'")
-    assert notebook.run("load() or words.show()") == first
-    assert not psutil.pid_exists(notebook.run("words.learn('b')")[0])
-
-
-@pytest.mark.slow
-def test_the_user_learns_which_library_a_slow_load_has_changed(notebook: Notebook, words, capsys):
-    notebook.cell(f"""
-        import mapreduce
-        load = per_process(lambda: words.learn(time.sleep({SLOW_S})))
-        mapreduce.Dataset.range(1).map(lambda _: load()).collect()
-    """)
-    assert "the global state of words has changed" in " ".join(capsys.readouterr().err.split())
 
 
 def test_a_lazy_module_is_not_loaded_by_the_check(notebook: Notebook, words):

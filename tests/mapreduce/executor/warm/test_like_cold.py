@@ -35,10 +35,10 @@ OBSERVER = """
         def __init__(self):
             self.weights = open(TABLE).read(), FACTOR, random.random()
             self.has_mark = os.path.exists(TABLE[:-1])
-            self.settings = configparser.ConfigParser()
-    @per_process
+    @per_process(keep=True)
     def model():
         return Model()
+    settings = per_process(lambda: configparser.ConfigParser())
     checksum = per_process(lambda: hashlib.md5())
     def observed():
         import helper, library
@@ -48,7 +48,7 @@ OBSERVER = """
             (library.VERSION, library.LEVEL, bool(library.optional), logging.getLogger("a").level),
             eval("library.SEEN, csv.field_size_limit()", {"library": library, "csv": csv}),
             (model().weights, type(model()) is Model, random.random()),
-            (model().has_mark, model().settings.sections(), checksum().digest()),
+            (model().has_mark, settings().sections(), checksum().digest()),
             (os.getcwd(), os.listdir(), os.environ.get("COLOUR"), sys.path[:2], umask),
             resource.getrlimit(resource.RLIMIT_NOFILE),
         )
@@ -88,7 +88,7 @@ CHANGES: dict[str, Change] = {
     "a value of a model": lambda one, n: one.cell(f"FACTOR = {n}"),
     "a file of a model": lambda one, n: one.write(Path(one.names["TABLE"]), str(n)),
     "a file that was missing": lambda one, n: Path(one.names["TABLE"][:-1]).touch(),
-    "a library's object in a model": in_a_task("model().settings.add_section('a')"),
+    "a library's object in a result": in_a_task("settings().add_section('a')"),
     "state that C hides": in_a_task("checksum().update(b'a')"),
     "a class": lambda one, n: one.cell("del Model.extra"),
     "a folder": in_a_new_folder,
@@ -104,6 +104,9 @@ CHANGES: dict[str, Change] = {
     "a list of a library": in_a_task("library.SEEN.append(n)"),
     "a function of a library": in_a_task("library.choose(n)"),
     "a change deep in a library": in_a_task("library.learn(n)"),
+    "a library that a kept result changes": in_a_task(
+        "per_process(lambda: library.learn(n), keep=True)()"
+    ),
     "the level of a logger": in_a_task("logging.getLogger('a').setLevel(n)"),
     "a setting in C": in_a_task("csv.field_size_limit(n)"),
     "a task's surroundings": in_a_task("os.environ['COLOUR'] = 'red'; os.chdir('/')"),

@@ -1,13 +1,10 @@
-"""A result of `per_process` is made again when what it was made from may have changed."""
+"""A result of `per_process(keep=True)` is made again when its files have changed."""
 
 import contextlib
-import functools
-import http.server
 import inspect
 import os
 import pickle
 import sqlite3
-import threading
 from pathlib import Path
 
 import pyarrow as pa
@@ -24,7 +21,7 @@ UNNAMED = "bytes([113, 122]).decode()"
 
 def define(notebook: Notebook, imports: str, value: str) -> None:
     body = f"import time, {imports}; path = {UNNAMED}; return time.monotonic_ns(), ({value})"
-    notebook.cell(f"@per_process\ndef load(): {body}")
+    notebook.cell(f"@per_process(keep=True)\ndef load(): {body}")
 
 
 def kept_value(notebook: Notebook):
@@ -100,30 +97,12 @@ def test_its_log_and_other_files_do_not_count(notebook: Notebook):
     assert notebook.run("load()") == first
 
 
-@pytest.fixture
-def url(notebook: Notebook):
-    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=notebook.home)
-    with http.server.HTTPServer(("127.0.0.1", 0), handler) as server:
-        (thread := threading.Thread(target=server.serve_forever, args=[0.01])).start()
-        yield f"http://127.0.0.1:{server.server_port}/"
-        server.shutdown()
-        thread.join()
-
-
-def test_a_server_or_a_program_is_asked_again_by_each_action(notebook: Notebook, url):
-    for library, call in [
-        ("urllib.request", f"urlopen({url!r} + path).read()"),
-        ("subprocess", "check_output(['cat', path])"),
-    ]:
-        define(notebook, library, f"{library}.{call}")
-        for content in (b"old", b"new"):
-            Path("qz").write_bytes(content)
-            assert notebook.run("load()[1]")[1] == content
-
-
-def test_so_is_one_whose_client_is_written_in_c(notebook: Notebook):
-    define(notebook, "zmq", "0")
-    assert notebook.run("load()")[1] != notebook.run("load()")[1]
+def test_too_many_paths_count_as_changed(tmp_path, monkeypatch):
+    monkeypatch.setattr(sources, "MOST_PATHS", 1)
+    noted = Sources()
+    for name, is_current in [("a", True), ("b", False)]:
+        noted.use(str(tmp_path / name), "tested")
+        assert noted.copy().is_current() is is_current
 
 
 def test_a_folder_with_too_many_files_counts_as_changed(tmp_path, monkeypatch):

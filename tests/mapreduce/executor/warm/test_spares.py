@@ -122,6 +122,12 @@ def test_a_process_that_still_has_a_file_open_or_is_large_ends(notebook: Noteboo
     assert not psutil.pid_exists(notebook.run(f"keep(b'x' * {resting.LARGE_BYTES})")[0])
 
 
+@pytest.mark.parametrize("text", ["sys.path = sys.path[:]", "LOG = open('log', 'w')"])
+def test_what_the_imports_of_nltk_and_onnxruntime_do_keeps_the_process(notebook: Notebook, text):
+    notebook.write(notebook.site / "library.py", f"import sys; {text}")
+    assert notebook.run("bool(__import__('library'))") == notebook.run("True")
+
+
 def test_an_interrupted_action_keeps_no_process(tmp_path: Path) -> None:
     begun = tmp_path / "begun"
 

@@ -45,8 +45,7 @@ def values(result) -> list:
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_all_tasks_steps_and_threads_of_a_process_share_a_result(runner):
     first, second = (model_job.job.run("range:6", runner=runner, processes=2) for _ in range(2))
-    is_kept = not model_job.check(first).isdisjoint(model_job.check(second))
-    assert is_kept == (runner == "local")
+    assert model_job.check(first).isdisjoint(model_job.check(second))
 
 
 @pytest.mark.parametrize("run", [inline.run, local.run])
