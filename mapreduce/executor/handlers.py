@@ -93,7 +93,7 @@ def _map_or_reduce(
             **asdict(done), reads=watch.reads(task.context), isolation=loaded.code.cost
         )
         result = host.meter.completed(result, task)
-    if warnings := masking.counter_warnings(task.context.counters, env):
+    if warnings := loaded.warnings + masking.counter_warnings(task.context.counters, env):
         result = replace(result, notes=result.notes + warnings)
     if subjob.compares_libraries:
         result = replace(result, libraries=loaded.libraries, worker=host.allowance.worker)

@@ -11,11 +11,12 @@ from dynamo.store import Store
 from mapreduce.data.inputs import Files
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, SubjobSpec
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.per_process import Keep
 from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
-from mapreduce.usercode.shipping import loading, sidefiles
+from mapreduce.usercode.shipping import loading, own_variables, sidefiles
 from mapreduce.usercode.shipping.ownership import forget_modules
 from mapreduce.usercode.shipping.shadowing import shadowed_by
 from mapreduce.usercode.shipping.sidefiles import SideFiles
@@ -28,6 +29,7 @@ class Loaded:
     run: str
     code: TaskCode
     side_files: SideFiles
+    warnings: tuple[Note, ...] = ()
 
     @functools.cached_property
     def libraries(self) -> dict[str, str]:
@@ -121,7 +123,9 @@ class CodeLoader:
             self._loaded_before.add(run)
             self.pickled = code
             imports.callback(task_code.close)
-            self._loaded, self._imports = Loaded(run, task_code, side_files), imports.pop_all()
+            warnings = own_variables.warnings(spec.code.variables)
+            self._loaded = Loaded(run, task_code, side_files, warnings)
+            self._imports = imports.pop_all()
         return self._loaded
 
     @property

@@ -42,6 +42,8 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     """The arguments of `Dataset.to_job`. With the same ones, tasks get the same steps."""
     mappers: tuple[str, ...] = ()
     """The mappers of single inputs. `InputSpec.mapper` is an index into them, from 1."""
+    variables: dict[str, int] = {}
+    """For local tasks, the checksums of the program's values in the modules that they import."""
 
 
 class Read(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

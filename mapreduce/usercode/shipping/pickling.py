@@ -24,7 +24,7 @@ from mapreduce.api import Step
 from mapreduce.errors import JobError
 from mapreduce.jobs import options
 from mapreduce.jobs.specs import Code, StepSpec
-from mapreduce.usercode.shipping import loading, structs
+from mapreduce.usercode.shipping import loading, own_variables, structs
 from mapreduce.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.ownership import installed_folders, is_own_file, location_of
@@ -85,7 +85,8 @@ def pickle_program(
         if imported <= late:
             break
         late |= imported
-    return Code(kind="pickle", filename=filename), data
+    variables = own_variables.checksums(pickler.code) if same_machine else {}
+    return Code(kind="pickle", filename=filename, variables=variables), data
 
 
 @contextlib.contextmanager
@@ -129,6 +130,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self.sources: dict[str, str] = {}
         self.functions: list[FunctionType] = []
         """The functions that are pickled by value."""
+        self.code: list[Any] = []
+        """All functions, classes and modules, also those that are pickled by name."""
         self.imports: set[str] = set()
         self.names = {"__doc__"}
         """The names that functions with imports may use from the imported modules. `__doc__` makes
@@ -142,6 +145,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 self.sources[name] = "".join(linecache.getlines(name))
             make, parts = self.dispatch_table[CodeType](value)
             return loading.make_code, (name, make, parts)
+        if isinstance(value, FunctionType | type | ModuleType | functools._lru_cache_wrapper):
+            self.code.append(value)
         if isinstance(value, msgspec.Meta):
             return structs.reduced_constraints(value)
         reduced = super().reducer_override(value)
