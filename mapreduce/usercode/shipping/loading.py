@@ -1,6 +1,7 @@
 """Loads the user's code where a job runs, from a source file or a pickle."""
 
 import dataclasses
+import functools
 import importlib.util
 import inspect
 import io
@@ -72,6 +73,11 @@ def _show_lines(filename: str, text: str) -> None:
 def make_code(filename: str, make: Callable[..., CodeType], parts: Sequence[Any]) -> CodeType:
     """Create a code object from a pickle, with its original file name."""
     return make(*parts).replace(co_filename=filename)
+
+
+def make_cached(function: Callable[..., Any], maxsize: int | None, typed: bool) -> Any:
+    """Give a function from a pickle its `lru_cache` again."""
+    return functools.lru_cache(maxsize, typed)(function)
 
 
 def load(spec: JobSpec, data: bytes, run: str) -> Program:

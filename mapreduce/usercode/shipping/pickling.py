@@ -147,6 +147,10 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return loading.make_code, (name, make, parts)
         if isinstance(value, FunctionType | type | ModuleType | functools._lru_cache_wrapper):
             self.code.append(value)
+        if isinstance(value, functools._lru_cache_wrapper) and not _goes_by_name(value):
+            return _reduced_cache(value)
+        if type(value) is functools.cached_property:  # it has a lock in Python 3.11
+            return functools.cached_property, (value.func,), {"attrname": value.attrname}
         if isinstance(value, msgspec.Meta):
             return structs.reduced_constraints(value)
         reduced = super().reducer_override(value)
@@ -159,6 +163,25 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             self.imports |= imported
             self.names.update(*(code.co_names for code in codes_in(value.__code__)))
         return reduced
+
+
+def _goes_by_name(cached: Any) -> bool:
+    """True if tasks can import a function with an `lru_cache`. pickle takes that for granted."""
+    module: Any = _module_of(cached)
+    by_value = {"__main__", *cloudpickle.list_registry_pickle_by_value()}
+    if module is None or module.__name__ in by_value:
+        return False
+    path = getattr(cached, "__qualname__", "").split(".")
+    found = functools.reduce(lambda owner, name: getattr(owner, name, None), path, module)
+    return getattr(found, "__func__", found) is cached
+
+
+def _reduced_cache(cached: Any) -> tuple[Any, ...]:
+    """The function with an empty cache."""
+    options = cached.cache_parameters()
+    attributes = {name: one for name, one in vars(cached).items() if name != "cache_parameters"}
+    arguments = cached.__wrapped__, options["maxsize"], options["typed"]
+    return loading.make_cached, arguments, attributes
 
 
 def _imported_late(pickler: _Pickler, sent_as_files: Collection[str]) -> _Names:

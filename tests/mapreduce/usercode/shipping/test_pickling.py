@@ -6,7 +6,7 @@ import subprocess
 import sys
 import traceback
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -19,6 +19,17 @@ from mapreduce.usercode.shipping.loading import Program
 from tests.mapreduce.specs import job_spec
 
 pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def main_as_it_was() -> Iterator[None]:
+    """Loading a program sets names in `__main__`, which the jobs of later tests would send."""
+    names = vars(sys.modules["__main__"])
+    before = set(names)
+    yield
+    for name in names.keys() - before:
+        del names[name]
+
 
 NOTEBOOK = """
 import sys
@@ -82,6 +93,55 @@ def test_classes_of_main_and_of_files_beside_it_run_where_these_are_not(tmp_path
     assert told.stdout.decode().strip() == (
         "[('a', Point(x=1)), ('b', Point(x=1)), ('c', Weight(kilograms=0.5))]"
     )
+
+
+CACHED = """
+import functools
+
+@functools.cache
+def fibonacci(n):
+    return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
+
+kind = functools.lru_cache(maxsize=7, typed=True)(lambda value: type(value).__name__)
+
+class Model:
+    @functools.cached_property
+    def weights(self):
+        return [fibonacci(90)]
+    @classmethod
+    @functools.cache
+    def shared(cls):
+        return cls()
+
+def ask(*_):
+    from urllib.parse import urlsplit
+    model = Model.shared()
+    is_cached = model is Model.shared() and model.weights is model.weights
+    yield model.weights, (is_cached, kind(1), kind(1.0), kind.cache_info().maxsize)
+    yield fibonacci.__name__, library is urlsplit
+
+from urllib.parse import urlsplit as library
+"""
+
+
+@pytest.mark.parametrize("module", ["__main__", "cached"])
+def test_the_caches_of_functools_are_sent_too(tmp_path: Path, module: str) -> None:
+    send = """
+from mapreduce import Job
+expected = list(ask())
+spec, data = Job("job", mapper=ask).pickled("range:1", output="out", as_objects=True)
+import pickle, sys; pickle.dump((spec, data, expected), sys.stdout.buffer)
+"""
+    load = """
+import pickle, sys; from mapreduce.usercode.shipping import loading
+spec, data, expected = pickle.load(sys.stdin.buffer)
+assert list(loading.load(spec, data, "job").mappers[0]()) == expected
+"""
+    (tmp_path / "cached.py").write_text(CACHED)
+    script = tmp_path / "program.py"
+    script.write_text((CACHED if module == "__main__" else "from cached import ask") + send)
+    sent = subprocess.run([sys.executable, script], stdout=subprocess.PIPE, check=True).stdout
+    subprocess.run([sys.executable, "-c", load], input=sent, check=True)
 
 
 def test_a_module_that_is_sent_as_a_file_goes_by_its_name(
