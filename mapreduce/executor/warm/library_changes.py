@@ -173,6 +173,8 @@ def _changes_its_module(function: Any) -> bool:
 
 def _is_changed(value: Any, used: NameUse) -> bool:
     """For a module, a class or another object of a library."""
+    if type(value).__module__ == "typing":  # `Optional` has a `__setattr__`
+        return False
     if not used.stores.isdisjoint(getattr(value, "__dict__", ())):
         return not (isinstance(value, type) and value.__flags__ & _IMMUTABLE_TYPE)
     if isinstance(value, type) or type(value).__flags__ & _IMMUTABLE_TYPE:

@@ -8,6 +8,7 @@ from tests.mapreduce.executor.warm.notebook import Notebook
 USES = """
 import collections, datetime, hashlib, json, logging, math, random, re, time
 from pathlib import Path
+from typing import Optional, Tuple
 import numpy as np, pandas as pd, pyarrow.compute as pc
 
 class Point:
@@ -15,6 +16,7 @@ class Point:
         self.name = self.path = 1
 
 def act():
+    Point().label = Optional[Tuple[int]], Tuple
     logging.getLogger("a").info(re.sub("a", "b", json.dumps(Point().name)))
     random.seed(1); np.random.seed(1); os.environ["A"] = "b"
     counts = collections.Counter(); counts.update("ab"); [].append(hashlib.md5(b"").digest())
