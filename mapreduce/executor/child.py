@@ -164,7 +164,7 @@ class Child:
                     case MapOutputUpdate():
                         self._updates.append(message)  # it may arrive before its attempt
                     case Rest():
-                        if not (self._end_run() and self._connection.poll(message.idle_s)):
+                        if not (self._end_run() and self._wait(message)):
                             return
                     case Resume():
                         if not self._begin_run(message.config):
@@ -174,6 +174,11 @@ class Child:
         self._store = self._subjob = None
         self._updates.clear()
         return self._is_ready(lambda resting: resting.end_run(self._code))
+
+    def _wait(self, rest: Rest) -> bool:
+        """Returns False if no other run has come in time."""
+        assert self._resting is not None
+        return self._connection.poll(rest.keeping_idle_s if self._resting.results else rest.idle_s)
 
     def _begin_run(self, config: ChildConfig) -> bool:
         self._config = config
@@ -187,7 +192,7 @@ class Child:
         except Exception:  # the objects of users and libraries may raise anything
             return False
         _flush()
-        self._send(Ready(bool(self._resting.results)))
+        self._send(Ready(self._resting.kept_bytes))
         return True
 
     def _next_update(self) -> MapOutputUpdate:

@@ -26,6 +26,8 @@ class Rest(msgspec.Struct, frozen=True, tag=True):
     """The run has ended. The child answers `Ready`, and exits if no `Resume` comes in time."""
 
     idle_s: float
+    keeping_idle_s: float
+    """The same for a child with kept results."""
 
 
 class Resume(msgspec.Struct, frozen=True, tag=True):
@@ -37,7 +39,8 @@ class Resume(msgspec.Struct, frozen=True, tag=True):
 class Ready(msgspec.Struct, frozen=True):
     """The child can serve another run. If it can't, it exits instead."""
 
-    has_results: bool
+    kept_bytes: int
+    """Its memory if it has kept results of `per_process`, else 0."""
 
 
 AnyTask = MapTask | ReduceTask | SelectedTask | InstallTask | FingerprintTask | LookTask

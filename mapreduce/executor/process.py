@@ -28,7 +28,6 @@ from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, SubjobSpec, Task, TaskSpec, slices_of
 from mapreduce.outcomes import Outcome
 from mapreduce.processes import killing, sandbox, scratch, task_limits
-from mapreduce.processes.machine import VISIBLE_DEVICES
 from mapreduce.processes.output_tail import OutputTail
 from mapreduce.processes.worker_limits import BindMount
 from mapreduce.scheduling.events import AttemptId
@@ -125,8 +124,8 @@ class TaskProcess:
         """The run whose results of `per_process` it has, if any. It runs no task of another."""
         self._fail_reason = ""
         """The reason passed to `fail`, if that has killed the process."""
-        self.is_heavy = VISIBLE_DEVICES in (variables or {})
-        """True if it may occupy a GPU or much memory while it rests."""
+        self.kept_bytes = 0
+        """As in its last `Ready`."""
         self._is_resting = False
         self._is_resumed = False
         self._unanswered = 0
@@ -199,9 +198,9 @@ class TaskProcess:
             scratch.remove(self.scratch)
             os.close(self._scratch_lock)
 
-    def rest(self, idle_s: float) -> None:
+    def rest(self, rest: Rest) -> None:
         """Tell the process that its run has ended. Call `has_rested` next."""
-        self._ask(Rest(idle_s))
+        self._ask(rest)
 
     def has_rested(self) -> bool:
         """True if it has dropped all of its run, and waits for the next without a scratch folder.
@@ -234,7 +233,7 @@ class TaskProcess:
         try:
             while self._unanswered and self._connection.poll(_READY_WAIT_S):
                 ready = msgspec.msgpack.decode(self._connection.recv_bytes(), type=Ready)
-                self.is_heavy |= ready.has_results
+                self.kept_bytes = ready.kept_bytes
                 self._unanswered -= 1
         except (OSError, EOFError, *UNDECODABLE):
             return False

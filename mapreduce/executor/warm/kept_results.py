@@ -41,7 +41,8 @@ _NOT_ASKED = (
     "stay right, and tasks must only read it"
 )
 _HAS_LOOP = "the job has async functions, and the result may belong to their event loop"
-_HOLDS_CODE = "its result holds a function, a class or a global of yours"
+_CHANGES_CODE = "it changes a global, or imports a module of yours; do either outside of it"
+_HOLDS_CODE = "its result holds a function, a class or a global of yours; return only data"
 _HAS_SOURCES = "files that it has used change while it runs, or are too many to be checked"
 
 
@@ -68,6 +69,17 @@ class _Kept:
     """Its objects of `classes`. None until they are known."""
     is_in_use: bool = True
     """True if the current run has got it."""
+
+
+class _Call(NamedTuple):
+    function: Callable[..., Any]
+    arguments: object
+    make: Callable[[], Any]
+    keep: bool | None
+
+    @property
+    def name(self) -> str:
+        return f"{getattr(self.function, '__qualname__', '')}{self.arguments!r}"
 
 
 class _New(NamedTuple):
@@ -145,32 +157,41 @@ class KeptResults:
     ) -> Any:
         """The result of an earlier run, or else that of `make`. `keep` is as for `per_process`."""
         self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
+        call = _Call(function, arguments, make, keep)
         if self._has_loop or inspect.iscoroutinefunction(function):
-            return self._pass(self._new(function, arguments, make), _HAS_LOOP if keep else "")
+            return self._pass(self._new(call), _HAS_LOOP if keep else "")
         if not keep:
-            advice = _NOT_ASKED if keep is None else ""
-            return self._pass(self._new(function, arguments, make), advice)
-        reach, seeds = _reach(function, arguments), randomness.states()
-        key, named = frozenset(reach.ingredients.items()), _named(spec, reach)
-        if not reach.never and (kept := self._earlier(key, reach.classes, named, seeds)):
-            return kept.value
+            return self._pass(self._new(call), _NOT_ASKED if keep is None else "")
+        reach = _reach(call)
+        key, named = _key(reach), _named(spec, reach)
+        outdated = ""
+        if not reach.never and key in self._kept:
+            if not (outdated := _adopt(self._kept[key], reach.classes, named)):
+                return self._used_again(self._kept[key])
+            self._drop({self._kept[key]}.__contains__)
+        self._make_room(call)
+        return self._make_and_keep(call, reach, named, outdated)
 
-        self._make_room(_call(function, arguments))
-        before, calls, was_changed = ProcessState(), current.calls, self._libraries.change()
+    def _make_and_keep(
+        self, call: _Call, reach: "Reach", named: dict[str, str], outdated: str
+    ) -> Any:
+        """`outdated` says why an earlier result could not be used."""
+        before, seeds, context_calls = ProcessState(), randomness.states(), current.calls
+        was_changed = self._libraries.change()
         with self._sources.noted():
-            new = self._new(function, arguments, make)
+            new = self._new(call)
         if reach.never:
             return self._pass(new, reach.never)
-        if calls != current.calls:
+        if context_calls != current.calls:
             return self._pass(new, "it calls mapreduce.context(); give it arguments instead")
-        if _reach(function, arguments).ingredients != dict(key):
-            return self._pass(new, "it changes a global, or is the first to import your module")
+        if _key(_reach(call)) != _key(reach):
+            return self._pass(new, _CHANGES_CODE)
         if new.used & self._passing:
             return self._pass(new, "it calls a per_process function whose result is not kept")
 
         bases = [one for one in list(self._kept.values()) if id(one.value) in new.used]
         has_drawn = seeds != randomness.states() or any(base.seeds for base in bases)
-        kept = self._kept[key] = _Kept(
+        kept = self._kept[_key(reach)] = _Kept(
             load=new.load,
             value=new.value,
             bases=bases,
@@ -183,41 +204,34 @@ class KeptResults:
             settings=before.changes(),
         )
         self.reloads.kept(new.load)
+        self.reloads.lost(new.load, outdated)
         if not was_changed and self._libraries.change():
             self._libraries.accept_changes()
             self._ties.add(kept)
         return new.value
 
-    def _earlier(
-        self, key: object, classes: list[type], named: dict[str, str], seeds: dict[str, bytes]
-    ) -> _Kept | None:
-        """The result of an earlier run, which is dropped if this run can't use it."""
-        if (kept := self._kept.get(key)) is None:
-            return None
-        if not _adopt(kept, classes, named, seeds):
-            self._drop(lambda one: one is kept)
-            return None
+    def _used_again(self, kept: _Kept) -> Any:
         watching.open_again(kept.sources.read)
         self._sources.update(kept.sources)
-        return kept
+        return kept.value
 
-    def _make_room(self, call: str) -> None:
+    def _make_room(self, call: _Call) -> None:
         """Drop the earlier result of this call, and in a large process all unused ones."""
         if not self._earlier_ties <= self._in_use():
             self._refuse()  # the new result may replace one whose changes can't be undone
         is_large = self._is_large()
-        if self._drop(lambda one: not one.is_in_use and (is_large or one.load.call == call)):
+        if self._drop(lambda one: not one.is_in_use and (is_large or one.load.call == call.name)):
             gc.collect()
 
-    def _new(self, function: object, arguments: object, make: Callable[[], Any]) -> _New:
+    def _new(self, call: _Call) -> _New:
         start = time.monotonic() - self._making_s
         with _noting_results() as used:
-            value = make()
+            value = call.make()
         took_s = max(0, time.monotonic() - self._making_s - start)
         self._making_s += took_s
-        is_named = isinstance(function, FunctionType) and own_objects.is_users(function)
-        title = getattr(function if is_named else type(value), "__qualname__", "")
-        return _New(value, Load(_call(function, arguments), title, took_s), used)
+        is_named = isinstance(call.function, FunctionType) and own_objects.is_users(call.function)
+        title = getattr(call.function if is_named else type(value), "__qualname__", "")
+        return _New(value, Load(call.name, title, call.keep, took_s), used)
 
     def _pass(self, new: _New, reason: str) -> Any:
         """Leave a result to this run alone. `reason` is for the user, who may not need one."""
@@ -268,21 +282,21 @@ def _noting_results() -> Iterator[set[int]]:
         listeners.remove(note)
 
 
-def _call(function: object, arguments: object) -> str:
-    return f"{getattr(function, '__qualname__', '')}{arguments!r}"
-
-
-def _reach(function: object, arguments: object) -> "Reach":
+def _reach(call: _Call) -> "Reach":
     from mapreduce.reuse.code.origins import Modules  # slow to import
     from mapreduce.reuse.code.reach import Reach
 
     reach = Reach(Modules())
-    reach.add("the call", (function, arguments))
+    reach.add("the call", (call.function, call.arguments))
     try:
         reach.follow_values()
     except OSError as error:  # the file of a module has gone
         reach.never = str(error)
     return reach
+
+
+def _key(reach: "Reach") -> object:
+    return frozenset(reach.ingredients.items())
 
 
 def _code_of(reach: "Reach") -> frozenset[CodeType]:
@@ -309,20 +323,21 @@ def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
     return found | sent | variables(reach.texts, "")
 
 
-def _adopt(
-    kept: _Kept, classes: list[type], named: dict[str, str], seeds: dict[str, bytes]
-) -> bool:
-    """Make a result one of this run. Returns False if it has to be made again."""
+def _adopt(kept: _Kept, classes: list[type], named: dict[str, str]) -> str:
+    """Make a result one of this run. Returns the reason if it has to be made again."""
+    if kept.is_in_use:
+        return "the job's code is loaded again for each task"
     changed = {path for path, _ in named.items() ^ kept.named.items()}
-    if kept.is_in_use or set(map(files.absolute, changed)) - kept.sources.written:
-        return False
-    if not (kept.seeds.items() <= seeds.items() and kept.sources.is_current()):
-        return False
+    changed = {path for path in changed if files.absolute(path) not in kept.sources.written}
+    if changed or not kept.sources.is_current():
+        return f"{min(changed, default='a file')}, which it names or has read, has changed"
+    if not kept.seeds.items() <= randomness.states().items():
+        return "it draws random numbers, and the job has other seeds"
     twins = dict(zip(kept.classes, classes, strict=True))
     try:
         for instance in kept.instances or ():
             object.__setattr__(instance, "__class__", twins[type(instance)])
     except TypeError:  # a class in C is among its bases
-        return False
+        return f"its result holds a {type(instance).__name__}; use a dataclass or a plain type"
     kept.classes, kept.is_in_use = classes, True
-    return processstate.repeat(kept.settings)
+    return "" if processstate.repeat(kept.settings) else "a task has changed one of its settings"

@@ -16,6 +16,7 @@ class Load(NamedTuple):
     """The name of the function with its arguments."""
     title: str
     """Its name for the user."""
+    keep: bool | None
     took_s: float
     """Without the time for inner results."""
 
@@ -44,5 +45,7 @@ class Reloads:
 
 
 def _note(load: Load, reason: str) -> Note:
-    text = f"{load.title}() took {load.took_s:.1f} s, and each action calls it again: {reason}."
-    return Note(topic="reload", subject=load.title, text=text)
+    text = (
+        f"{load.title}() took {load.took_s:.1f} s, and is called again by later actions: {reason}."
+    )
+    return Note(topic="reload", subject=f"{load.title} keep={load.keep}", text=text)

@@ -48,6 +48,10 @@ class Resting:
         """True if the current run has turned out to need a new process."""
         return self._libraries.inputs.is_too_late or self.results.is_too_late
 
+    @property
+    def kept_bytes(self) -> int:
+        return _memory_bytes() if self.results else 0
+
     def take_notes(self, code: CodeLoader) -> tuple[Note, ...]:
         """The advice for the user since the last call."""
         return self.results.reloads.take_notes(

@@ -5,18 +5,27 @@ waited too long, or when the program has ended.
 """
 
 import atexit
+import contextlib
 import os
 import tempfile
 import threading
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Self
 
-from mapreduce.executor.messages import ChildConfig
+from dynamo.cpus import usable_memory_bytes
+from mapreduce.executor.messages import ChildConfig, Rest
 from mapreduce.executor.process import TaskProcess
+from mapreduce.processes.machine import VISIBLE_DEVICES
 from mapreduce.processes.surroundings import surroundings
 
 IDLE_S = 60.0
 """A process waits this long for the next run."""
+KEEPING_IDLE_S = 300.0
+"""The same for one with kept results, which took longer to make."""
+MEMORY_SHARE = 0.5
+"""Kept results may fill this share of the machine's memory, with the copies in new processes."""
+_GPU_FILES = ("/dev/nvidia", "/dev/kfd", "/dev/dri/", "/dev/dxg")
 
 _Origin = tuple[object, Mapping[str, str]]
 """The surroundings in which a process was started, and its own variables."""
@@ -74,6 +83,7 @@ class Spares:
 
     def __init__(self, most: int) -> None:
         self._most = most
+        self._started = 0
         self._has_ended = False
         self._endings = _stock.endings
         self._origins: dict[TaskProcess, _Origin] = {}
@@ -91,8 +101,8 @@ class Spares:
                 break
             process.end()
         else:
-            # The new one may need their memory or GPUs, perhaps for the same model.
-            _stock.end(lambda one: one.is_heavy)
+            self._started += 1
+            _make_room(self._started)
             process = TaskProcess(config, None, variables, may_rest=True)
         self._origins[process] = origin
         return process
@@ -117,14 +127,32 @@ class Spares:
 
     def _keep(self) -> None:
         for process in self._returned:
-            process.rest(IDLE_S)
+            process.rest(Rest(IDLE_S, KEEPING_IDLE_S))
         rested = [process for process in self._returned if process.has_rested()]
         with _stock.lock:
             for process in rested if self._endings == _stock.endings else ():
                 self._returned.remove(process)
                 _stock.processes[process] = self._origins[process]
-            oldest = list(_stock.processes)[: -self._most]
-        _stock.end(oldest.__contains__)
+            spare = sorted(_stock.processes, key=lambda one: one.kept_bytes > 0)[: -self._most]
+        _stock.end(spare.__contains__)
+
+
+def _make_room(started: int) -> None:
+    """End the waiting processes whose GPUs or memory a run may need, perhaps for the same model.
+    `started` is the number of its new processes."""
+    _stock.end(lambda one: VISIBLE_DEVICES in _stock.processes[one][1] or _has_gpu(one.pid))
+    with _stock.lock:
+        sizes = [one.kept_bytes for one in _stock.processes]
+    if sum(sizes) + started * max(sizes, default=0) > MEMORY_SHARE * usable_memory_bytes():
+        _stock.end(lambda one: one.kept_bytes > 0)
+
+
+def _has_gpu(pid: int) -> bool:
+    """A task may use one that it has not asked for."""
+    with contextlib.suppress(OSError):  # it has ended, or this is no Linux
+        links = Path(f"/proc/{pid}/fd").iterdir()
+        return any(str(link.readlink()).startswith(_GPU_FILES) for link in links)
+    return False
 
 
 def _here() -> object:
@@ -135,6 +163,6 @@ def _best(origin: _Origin) -> TaskProcess | None:
     """Remove and return the latest process of this origin; if possible one that has a model."""
     with _stock.lock:
         fitting = [one for one, its in reversed(_stock.processes.items()) if its == origin]
-        if best := max(fitting, key=lambda one: one.is_heavy, default=None):
+        if best := max(fitting, key=lambda one: one.kept_bytes > 0, default=None):
             del _stock.processes[best]
         return best

@@ -16,12 +16,14 @@ def notes(notebook: Notebook, capsys):
     """Runs actions, and returns what each has said."""
     notebook.patch.setattr(result, "_reloads", Counter())
     notebook.write(notebook.site / "words.py", "known = []; learn = known.append")
-    notebook.cell("import mapreduce, time, words")
+    notebook.cell("import collections, mapreduce, time, words")
+    notebook.cell("Row = collections.namedtuple('Row', 'a')")
 
     def run(keep: bool | None, value: str, task: str = "0") -> list[str]:
         notebook.cell(f"@per_process({keep=})\ndef load(): return time.sleep({SLOW_S}), {value}")
         said = []
-        for _ in range(3):
+        for number in range(3):
+            notebook.write(notebook.home / "table", str(number))
             notebook.cell(f"mapreduce.Dataset.range(1).map(lambda _: (load(), {task})).count()")
             said.append(" ".join(capsys.readouterr().err.split()))
         return said
@@ -36,6 +38,8 @@ def notes(notebook: Notebook, capsys):
         (None, "words.learn(1)", "0", "@mapreduce.per_process(keep=True)"),
         (True, "context().params", "0", "it calls mapreduce.context()"),
         (True, "lambda: 0", "0", "its result holds a function"),
+        (True, "Row(1)", "0", "its result holds a Row; use a dataclass"),
+        (True, "open('table').read()", "0", "table, which it names or has read, has changed"),
         (True, "per_process(list)()", "0", "whose result is not kept"),
         (True, "0", "words.learn(1)", "the global state of words has changed"),
         (True, "0", "words.known.append(1)", "the job's code may change words.known"),
@@ -47,6 +51,11 @@ def test_the_reason_is_told_once_and_not_by_the_first_action(notes, keep, value,
     (said,) = filter(None, later)
     assert said.startswith("reload: load() took")
     assert reason in said
+
+
+def test_who_follows_the_advice_hears_of_the_next_obstacle(notes):
+    notes(None, "context().params")
+    assert "it calls mapreduce.context()" in notes(True, "context().params")[1]
 
 
 @pytest.mark.parametrize(("keep", "value"), [(False, "0"), (True, "0"), (True, "words.learn(1)")])

@@ -100,6 +100,28 @@ def test_they_end_at_a_call_and_when_idle(
     assert notebook.run("0")[0] != second
 
 
+def test_one_with_a_kept_result_waits_longer(notebook: Notebook, monkeypatch) -> None:
+    monkeypatch.setattr(spares, "IDLE_S", 0.01)
+    notebook.cell("load = per_process(lambda: os.urandom(9), keep=True)")
+    first = notebook.run("load()")
+    other, _ = notebook.run("0", env={"TOKEN": "a long secret"})
+    wait_until(lambda: has_ended(other), what="the end of the process without a result")
+    assert notebook.run("load()") == first
+
+
+@pytest.mark.parametrize(
+    ("setting", "value", "is_kept"),
+    [("MEMORY_SHARE", 0.5, True), ("MEMORY_SHARE", 0, False), ("_GPU_FILES", "/dev/zero", False)],
+)
+def test_it_yields_to_a_new_process_only_for_memory_or_a_gpu(notebook, setting, value, is_kept):
+    notebook.patch.setattr(spares, setting, value)
+    notebook.cell("load = per_process(lambda: (os.urandom(9), open('/dev/zero')), keep=True)")
+    first = notebook.run("load()[0]")
+    for number in range(3):  # more than may wait
+        notebook.run("0", env={"TOKEN": f"long secret {number}"})
+    assert (notebook.run("load()[0]") == first) is is_kept
+
+
 def test_between_actions_there_is_no_file_and_no_thread(
     notebook: Notebook, monkeypatch: pytest.MonkeyPatch
 ) -> None:
