@@ -80,6 +80,16 @@ def test_a_lost_substitute_is_replaced_by_the_next() -> None:
     assert stores(bench.hears(RequestLost(hinted.message.id), sender=SUBSTITUTE)) == [(other, "n2")]
 
 
+def test_a_put_ends_without_a_hint_if_no_substitute_is_up() -> None:
+    bench = coordinator()
+    for down in ("n2", "n4", "n5"):
+        bench.hears(RequestLost(99), sender=down)
+    [to_n3] = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0))
+    [answer] = bench.hears(StoreCopiesReply(to_n3.message.id), sender="n3")
+    assert answer.message == PutReply(7, ("n1", "n3"))
+    assert stores(bench.hears(Pong(0), sender=SUBSTITUTE) + bench.at(0.5)) == []
+
+
 def test_a_substitute_completes_the_quorum_only_when_the_owners_can_not() -> None:
     bench = coordinator()
     bench.hears(RequestLost(99), sender="n2")

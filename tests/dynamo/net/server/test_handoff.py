@@ -24,6 +24,17 @@ def hints(client: Client) -> dict[str, int]:
     return found
 
 
+def put_until_hinted(client: Client, keys: list[str], value: bytes, absent: str) -> None:
+    """A put leaves no hint while the only fallback counts as down, as it may on a busy machine."""
+    missed = sum(absent in client.locate(key) for key in keys)
+
+    def all_are_hinted() -> bool:
+        client.multi_put(dict.fromkeys(keys, value), timeout_s=DEADLINE_S)
+        return hints(client).get(absent, 0) >= missed
+
+    wait_until(all_are_hinted, f"hints for all that {absent} has missed")
+
+
 @pytest.mark.slow
 def test_a_node_that_was_dead_is_given_what_it_missed_with_no_read(
     four_nodes: ClusterConfig,
@@ -32,15 +43,8 @@ def test_a_node_that_was_dead_is_given_what_it_missed_with_no_read(
     with Client(addresses(four_nodes), prefer="n1") as client:
         client.multi_put(dict.fromkeys(keys, b"before"))
         kill(four_nodes, "n2")
-        client.put("to notice", b"", timeout_s=DEADLINE_S)
         missed = [key for key in keys if "n2" in client.locate(key)]
-
-        def all_are_kept() -> bool:
-            """On a busy machine the only substitute may be taken to be down for a moment."""
-            client.multi_put(dict.fromkeys(keys, b"after"))
-            return hints(client).get("n2", 0) >= len(missed)
-
-        wait_until(all_are_kept, "hints for all it missed")
+        put_until_hinted(client, keys, b"after", "n2")
         ClusterProcesses(four_nodes).up(say=lambda line: None)
         wait_until(lambda: hints(client) == {}, "all hints delivered")
     with Client(addresses(four_nodes), prefer="n2") as client:
@@ -54,8 +58,7 @@ def test_hints_survive_kill_9_of_the_node_that_keeps_them(four_nodes: ClusterCon
     keys = [f"key {number}" for number in range(100)]
     with Client(addresses(four_nodes), prefer="n1") as client:
         kill(four_nodes, "n2")
-        client.multi_put(dict.fromkeys(keys, b"v"), timeout_s=DEADLINE_S)
-        wait_until(lambda: hints(client).get("n2", 0) > 0, "hints")
+        put_until_hinted(client, keys, b"v", "n2")
         kill(four_nodes, "n1", "n3", "n4")
         ClusterProcesses(four_nodes).up(say=lambda line: None)
         wait_until(lambda: hints(client) == {}, "all hints delivered")
@@ -65,12 +68,11 @@ def test_hints_survive_kill_9_of_the_node_that_keeps_them(four_nodes: ClusterCon
 @pytest.mark.slow
 def test_explain_names_who_keeps_a_copy_for_whom(four_nodes: ClusterConfig) -> None:
     with Client(addresses(four_nodes)) as client:
-        client.put("kept", b"before", w=3)
+        client.put("kept", b"before", w=3, timeout_s=DEADLINE_S)
         *_, absent = owners = client.locate("kept")
         kill(four_nodes, absent)
-        client.put("kept", b"after", timeout_s=DEADLINE_S)
+        put_until_hinted(client, ["kept"], b"after", absent)
         (substitute,) = four_nodes.node_addresses.keys() - set(owners)
-        wait_until(lambda: hints(client).get(absent), "the hint")
     result = CliRunner().invoke(main, ["explain", "kept", "--config", str(four_nodes.path)])
     assert f"{absent} (no answer): nothing listens at" in result.stdout
     assert re.search(
