@@ -55,30 +55,18 @@ def outcomes(futures: list["Future[Written]"]) -> Counter[str]:
     )
 
 
-# One node answers everybody. With three each copy travels three times: on a busy machine some of
-# what was let in is not stored by enough of them in time, and says which have stored it; an answer
-# may come too late. What has not been sent when its time is over says so: `Overloaded`.
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("cluster_of", "timeout_s", "allowed"),
-    [
-        ("one_node", 60, {"done", "Overloaded"}),
-        pytest.param(
-            "own_cluster",
-            15,
-            {"done", "Overloaded", "QuorumFailed", "Unreachable"},
-            marks=pytest.mark.faults,
-        ),
-    ],
+    "cluster_of", ["one_node", pytest.param("own_cluster", marks=pytest.mark.faults)]
 )
 def test_2000_callers_with_a_mebibyte_each_are_served_or_refused_in_bounded_memory(
-    cluster_of: str, timeout_s: float, allowed: set[str], request: pytest.FixtureRequest
+    cluster_of: str, request: pytest.FixtureRequest
 ) -> None:
     config: ClusterConfig = request.getfixturevalue(cluster_of)
     value = bytes(MIB)
     with ExitStack() as stack:
         clients = [
-            stack.enter_context(Client(addresses(config), prefer="n1", timeout_s=timeout_s))
+            stack.enter_context(Client(addresses(config), prefer="n1", timeout_s=DEADLINE_S))
             for _ in range(CLIENTS)
         ]
         futures = [
@@ -87,15 +75,12 @@ def test_2000_callers_with_a_mebibyte_each_are_served_or_refused_in_bounded_memo
         ]
         wait(futures)
         ended = outcomes(futures)
-        assert ended["done"] > 0
-        assert set(ended) <= allowed, ended
-        assert ended["Overloaded"] > 0
-        assert ended["Unreachable"] < CALLERS // 4, ended  # 1 in 100, on a machine that is not busy
+        assert set(ended) == {"done", "Overloaded"}, ended
         assert max(peak_memory_bytes(config).values()) < NODE_LIMIT_BYTES
         done = [number for number, future in enumerate(futures) if not future.exception()]
         wait_until(lambda: can_put(clients[0]), "the queues to be worked off")
         for number in done[:: len(done) // 20 + 1]:
-            assert clients[0].get(f"key {number}", timeout_s=60).value == value
+            assert clients[0].get(f"key {number}").value == value
 
 
 @pytest.mark.slow
@@ -104,7 +89,8 @@ def test_2000_readers_of_a_mebibyte_are_served_or_refused_in_bounded_memory(
 ) -> None:
     with ExitStack() as stack:
         clients = [
-            stack.enter_context(Client(addresses(one_node), timeout_s=30)) for _ in range(CLIENTS)
+            stack.enter_context(Client(addresses(one_node), timeout_s=DEADLINE_S))
+            for _ in range(CLIENTS)
         ]
         clients[0].put("key", bytes(MIB))
         futures = [clients[caller % CLIENTS].get_async("key") for caller in range(CALLERS)]
