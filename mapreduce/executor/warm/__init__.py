@@ -9,6 +9,7 @@ libraries        whether runs have changed these; it asks the following
 import_inputs    whether their imports would find the same environment and files
 library_state    whether their variables are as their imports have left them
 shallow_copies   the copies with which these are compared
+compiled_code    whether they have state in C, which can't be compared
 known_libraries  which are compared, and what is harmless in them
 import_spans     hears when an import begins and ends
 log_levels       restores the levels of loggers

@@ -1,4 +1,4 @@
-"""What `library_state` knows about common libraries. It imports only those of Python."""
+"""What is known about the state of common libraries. This module imports only those of Python."""
 
 import csv
 import functools
@@ -25,6 +25,15 @@ _LARGE = {
 }
 """Comparing these would take seconds, and each release fills other tables at its first use. Only
 their `SETTINGS` and `_SETTING_MODULES` are compared."""
+_COMPILED = {
+    *("aiohttp", "charset_normalizer", "httpx", "requests", "urllib3"),
+    *("lxml", "markupsafe", "orjson", "pydantic_core", "ujson", "yaml"),
+    *("mmh3", "rapidfuzz", "regex", "tokenizers", "xxhash"),
+    *("PIL", "cv2", "shapely"),
+    *("faiss", "lightgbm", "onnxruntime", "safetensors", "xgboost"),
+}
+"""These have compiled code, or load some. Ordinary use leaves nothing in C that changes an answer,
+and `library_changes` finds their setters."""
 _SETTING_MODULES = re.compile(
     r"huggingface_hub\.constants|pandas\._config\.config"
     r"|spacy\.(lang\.(\w+\.)?(punctuation|stop_words)|tokens\.underscore)"
@@ -83,8 +92,8 @@ _HARMLESS = {
     "tqdm": {"_instances", "_lock", "monitor", "mp_lock"},
 }
 """By package, the variables and attributes that ordinary use fills and that change no answer."""
-_ONLY_TABLES = {"pytz", "unidecode"}
-"""These have no settings, and load their tables bit by bit."""
+_ONLY_TABLES = {"pytz", "threadpoolctl", "unidecode"}
+"""These have no settings of their own, and load their tables bit by bit."""
 
 
 def is_basic(module: str) -> bool:
@@ -103,6 +112,11 @@ def is_library(name: str) -> bool:
         return not is_own(name)
     file = inspect.getattr_static(module, "__file__", None)
     return not (isinstance(file, str) and is_own_file(file))
+
+
+def is_known(module: str) -> bool:
+    """True for a library whose compiled code is no reason for doubt."""
+    return module.partition(".")[0] in _LARGE | _COMPILED
 
 
 @functools.cache

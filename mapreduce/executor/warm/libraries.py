@@ -6,6 +6,7 @@ from pathlib import Path
 from types import CodeType
 
 from mapreduce.executor.warm import import_spans
+from mapreduce.executor.warm.compiled_code import CompiledCode
 from mapreduce.executor.warm.import_inputs import ImportInputs
 from mapreduce.executor.warm.known_libraries import is_library
 from mapreduce.executor.warm.library_changes import LibraryChanges
@@ -19,6 +20,7 @@ class Libraries:
 
     def __init__(self) -> None:
         self._state = LibraryState()
+        self._compiled = CompiledCode()
         self._levels = LogLevels()
         self.inputs = ImportInputs()
         self._code = LibraryChanges()
@@ -47,8 +49,8 @@ class Libraries:
 
     @property
     def are_comparable(self) -> bool:
-        """False if the last call of `change` could not compare their state."""
-        return self._state.is_known
+        """False if the last call of `change` could not compare all their state."""
+        return self._state.is_known and not self._compiled.has_unknown
 
     def suspicion(self, pickled: bytes, exempt: Set[CodeType] = frozenset()) -> str:
         """Why the loaded job's code, without `exempt`, may have made a change that `change` can't

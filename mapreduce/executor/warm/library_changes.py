@@ -29,12 +29,16 @@ from mapreduce.usercode.isolation.namespaces import Parts
 from mapreduce.usercode.shipping.ownership import is_own, is_own_file
 
 _SETTER = re.compile(
-    r"_?(set|reset|(un)?register|install|enable|disable|configure|patch|use_|add_|manual_seed).*"
+    r"(_|omp_)?(set|reset|(un)?register|install|enable|disable|configure|patch|use_|add_|manual_seed).*"
     r"|use|seed|field_size_limit|putenv|unsetenv"
     r"|Config|pandas"  # of Polars and of tqdm
 )
-_CHANGING_IN_C = re.compile(r"cv2\.(rand.*|kmeans|grabCut)|lxml\.etree\.FunctionNamespace")
-"""These draw from a generator with a fixed seed, or return a global table."""
+_CHANGING = re.compile(
+    r"cv2\.(rand.*|kmeans|grabCut)"  # draw from a generator with a fixed seed
+    r"|lxml\.etree\.FunctionNamespace|spacy\.(util\.)?registry"  # global tables
+    r"|threadpoolctl\..*"
+)
+"""These change state that is not compared, and don't look like setters."""
 _CONTAINERS = (MutableMapping, MutableSequence, MutableSet)
 _RESTORED = {
     *("gc", "locale", "numpy.random", "random", "signal", "warnings"),
@@ -121,7 +125,7 @@ def _suspects(roots: Iterable[tuple[str, Any]], used: NameUse) -> Iterator[str]:
         if id(value) in seen or _is_restored(path) or _is_users(value):
             continue
         seen.add(id(value))
-        if _CHANGING_IN_C.fullmatch(path):
+        if _CHANGING.fullmatch(path):
             yield path
         elif inspect.isroutine(value) or isinstance(value, classmethod | staticmethod):
             *_, owner, name = f".{path}".split(".")

@@ -28,6 +28,7 @@ _STATEFUL = {
     "fsspec.implementations.memory": "files",
     "mapreduce.data.remote": "logins and listings",
     "matplotlib.pyplot": "a figure",
+    "sklearn.experimental": "further estimators",
 }
 """What the ordinary use of a module leaves in the process."""
 
