@@ -1,5 +1,6 @@
 """Far more than a node can take: refused at once, in bounded memory, and service goes on."""
 
+import signal
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, wait
@@ -11,10 +12,12 @@ import pytest
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, Overloaded
 from dynamo.net.client import Client, router
+from dynamo.net.transport import link
 from dynamo.store import Written
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
+from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses, running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 MIB = 1 << 20
 CALLERS = 2000
@@ -100,6 +103,25 @@ def test_2000_readers_of_a_mebibyte_are_served_or_refused_in_bounded_memory(
         assert errors.count(None) > 0
         assert max(peak_memory_bytes(one_node).values()) < NODE_LIMIT_BYTES
         assert clients[0].get("key").value == bytes(MIB)
+
+
+@pytest.mark.slow
+def test_a_put_whose_time_ends_in_the_queue_says_that_it_was_not_sent(
+    one_node: ClusterConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def is_not_sent(client: Client) -> bool:
+        error = client.put_async("key", b"", timeout_s=0.1).exception()
+        return isinstance(error, Overloaded) and "was not sent within 0.1 s" in str(error)
+
+    monkeypatch.setattr(link, "SILENCE_S", FOREVER_S)
+    with Client(addresses(one_node), timeout_s=DEADLINE_S) as client:
+        client.put("before", b"")
+        kill(one_node, "n1", with_signal=signal.SIGSTOP)
+        try:
+            wait_until(lambda: is_not_sent(client), "a put that waits behind an earlier one")
+        finally:
+            kill(one_node, "n1", with_signal=signal.SIGCONT)
+        assert client.get("before").value == b""
 
 
 def test_a_client_refuses_more_than_it_may_hold_though_no_node_answers(
