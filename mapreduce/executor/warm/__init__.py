@@ -19,5 +19,6 @@ kept_results     the results of `per_process(keep=True)`, which later runs may u
 own_objects      what such a result holds of the user's code
 sources          whether the files that such a result was made from have changed
 path_calls       hears of the paths that code tests or builds
+open_files       the files and devices that a process has open
 reloads          tells the user why a slow result is not kept
 """

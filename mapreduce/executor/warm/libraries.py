@@ -1,8 +1,8 @@
 """What the runs in this process have done to its libraries, which stay imported."""
 
 import contextlib
+import os
 from collections.abc import Iterator, Set
-from pathlib import Path
 from types import CodeType
 
 from mapreduce.executor.warm import import_spans
@@ -12,6 +12,7 @@ from mapreduce.executor.warm.known_libraries import is_library
 from mapreduce.executor.warm.library_changes import LibraryChanges
 from mapreduce.executor.warm.library_state import LibraryState
 from mapreduce.executor.warm.log_levels import LogLevels
+from mapreduce.executor.warm.open_files import open_files
 from mapreduce.reuse.code import files
 
 
@@ -32,13 +33,13 @@ class Libraries:
     def _importing(self, module: str) -> Iterator[None]:
         self._state.begin_import()
         self._levels.begin_import()
-        were_open = _open_files()
+        were_open = open_files(os.getpid())
         with self.inputs.noting_searches():
             yield
         if is_library(module):  # what a module of the user changes is no original state
             self._state.end_import()
             self._levels.end_import()
-            self._opened |= _open_files() - were_open
+            self._opened |= open_files(os.getpid()) - were_open
 
     def change(self) -> str:
         """How they differ from newly imported ones, in words for the user. Empty if no difference
@@ -60,7 +61,7 @@ class Libraries:
 
     def has_open_files(self) -> bool:
         """True if a job has left a file open."""
-        return any(map(files.is_data, _open_files() - self._opened))
+        return any(map(files.is_data, open_files(os.getpid()) - self._opened))
 
     def accept_changes(self) -> None:
         """Take their present state for the original one."""
@@ -72,15 +73,3 @@ class Libraries:
         self._code.end_run()
         self._levels.restore()
         self._state.end_run()
-
-
-def _open_files() -> set[str]:
-    if not (descriptors := Path("/proc/self/fd")).exists():
-        import psutil
-
-        return {one.path for one in psutil.Process().open_files()}
-    paths = set()
-    for link in descriptors.iterdir():
-        with contextlib.suppress(OSError):  # that of this listing
-            paths.add(str(link.readlink()))
-    return {path for path in paths if path.startswith("/")}

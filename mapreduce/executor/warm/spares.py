@@ -5,17 +5,16 @@ waited too long, or when the program has ended.
 """
 
 import atexit
-import contextlib
 import os
 import tempfile
 import threading
 from collections.abc import Callable, Mapping
-from pathlib import Path
 from typing import Self
 
 from dynamo.cpus import usable_memory_bytes
 from mapreduce.executor.messages import ChildConfig, Rest
 from mapreduce.executor.process import TaskProcess
+from mapreduce.executor.warm.open_files import open_files
 from mapreduce.processes.machine import VISIBLE_DEVICES
 from mapreduce.processes.surroundings import surroundings
 
@@ -149,10 +148,7 @@ def _make_room(started: int) -> None:
 
 def _has_gpu(pid: int) -> bool:
     """A task may use one that it has not asked for."""
-    with contextlib.suppress(OSError):  # it has ended, or this is no Linux
-        links = Path(f"/proc/{pid}/fd").iterdir()
-        return any(str(link.readlink()).startswith(_GPU_FILES) for link in links)
-    return False
+    return any(path.startswith(_GPU_FILES) for path in open_files(pid))
 
 
 def _here() -> object:
