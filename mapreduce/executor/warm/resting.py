@@ -112,6 +112,10 @@ def _forget_code() -> None:
     tempfile.tempdir = None
     with warnings.catch_warnings():
         pass  # each warning is shown once again
+    # The first lock or pool fixes the default start method, and then no task could choose another.
+    pools = sys.modules.get("multiprocessing")
+    if pools and pools.get_start_method(allow_none=True) == pools.get_all_start_methods()[0]:
+        pools.set_start_method(None, force=True)
     # It would fill the old object of a class again, which keeps what the new class lacks.
     if pickler := sys.modules.get("cloudpickle.cloudpickle"):
         pickler._DYNAMIC_CLASS_TRACKER_BY_ID.clear()

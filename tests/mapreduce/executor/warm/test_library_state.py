@@ -146,6 +146,13 @@ def test_a_file_that_a_library_has_cached_is_read_again(notebook: Notebook, word
     assert notebook.run("words.read('table')") == (process, "new")
 
 
+def test_a_task_can_choose_a_start_method_after_an_action_with_the_default(notebook: Notebook):
+    notebook.cell("import multiprocessing")
+    process, _ = notebook.run("multiprocessing.get_start_method()")
+    assert notebook.run("multiprocessing.set_start_method('spawn')")[0] == process
+    assert notebook.run("multiprocessing.get_start_method(allow_none=True)")[1] is None
+
+
 def test_loggers_get_the_levels_of_their_import(notebook: Notebook, words):
     loggers = "map(logging.getLogger, [words.__name__, 'own'])"
     process, _ = notebook.run(f"[one.setLevel(10) for one in {loggers}]")
