@@ -265,10 +265,8 @@ class Child:
         return result
 
     def _load(self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None]) -> Loaded:
-        loaded = self._code.load(subjob, store, tell)
-        if self._resting:
-            self._resting.results.admit(loaded.code.program)
-        return loaded
+        load = functools.partial(self._code.load, subjob, store, tell)
+        return self._resting.admit(load) if self._resting else load()
 
     def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
         """While the job's requirements are installed, that is the attempt's status."""

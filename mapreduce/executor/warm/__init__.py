@@ -6,6 +6,7 @@ spares           the program's side: the processes that wait, and which may serv
 resting          the child's side: what it drops after a run, and checks before the next
 imported         whether a new process would import the same libraries
 libraries        whether runs have changed these; it asks the following
+import_effects   whether a later run would import them too
 import_inputs    whether their imports would find the same environment and files
 library_state    whether their variables are as their imports have left them
 shallow_copies   the copies with which these are compared

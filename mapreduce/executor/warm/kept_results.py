@@ -102,7 +102,6 @@ class KeptResults:
         self._ties: set[_Kept] = set()
         self._earlier_ties: set[_Kept] = set()
         """Those from before the current run."""
-        self._is_admitted = True
         self._lock = threading.Lock()
         self._has_loop = False
         self._passing: set[int] = set()
@@ -129,19 +128,18 @@ class KeptResults:
         return bool(in_use)
 
     def begin_run(self) -> None:
-        self._earlier_ties, self._is_admitted = self._ties.copy(), not self._ties
+        self._earlier_ties = self._ties.copy()
         for kept in self._kept.values():
             kept.is_in_use = False
 
     def admit(self, program: Program) -> None:
         """Raises `LoadedOnce` unless the program has the functions that tie this process."""
-        if not self._is_admitted:
+        if self._earlier_ties:
             from mapreduce.reuse.code.steps import reach_of  # slow to import
 
             code = _code_of(reach_of(program))
             if not all(tie.code and tie.code <= code for tie in self._earlier_ties):
                 self._refuse()
-            self._is_admitted = True
 
     def _refuse(self) -> None:
         self.is_too_late = True  # the user's code may catch the error

@@ -94,6 +94,27 @@ _HARMLESS = {
 """By package, the variables and attributes that ordinary use fills and that change no answer."""
 _ONLY_TABLES = {"pytz", "threadpoolctl", "unidecode"}
 """These have no settings of their own, and load their tables bit by bit."""
+_DEPENDENCIES = {
+    *("_polars_runtime_32", "bottleneck", "dateutil", "numexpr", "pytz", "six", "tzdata"),
+    *("gmpy2", "joblib", "mpmath", "narwhals", "networkx", "threadpoolctl"),
+    *("blis", "cymem", "murmurhash", "preshed", "spacy_legacy", "spacy_loggers", "srsly", "weasel"),
+    *("aiohappyeyeballs", "aiosignal", "attr", "frozenlist", "multidict", "propcache", "yarl"),
+    *("anyio", "certifi", "h11", "httpcore", "httpcore2", "httpx2", "idna", "truststore"),
+    *("annotated_doc", "annotated_types", "pydantic", "typing_inspection"),
+    *("click", "pygments", "rich", "shellingham", "tqdm", "typer", "wasabi"),
+    *("defusedxml", "filelock", "fsspec", "jinja2", "packaging"),
+    "_remote_module_non_scriptable",  # of torch
+}
+"""What the engine and the known libraries import."""
+_SELF_CONTAINED = _LARGE | _COMPILED | _DEPENDENCIES
+"""Their imports change no answer of other modules. Before you add one, compare the variables of
+Python's modules around its import, and read what the top level of its files does to others."""
+_PLUGINS = (
+    "idna.codec",
+    "pandas.core.arrays.arrow.extension_types",  # teaches pyarrow periods and intervals
+    "sklearn.experimental",
+)
+"""The exceptions among their modules."""
 
 
 def is_basic(module: str) -> bool:
@@ -117,6 +138,11 @@ def is_library(name: str) -> bool:
 def is_known(module: str) -> bool:
     """True for a library whose compiled code is no reason for doubt."""
     return module.partition(".")[0] in _LARGE | _COMPILED
+
+
+def is_self_contained(module: str) -> bool:
+    """True for a module of a library that may stay for a run that would not import it."""
+    return module.partition(".")[0] in _SELF_CONTAINED and not module.startswith(_PLUGINS)
 
 
 @functools.cache

@@ -7,6 +7,7 @@ from types import CodeType
 
 from mapreduce.executor.warm import import_spans
 from mapreduce.executor.warm.compiled_code import CompiledCode
+from mapreduce.executor.warm.import_effects import ImportEffects
 from mapreduce.executor.warm.import_inputs import ImportInputs
 from mapreduce.executor.warm.known_libraries import is_library
 from mapreduce.executor.warm.library_changes import LibraryChanges
@@ -23,6 +24,7 @@ class Libraries:
         self._state = LibraryState()
         self._compiled = CompiledCode()
         self._levels = LogLevels()
+        self.effects = ImportEffects()
         self.inputs = ImportInputs()
         self._code = LibraryChanges()
         self._opened: set[str] = set()
@@ -39,6 +41,7 @@ class Libraries:
         if is_library(module):  # what a module of the user changes is no original state
             self._state.end_import()
             self._levels.end_import()
+            self.effects.end_import(module)
             self._opened |= open_files(os.getpid()) - were_open
 
     def change(self) -> str:
@@ -46,6 +49,8 @@ class Libraries:
         is known."""
         if module := self._state.changed_module():
             return f"the global state of {module} has changed"
+        if module := self.effects.imported_by_task():
+            return f"a task is the first to import {module}"
         return self.inputs.doubt
 
     @property
@@ -66,6 +71,7 @@ class Libraries:
     def accept_changes(self) -> None:
         """Take their present state for the original one."""
         self._state.accept_changes()
+        self.effects.accept_changes()
         self.inputs.doubt = ""
 
     def end_run(self) -> None:

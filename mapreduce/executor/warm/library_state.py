@@ -3,7 +3,7 @@
 Any function may change them, as `jieba.load_userdict` does. So after an import a shallow copy is
 made of each container and object that the new modules reach. A difference counts as a change unless
 it is known to be harmless: a false alarm costs only a new process. What an import changes, as a
-plugin that registers itself, belongs to the original state.
+plugin that registers itself, belongs to the original state; `import_effects` says who may see it.
 """
 
 import sys

@@ -9,9 +9,10 @@ import os
 import sys
 import tempfile
 import warnings
+from collections.abc import Callable
 from pathlib import Path
 
-from mapreduce.executor.loaded_code import CodeLoader
+from mapreduce.executor.loaded_code import CodeLoader, Loaded
 from mapreduce.executor.warm.imported import Imported
 from mapreduce.executor.warm.kept_results import KeptResults
 from mapreduce.executor.warm.libraries import Libraries
@@ -28,7 +29,6 @@ _STATEFUL = {
     "fsspec.implementations.memory": "files",
     "mapreduce.data.remote": "logins and listings",
     "matplotlib.pyplot": "a figure",
-    "sklearn.experimental": "further estimators",
 }
 """What the ordinary use of a module leaves in the process."""
 
@@ -43,6 +43,7 @@ class Resting:
         self._surroundings = surroundings()
         self._modules = set(sys.modules)
         self._collected_bytes = _memory_bytes()
+        self._is_admitted = False
 
     @property
     def is_too_late(self) -> bool:
@@ -52,6 +53,16 @@ class Resting:
     @property
     def kept_bytes(self) -> int:
         return _memory_bytes() if self.results else 0
+
+    def admit(self, load: Callable[[], Loaded]) -> Loaded:
+        """The result of `load`. Raises `LoadedOnce` if that code needs a new process."""
+        if self._is_admitted:
+            return load()
+        with self._libraries.effects.loading():
+            loaded = load()
+        self.results.admit(loaded.code.program)
+        self._is_admitted = True
+        return loaded
 
     def take_notes(self, code: CodeLoader) -> tuple[Note, ...]:
         """The advice for the user since the last call."""
@@ -88,6 +99,7 @@ class Resting:
     def begin_run(self) -> bool:
         """Returns True if a new process would find the same modules as this one."""
         importlib.invalidate_caches()
+        self._is_admitted = False
         self.results.begin_run()
         if not self._libraries.inputs.begin_run():
             return False

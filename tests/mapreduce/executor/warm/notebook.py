@@ -11,6 +11,10 @@ import pytest
 from mapreduce import Job
 from mapreduce.runners.local import runner as local
 
+SELF_CONTAINED = """
+import mapreduce.executor.warm.known_libraries as _known; _known._SELF_CONTAINED.add(__name__)
+"""
+
 
 class Notebook:
     """Its cells run as `__main__`, in the folder `home`. What is in `site` counts as installed."""
@@ -39,6 +43,11 @@ class Notebook:
         path.write_text(textwrap.dedent(text))
         if before:
             os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    def install(self, name: str, text: str) -> None:
+        """Write a library that counts as self-contained, so that its import alone ends no process
+        and can't hide the failure of another check."""
+        self.write(self.site / f"{name}.py", SELF_CONTAINED + textwrap.dedent(text))
 
     def run(self, expression: str, *, is_warm: bool = True, **options: Any) -> tuple[int, Any]:
         """The process of a job with one task, and the value of the expression there."""

@@ -9,9 +9,8 @@ from tests.mapreduce.executor.warm.notebook import Notebook
 
 DRAW = "def draw(): import ctypes; return ctypes.CDLL(None).rand()"
 KNOWN = """
-    import ctypes
+    import anycrc, ctypes
     def work(callback):
-        import anycrc
         return ctypes.CDLL(None).abs(-1), callback()
 """
 
@@ -36,7 +35,7 @@ def test_only_known_extension_modules_keep_the_process(notebook: Notebook, modul
 
 def test_a_known_library_vouches_for_what_it_loads_but_not_for_a_callback(notebook: Notebook):
     notebook.write(notebook.site / "xgboost.py", KNOWN)
-    notebook.cell(f"{DRAW}\ndef work(callback): import xgboost; return xgboost.work(callback)")
+    notebook.cell(f"{DRAW}\nfrom xgboost import work")
     assert notebook.run("work(int)") == notebook.run("work(int)")
     assert not psutil.pid_exists(notebook.run("work(draw)")[0])
 

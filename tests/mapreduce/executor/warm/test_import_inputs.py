@@ -8,7 +8,7 @@ from tests.mapreduce.executor.warm.notebook import Notebook
 @pytest.fixture(autouse=True)
 def backend(notebook: Notebook):
     text = "import os; NAME = os.getenv('BACKEND'); os.environ.setdefault('ITS_OWN', '1')"
-    notebook.write(notebook.site / "backend.py", text)
+    notebook.install("backend", text)
     notebook.cell("""
         import contextlib
         def ask(*swallowed, **variables):
@@ -84,7 +84,7 @@ def test_so_does_keep_true_until_the_value_differs(notebook: Notebook):
 
 
 def test_a_file_with_settings(notebook: Notebook):
-    notebook.write(notebook.site / "styled.py", "with open('rc') as file: STYLE = file.read()")
+    notebook.install("styled", "with open('rc') as file: STYLE = file.read()")
     for style in ("old", "new"):
         notebook.write(notebook.home / "rc", style)
         first = notebook.run("__import__('styled').STYLE")
@@ -102,7 +102,7 @@ def test_a_file_with_settings(notebook: Notebook):
     ],
 )
 def test_a_file_that_comes_and_goes(notebook: Notebook, search):
-    notebook.write(notebook.site / "styled.py", f"import glob, os, pathlib; HAS = bool({search})")
+    notebook.install("styled", f"import glob, os, pathlib; HAS = bool({search})")
     file = notebook.home / "conf" / "rc"
     for change in (file.parent.mkdir, file.touch, file.unlink):
         change()
@@ -118,7 +118,7 @@ def test_a_librarys_own_folder_and_other_new_files_keep_the_process(notebook: No
         importlib.metadata.version("pytest"), os.path.exists("\\0")
         os.path.exists("cache") or os.mkdir("cache")
     """
-    notebook.write(notebook.site / "caching.py", text)
+    notebook.install("caching", text)
     notebook.cell("""
         import mapreduce
         process = mapreduce.Dataset.range(1).map(lambda _: __import__("caching").os.getpid())
@@ -131,7 +131,7 @@ def test_a_librarys_own_folder_and_other_new_files_keep_the_process(notebook: No
 
 def test_a_library_may_put_its_own_function_in_place_of_the_wrapper(notebook: Notebook):
     text = "import os\nold = os.stat\ndef own(*a, **k): return old(*a, **k)\nos.stat = own"
-    notebook.write(notebook.site / "patching.py", text)
+    notebook.install("patching", text)
     assert notebook.run("__import__('patching').own is os.stat and os.path.isdir('.')")[1]
 
 

@@ -60,7 +60,7 @@ def test_the_usual_use_of_libraries_keeps_the_process(notebook: Notebook, is_mod
 def test_a_library_keeps_the_variables_that_it_has_set_when_it_was_imported(
     notebook: Notebook,
 ) -> None:
-    notebook.write(notebook.site / "library.py", "import os; os.environ['OF_LIBRARY'] = '1'")
+    notebook.install("library", "import os; os.environ['OF_LIBRARY'] = '1'")
     notebook.write(notebook.home / "own.py", "import os, library; os.environ['OWN'] = '2'")
     notebook.cell("import own; del os.environ['OF_LIBRARY'], os.environ['OWN']")
     ask = "own.__name__, os.environ['OF_LIBRARY']"
@@ -71,7 +71,7 @@ def test_a_library_keeps_the_variables_that_it_has_set_when_it_was_imported(
 
 def test_but_not_those_that_it_has_removed_again(notebook: Notebook) -> None:
     text = "import os; os.environ['BRIEF'] = '1'; del os.environ['BRIEF']"
-    notebook.write(notebook.site / "library.py", text)
+    notebook.install("library", text)
     notebook.cell("def ask(): import library; return 'BRIEF' in os.environ")
     process, _ = notebook.run("ask()")
     assert notebook.run("ask()") == (process, False)
@@ -95,7 +95,7 @@ def test_but_not_those_that_it_has_removed_again(notebook: Notebook) -> None:
     ],
 )
 def test_a_change_by_a_module_of_the_user_ends_it(notebook: Notebook, statement: str) -> None:
-    notebook.write(notebook.site / "library.py", LIBRARY)
+    notebook.install("library", LIBRARY)
     text = f"def inner(): {statement}\ndef act(): inner()"
     notebook.write(notebook.home / "changes.py", text)
     notebook.cell("from changes import act")
@@ -103,6 +103,6 @@ def test_a_change_by_a_module_of_the_user_ends_it(notebook: Notebook, statement:
 
 
 def test_a_function_that_only_reads_a_table_of_its_library_keeps_it(notebook: Notebook) -> None:
-    notebook.write(notebook.site / "library.py", LIBRARY)
+    notebook.install("library", LIBRARY)
     notebook.cell("from library import load")
     assert notebook.run("len(load().words)") == notebook.run("0")

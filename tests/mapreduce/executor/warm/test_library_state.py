@@ -106,9 +106,9 @@ def test_so_is_a_module_whose_import_was_not_heard(library):
 
 @pytest.fixture
 def words(notebook: Notebook):
-    notebook.write(notebook.site / "words.py", WORDS)
-    notebook.write(notebook.site / "other.py", "")
-    notebook.write(notebook.site / "plugin.py", "import words; words.learn('plugin')")
+    notebook.install("words", WORDS)
+    notebook.install("other", "")
+    notebook.install("plugin", "import words; words.learn('plugin')")
     notebook.write(notebook.home / "own.py", "import words; words.learn('a'); import other")
     notebook.write(notebook.home / "broken.py", "import words; words.learn('a'); 1 / 0")
     notebook.cell("import contextlib, logging, time, words")
@@ -209,7 +209,7 @@ def test_a_lazy_module_is_not_loaded_by_the_check(notebook: Notebook, words):
         sys.modules["plugin"] = util.module_from_spec(spec)
         util.LazyLoader(spec.loader).exec_module(sys.modules["plugin"])
     """
-    notebook.write(notebook.site / "lazy.py", text)
+    notebook.install("lazy", text)
     assert notebook.run("__import__('lazy') and words.show()")[1] == []
 
 

@@ -96,7 +96,7 @@ CHANGES: dict[str, Change] = {
     "the module path": lambda one, n: one.patch.syspath_prepend(one.home / str(n)),
     "the umask": lambda one, n: os.umask(0o027),
     "a limit": limit_files,
-    "an upgrade": lambda one, n: one.write(one.site / "library.py", LIBRARY.format(n)),
+    "an upgrade": lambda one, n: one.install("library", LIBRARY.format(n)),
     "a missing module": lambda one, n: one.write(one.home / "optional.py", ""),
     "a killed process": lambda one, n: os.kill(one.run("0")[0], signal.SIGKILL),
     "state in a module": in_a_task("helper.CALLS.append(n)"),

@@ -18,6 +18,7 @@ def notes(notebook: Notebook, capsys):
     """Runs actions, and returns what each has said."""
     notebook.patch.setattr(result, "_reloads", Counter())
     notebook.write(notebook.site / "words.py", "known = []; learn = known.append")
+    notebook.write(notebook.site / "plugin.py", "")
     notebook.cell("import collections, mapreduce, time, words")
     notebook.cell("Row = collections.namedtuple('Row', 'a')")
 
@@ -45,6 +46,7 @@ def notes(notebook: Notebook, capsys):
         (True, "per_process(list)()", "0", "whose result is not kept"),
         (True, "0", "words.learn(1)", "the global state of words has changed"),
         (True, "0", "words.known.append(1)", "the job's code may change words.known"),
+        (True, "0", "__import__('plugin') and 0", "a task is the first to import plugin"),
     ],
 )
 def test_the_reason_is_told_once_and_not_by_the_first_action(notes, keep, value, task, reason):

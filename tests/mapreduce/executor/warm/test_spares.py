@@ -146,7 +146,7 @@ def test_a_process_that_still_has_a_file_open_or_is_large_ends(notebook: Noteboo
 
 @pytest.mark.parametrize("text", ["sys.path = sys.path[:]", "LOG = open('log', 'w')"])
 def test_what_the_imports_of_nltk_and_onnxruntime_do_keeps_the_process(notebook: Notebook, text):
-    notebook.write(notebook.site / "library.py", f"import sys; {text}")
+    notebook.install("library", f"import sys; {text}")
     assert notebook.run("bool(__import__('library'))") == notebook.run("True")
 
 

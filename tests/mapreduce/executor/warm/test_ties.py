@@ -24,7 +24,7 @@ ASK = "load(), words.show()"
 
 @pytest.fixture(autouse=True)
 def words(notebook: Notebook):
-    notebook.write(notebook.site / "words.py", WORDS)
+    notebook.install("words", WORDS)
     notebook.write(notebook.home / "table", "old")
     notebook.write(notebook.home / "other", "new")
     notebook.cell("import contextlib, time, words")
@@ -74,7 +74,7 @@ def test_so_does_the_loss_of_the_result(notebook: Notebook):
 
 
 def test_a_call_that_only_looks_like_a_change_ties_the_process_too(notebook: Notebook):
-    notebook.write(notebook.site / "hidden.py", "def set_mode(): pass")
+    notebook.install("hidden", "def set_mode(): pass")
     notebook.cell("import hidden; load = per_process(lambda: hidden.set_mode(), keep=True)")
     process, _ = notebook.run("load()")
     assert notebook.run("load()")[0] == process
@@ -84,7 +84,7 @@ def test_a_call_that_only_looks_like_a_change_ties_the_process_too(notebook: Not
 
 def test_so_does_a_library_that_can_not_be_compared(notebook: Notebook):
     text = "import sys, types; sys.modules['made'] = made = types.ModuleType('made')"
-    notebook.write(notebook.site / "odd.py", f"def start(): {text}; made.__file__ = __file__")
+    notebook.install("odd", f"def start(): {text}; made.__file__ = __file__")
     notebook.cell("import odd; load = per_process(lambda: odd.start(), keep=True)")
     assert not psutil.pid_exists(notebook.run("odd.start()")[0])
     process, _ = notebook.run("load()")
