@@ -15,7 +15,9 @@ known_libraries  which are compared, and what is harmless in them
 import_spans     hears when an import begins and ends
 log_levels       restores the levels of loggers
 library_changes  whether the job's code may have changed what is not compared
-name_use         what its bytecode does with names
+library_calls    the same for the code of unknown libraries
+suspects         what looks like such a change
+name_use         what bytecode does with names
 kept_results     the results of `per_process(keep=True)`, which later runs may use
 own_objects      what such a result holds of the user's code
 sources          whether the files that such a result was made from have changed

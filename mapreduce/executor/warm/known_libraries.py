@@ -95,18 +95,18 @@ _HARMLESS = {
 _ONLY_TABLES = {"pytz", "threadpoolctl", "unidecode"}
 """These have no settings of their own, and load their tables bit by bit."""
 _DEPENDENCIES = {
-    *("_polars_runtime_32", "bottleneck", "dateutil", "numexpr", "pytz", "six", "tzdata"),
-    *("gmpy2", "joblib", "mpmath", "narwhals", "networkx", "threadpoolctl"),
+    *("_polars_runtime_32", "bottleneck", "dateutil", "numexpr", "six", "tzdata"),
+    *("gmpy2", "joblib", "mpmath", "narwhals", "networkx"),
     *("blis", "cymem", "murmurhash", "preshed", "spacy_legacy", "spacy_loggers", "srsly", "weasel"),
     *("aiohappyeyeballs", "aiosignal", "attr", "frozenlist", "multidict", "propcache", "yarl"),
     *("anyio", "certifi", "h11", "httpcore", "httpcore2", "httpx2", "idna", "truststore"),
     *("annotated_doc", "annotated_types", "pydantic", "typing_inspection"),
     *("click", "pygments", "rich", "shellingham", "tqdm", "typer", "wasabi"),
-    *("defusedxml", "filelock", "fsspec", "jinja2", "packaging"),
+    *("chardet", "defusedxml", "filelock", "fsspec", "jinja2", "packaging", "simplejson"),
     "_remote_module_non_scriptable",  # of torch
 }
 """What the engine and the known libraries import."""
-_SELF_CONTAINED = _LARGE | _COMPILED | _DEPENDENCIES
+_SELF_CONTAINED = _LARGE | _COMPILED | _ONLY_TABLES | _DEPENDENCIES | {"bs4", "nltk", "soupsieve"}
 """Their imports change no answer of other modules. Before you add one, compare the variables of
 Python's modules around its import, and read what the top level of its files does to others."""
 _PLUGINS = (
@@ -142,6 +142,8 @@ def is_known(module: str) -> bool:
 
 def is_self_contained(module: str) -> bool:
     """True for a module of a library that may stay for a run that would not import it."""
+    if module.endswith("__mypyc"):  # it only holds the code of modules that count themselves
+        return True
     return module.partition(".")[0] in _SELF_CONTAINED and not module.startswith(_PLUGINS)
 
 

@@ -10,6 +10,7 @@ from mapreduce.executor.warm.compiled_code import CompiledCode
 from mapreduce.executor.warm.import_effects import ImportEffects
 from mapreduce.executor.warm.import_inputs import ImportInputs
 from mapreduce.executor.warm.known_libraries import is_library
+from mapreduce.executor.warm.library_calls import LibraryCalls
 from mapreduce.executor.warm.library_changes import LibraryChanges
 from mapreduce.executor.warm.library_state import LibraryState
 from mapreduce.executor.warm.log_levels import LogLevels
@@ -21,7 +22,8 @@ class Libraries:
     """Create it before any code of the user runs."""
 
     def __init__(self) -> None:
-        self._state = LibraryState()
+        self._calls = LibraryCalls()
+        self._state = LibraryState(self._calls.add)
         self._compiled = CompiledCode()
         self._levels = LogLevels()
         self.effects = ImportEffects()
@@ -55,8 +57,10 @@ class Libraries:
 
     @property
     def are_comparable(self) -> bool:
-        """False if the last call of `change` could not compare all their state."""
-        return self._state.is_known and not self._compiled.has_unknown
+        """False if the last call of `change` could not compare all that they may have changed."""
+        return self._state.is_known and not (
+            self._compiled.has_unknown or self._calls.has_suspect()
+        )
 
     def suspicion(self, pickled: bytes, exempt: Set[CodeType] = frozenset()) -> str:
         """Why the loaded job's code, without `exempt`, may have made a change that `change` can't

@@ -8,6 +8,7 @@ plugin that registers itself, belongs to the original state; `import_effects` sa
 
 import sys
 from collections.abc import Callable
+from types import FunctionType
 
 from mapreduce.executor.warm.known_libraries import SETTINGS, is_compared, is_library
 from mapreduce.executor.warm.shallow_copies import Copies, Copy, Uncheckable
@@ -17,10 +18,10 @@ MOST_COMPARISONS = 3_000_000
 
 
 class LibraryState:
-    """Create it before any code of the user runs."""
+    """Create it before any code of the user runs. `found` is as for `Copies`."""
 
-    def __init__(self) -> None:
-        self._copies = Copies()
+    def __init__(self, found: Callable[[FunctionType], None] = lambda _: None) -> None:
+        self._copies = Copies(found)
         self._modules: set[str] = set()
         self._changed: set[Copy] = set()
         """At the last comparison. An import does not make these the original state."""

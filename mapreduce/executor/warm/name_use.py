@@ -28,6 +28,8 @@ class NameUse(NamedTuple):
     operations: Set[str]
     mutated: Set[str]
     """The attributes that it changes in place, except those of `self`."""
+    dropped: Set[str]
+    """What it calls without using the result, written as in `pairs`. A plain name as ".print"."""
 
 
 def joined(uses: Iterable[NameUse]) -> NameUse:
@@ -37,7 +39,7 @@ def joined(uses: Iterable[NameUse]) -> NameUse:
 @functools.lru_cache(maxsize=4096)
 def use_of(code: CodeType) -> NameUse:
     loads, stores, imports, aliases, pairs, operations = (set[str]() for _ in range(6))
-    previous, has_imported = None, False
+    previous, has_imported = "?", False
     for one in (steps := _steps(code)):
         operations.add(one.opname)
         if one.opname == "IMPORT_NAME":
@@ -50,13 +52,32 @@ def use_of(code: CodeType) -> NameUse:
                 aliases.update(one.argval if type(one.argval) is tuple else [one.argval])
         elif one.opcode in dis.hasname:
             loads.add(one.argval)
-            owner = previous if isinstance(previous, str) else "?"
-            pairs.add(f"{'' if one.opname == 'IMPORT_FROM' else owner}.{one.argval}")
-        previous = one.argval[-1] if type(one.argval) is tuple and one.argval else one.argval
+            pairs.add(f"{'' if one.opname == 'IMPORT_FROM' else previous}.{one.argval}")
+        previous = _name(one)
         has_imported = one.opname.startswith("IMPORT_")
     if "setattr" in loads:
         stores.update(text for text in code.co_consts if isinstance(text, str))
-    return NameUse(loads, stores, imports, aliases, pairs, operations, set(_mutated(steps)))
+    mutated, dropped = set(_mutated(steps)), set(_dropped(steps))
+    return NameUse(loads, stores, imports, aliases, pairs, operations, mutated, dropped)
+
+
+def _dropped(steps: list[dis.Instruction]) -> Iterator[str]:
+    """A call begins at the same place in the source as its function, and its arguments don't."""
+    loaded: dict[object, str] = {}
+    for previous, one, following in zip(steps, steps[1:], steps[2:]):
+        place = one.positions and (one.positions.lineno, one.positions.col_offset)
+        if one.opname in ("LOAD_ATTR", "LOAD_METHOD"):
+            loaded[place] = f"{_name(previous)}.{one.argval}"
+        elif "LOAD_" in one.opname and "CONST" not in one.opname:
+            loaded[place] = f".{_name(one)}"
+        elif one.opname.startswith("CALL") and following.opname == "POP_TOP" and place in loaded:
+            yield loaded[place]
+
+
+def _name(step: dis.Instruction) -> str:
+    """From Python 3.13 on, one instruction may have two names."""
+    name = step.argval[-1] if type(step.argval) is tuple and step.argval else step.argval
+    return name if isinstance(name, str) else "?"
 
 
 def _mutated(steps: list[dis.Instruction]) -> Iterator[str]:
@@ -82,6 +103,22 @@ def mutated_globals(code: CodeType) -> Set[str]:
 def _mutates(step: dis.Instruction) -> bool:
     is_call = step.opcode in dis.hasname and step.argval in MUTATORS
     return is_call or step.opname in ("STORE_SUBSCR", "DELETE_SUBSCR")
+
+
+@functools.lru_cache(maxsize=4096)
+def returns_nothing(code: CodeType) -> bool:
+    """True for a function that returns None on all its paths, and is no generator."""
+    results = [
+        previous if one.opname == "RETURN_VALUE" else one
+        for previous, one in itertools.pairwise(_steps(code))
+        if one.opname.startswith(("RETURN_", "YIELD_"))
+    ]
+    return all(one.opname.endswith("_CONST") and one.argval is None for one in results)
+
+
+def has_import(code: CodeType) -> bool:
+    """Much faster than `use_of`."""
+    return dis.opmap["IMPORT_NAME"] in code.co_code[::2]
 
 
 def inner(code: CodeType) -> list[CodeType]:

@@ -75,7 +75,10 @@ class Copy:
 
 
 class Copies:
-    def __init__(self) -> None:
+    """`found` hears of each function of the libraries."""
+
+    def __init__(self, found: Callable[[FunctionType], None]) -> None:
+        self._found = found
         self.cached_functions: list[Any] = []
         """Those with an `lru_cache` that was empty. They have no copy."""
         self._copies: list[Copy] = []
@@ -118,6 +121,7 @@ class Copies:
         """Copy one object if it can change. Returns those that it refers to."""
         kind = type(value)
         if kind is FunctionType:
+            self._found(value)
             return value.__closure__, value.__defaults__, value.__kwdefaults__, vars(value)
         if issubclass(kind, type):  # a class shows only a proxy of its dict
             return kind, *value.__bases__, *gc.get_referents(vars(value))
@@ -125,7 +129,7 @@ class Copies:
             return gc.get_referents(value)
         if kind is _CACHED_FUNCTION and not value.cache_info().currsize:
             self.cached_functions.append(value)
-            return ()
+            return [value.__wrapped__]
         if (read := self._reader(kind)) is None:
             return ()
         attributes = _attributes(value)  # first, as Python may make the dict only now

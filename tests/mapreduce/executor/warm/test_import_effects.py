@@ -79,7 +79,8 @@ def test_an_import_by_a_kept_function_stays_with_its_result(notebook: Notebook):
 
 def test_a_known_library_stays_for_all_actions_unless_it_loads_a_plugin(notebook: Notebook):
     (notebook.site / "without_code").mkdir()
-    notebook.write(notebook.site / "xgboost.py", "import without_code")
+    notebook.write(notebook.site / "a1__mypyc.py", "")
+    notebook.write(notebook.site / "xgboost.py", "import a1__mypyc, without_code")
     notebook.write(notebook.site / "lightgbm.py", "import first")
     process, _ = notebook.run("__import__('xgboost') and 0")
     assert notebook.run(f"__import__('lightgbm') and {ASK}") == (process, "first")

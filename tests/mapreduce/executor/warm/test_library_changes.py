@@ -6,9 +6,10 @@ import pytest
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 USES = """
-import collections, datetime, hashlib, json, logging, math, random, re, time
+import collections, copy, datetime, hashlib, heapq, io, json, logging, math, random, re, time
 from pathlib import Path
 from typing import Optional, Tuple
+from mapreduce import context
 import numpy as np, pandas as pd, pyarrow.compute as pc
 
 class Point:
@@ -20,6 +21,9 @@ def act():
     logging.getLogger("a").info(re.sub("a", "b", json.dumps(Point().name)))
     random.seed(1); np.random.seed(1); os.environ["A"] = "b"
     counts = collections.Counter(); counts.update("ab"); [].append(hashlib.md5(b"").digest())
+    heapq.heappush([], math.floor(1)); json.dump(copy.deepcopy([]), io.StringIO()); time.sleep(0)
+    print(re.escape("a"), file=sys.stderr); np.save(io.BytesIO(), 1); logging.info("a")
+    Path("b").write_text("a"); os.remove("b"); context().count("a")
     frame = pd.DataFrame({"a": np.arange(3)}).set_index("a").reset_index()
     frame["b"] = pd.to_datetime([datetime.date.today()] * 3)
     return math.sqrt(pc.sum([1]).as_py()), time.time(), Path("a").exists(), os.path.join("a")
@@ -52,7 +56,7 @@ def note_inside(name):
 
 @pytest.mark.parametrize("is_module", [False, True])
 def test_the_usual_use_of_libraries_keeps_the_process(notebook: Notebook, is_module: bool) -> None:
-    notebook.write(notebook.home / "uses.py", f"import os{USES}")
+    notebook.write(notebook.home / "uses.py", f"import os, sys{USES}")
     notebook.cell("from uses import act" if is_module else USES)
     assert notebook.run("act()")[0] == notebook.run("act()")[0]
 
@@ -83,6 +87,12 @@ def test_but_not_those_that_it_has_removed_again(notebook: Notebook) -> None:
         "import json; json.JSONEncoder.default = str",
         "import string as s; setattr(s, 'digits', '')",
         "from mimetypes import types_map; types_map['.a'] = 'b'",
+        "import threading; threading.stack_size(1 << 20)",
+        "import threading as t; (t\n.stack_size(max(1, 1 << 20) if t else 0))",
+        "from threading import stack_size; stack_size(*[1 << 20])",
+        "import site; return site.abs_paths()",
+        "from collections.abc import Sequence; Sequence.register(set)",
+        "import contextlib; contextlib.nullcontext().__enter__()",
         "import library; library.options.level += 1",
         "import library; library.load().words.add('a')",
         "import library; library.load().words |= {'a'}",

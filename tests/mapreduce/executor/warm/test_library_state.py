@@ -179,9 +179,13 @@ def test_the_settings_of_python_and_of_large_libraries_count(notebook: Notebook,
 @pytest.mark.parametrize(
     ("module", "use", "change"),
     [
-        ("spacy", "spacy.blank('en')('a')", "spacy.Language.component('own')(lambda doc: doc)"),
-        ("spacy", "spacy.blank('en').add_pipe('ner')", "spacy.registry.misc('own')(lambda: 1)"),
-        ("spacy", "spacy.blank('en')", "found = spacy.blank('en').Defaults.infixes; found.pop()"),
+        ("spacy", "_ = spacy.blank('en')('a')", "spacy.Language.component('own')(lambda doc: doc)"),
+        ("spacy", "_ = spacy.blank('en').add_pipe('ner')", "spacy.registry.misc('own')(lambda: 1)"),
+        (
+            "spacy",
+            "_ = spacy.blank('en')",
+            "found = spacy.blank('en').Defaults.infixes; found.pop()",
+        ),
         ("spacy", "pass", "spacy.registry.misc('own')(len)"),
         ("sklearn", "pass", "from sklearn.experimental import enable_iterative_imputer"),
         (
@@ -190,15 +194,17 @@ def test_the_settings_of_python_and_of_large_libraries_count(notebook: Notebook,
             "import threadpoolctl; threadpoolctl.threadpool_limits(1)",
         ),
         ("torch", "with torch.autocast('cpu'): pass", "torch.autocast('cpu').__enter__()"),
+        ("torch", "torch.nn.init.ones_(torch.ones(1))", "torch.library.define('a::b', '() -> ()')"),
+        ("sympy", "return str(sympy.S('x + 1'))", "return sympy.init_printing(order='rev-lex')"),
         ("lxml.etree", "lxml.etree.XML('<a/>')", "lxml.etree.FunctionNamespace(None)['f'] = len"),
     ],
 )
 def test_real_libraries_stay_until_they_are_changed(notebook: Notebook, module, use, change):
     if not importlib.util.find_spec(module.partition(".")[0]):
         pytest.skip(f"{module} is not installed")
-    notebook.cell(f"def use():\n import {module}\n {use}")
+    notebook.cell(f"def work():\n import {module}\n {use}")
     notebook.cell(f"def change():\n import {module}\n {change}")
-    assert notebook.run("use()") == notebook.run("use()")
+    assert notebook.run("work()") == notebook.run("work()")
     assert not psutil.pid_exists(notebook.run("change()")[0])
 
 
