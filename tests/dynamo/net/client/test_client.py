@@ -23,7 +23,7 @@ from dynamo.errors import (
     TooLarge,
     Unreachable,
 )
-from dynamo.net.client import Client
+from dynamo.net.client import Client, router
 from dynamo.net.transport import link
 from dynamo.protocol.messages import Get
 from dynamo.store import Written
@@ -278,7 +278,7 @@ def test_an_error_in_the_thread_of_a_client_ends_all_its_calls(
     client = Client([f"127.0.0.1:{port}"], timeout_s=3600)
     waiting = client.put_async("k", b"v")
     with monkeypatch.context() as broken:
-        broken.setattr(client._router, "_open_bytes", None)
+        broken.setattr(router, "IN_FLIGHT_LIMIT_BYTES", None)  # read only if another call is open
         causing = client.put_async("k", b"v")
         for call in waiting, causing:
             with pytest.raises(Unreachable, match=r"has failed, make a new one: TypeError\("):
