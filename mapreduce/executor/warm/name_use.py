@@ -55,8 +55,12 @@ def use_of(code: CodeType) -> NameUse:
             pairs.add(f"{'' if one.opname == 'IMPORT_FROM' else previous}.{one.argval}")
         previous = _name(one)
         has_imported = one.opname.startswith("IMPORT_")
+    texts = {text for text in code.co_consts if isinstance(text, str)}
     if "setattr" in loads:
-        stores.update(text for text in code.co_consts if isinstance(text, str))
+        stores |= texts
+    if "getattr" in loads:
+        loads |= texts
+        pairs.update(f".{text}" for text in texts)
     mutated, dropped = set(_mutated(steps)), set(_dropped(steps))
     return NameUse(loads, stores, imports, aliases, pairs, operations, mutated, dropped)
 

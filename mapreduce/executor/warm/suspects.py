@@ -40,6 +40,8 @@ _SETTER = re.compile(
 _CHANGING = re.compile(
     r"cv2\.(rand.*|kmeans|grabCut)"  # draw from a generator with a fixed seed
     r"|lxml\.etree\.FunctionNamespace|spacy\.(util\.)?registry"  # global tables
+    r"|torch\.(library(\..*)?|_library\..*)"  # defines operators
+    r"|(_thread|threading)\.stack_size"  # a getter and a setter
     r"|defusedxml\.defuse_stdlib|threadpoolctl\..*"
 )
 """These change state that is not compared, and don't look like setters."""
