@@ -26,7 +26,7 @@ _LARGE = {
 """Comparing these would take seconds, and each release fills other tables at its first use. Only
 their `SETTINGS` and `_SETTING_MODULES` are compared."""
 _COMPILED = {
-    *("aiohttp", "charset_normalizer", "httpx", "requests", "urllib3"),
+    *("aiohttp", "chardet", "charset_normalizer", "httpx", "requests", "urllib3"),
     *("lxml", "markupsafe", "orjson", "pydantic_core", "ujson", "yaml"),
     *("mmh3", "rapidfuzz", "regex", "tokenizers", "xxhash"),
     *("PIL", "cv2", "shapely"),
@@ -102,7 +102,7 @@ _DEPENDENCIES = {
     *("anyio", "certifi", "h11", "httpcore", "httpcore2", "httpx2", "idna", "truststore"),
     *("annotated_doc", "annotated_types", "pydantic", "typing_inspection"),
     *("click", "pygments", "rich", "shellingham", "tqdm", "typer", "wasabi"),
-    *("chardet", "defusedxml", "filelock", "fsspec", "jinja2", "packaging", "simplejson"),
+    *("defusedxml", "filelock", "fsspec", "jinja2", "packaging", "simplejson"),
     "_remote_module_non_scriptable",  # of torch
 }
 """What the engine and the known libraries import."""
