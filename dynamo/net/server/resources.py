@@ -28,7 +28,8 @@ class Resources:
 
         A disk that has become full stays so until some more than its reserve is free: `is_full`.
         """
-        if time.monotonic() >= self._refresh_at:
+        # While one caller measures, the others get the last figures. A new node has none yet.
+        if not self._disk_status or time.monotonic() >= self._refresh_at:
             self._refresh_at = time.monotonic() + REFRESH_S
             usage = get_hub().threadpool.apply(self._disk.usage)
             sizes = self._disk.partition_bytes()
