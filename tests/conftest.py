@@ -5,14 +5,14 @@ import os
 import re
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from mapreduce import end_processes
-from tests import running
+from tests import forks, running
 from tests.waiting import wait_until
 
 pytest_plugins = ["tests.costs", "tests.skips"]
@@ -31,8 +31,29 @@ settings.register_profile("short", settings.get_profile("repeatable"), max_examp
 settings.register_profile("thorough", settings.get_profile("repeatable"), max_examples=400)
 
 
+PARENTS = pytest.StashKey[forks.Parents]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--spawn", action="store_true", help="treat all tests as marked `spawns`")
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    parents = session.config.stash[PARENTS] = forks.Parents()
+    session.config.add_cleanup(parents.close)
+    if sys.platform == "linux" and not session.config.getoption("spawn"):
+        parents.install()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    item.config.stash[PARENTS].are_used = not item.get_closest_marker("spawns")
+    return (yield)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """`make test` leaves out slow tests, and most examples of the others."""
+    config.addinivalue_line("markers", "spawns: its processes start afresh, not as forks")
     is_short = "not slow" in config.option.markexpr
     default = "short" if is_short else "repeatable"
     settings.load_profile(config.getoption("--hypothesis-profile") or default)
@@ -66,8 +87,8 @@ def child_processes() -> dict[int, str]:
     for task in Path("/proc/self/task").glob("*/children"):
         for pid in map(int, _text(task).split()):
             command = _command_line(pid)
-            # multiprocessing keeps one tracker for the life of the interpreter.
-            if command and "resource_tracker" not in command:
+            # multiprocessing's tracker and the parents of forks live as long as the interpreter.
+            if command and "resource_tracker" not in command and forks.__file__ not in command:
                 children[pid] = command
     return children
 

@@ -10,7 +10,7 @@ import pytest
 from mapreduce.cluster.launch.loopback import write_config
 from tests.waiting import DEADLINE_S
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.spawns]
 
 JOB = """
 from helpers import words

@@ -227,7 +227,8 @@ def test_the_worker_s_environment_is_nowhere(boxed: Bench) -> None:
 
 
 def living() -> set[int]:
-    return {pid for pid in killing.descendants(os.getpid()) if alive(pid)}
+    families = ({child, *killing.descendants(child)} for child in child_processes())
+    return {pid for family in families for pid in family if alive(pid)}
 
 
 @pytest.mark.slow
