@@ -1,6 +1,8 @@
 """The commands `dynamo` and `mapreduce`."""
 
+import atexit
 import contextlib
+import gc
 import os
 import sys
 from pathlib import Path
@@ -19,3 +21,6 @@ def _look_here_last() -> None:
 if __name__ != "dynamo.cli":  # in a checkout; two names would give two copies of each module
     raise ImportError(f"import the commands as dynamo.cli, not as {__name__}")
 _look_here_last()
+# Python looks for garbage while it loads libraries and when it exits. Most commands take less time.
+gc.set_threshold(100_000, 20, 20)
+atexit.register(gc.freeze)

@@ -13,16 +13,14 @@ import click
 from dynamo import ending
 from dynamo.cli.errors import CommandGroup, Later
 from dynamo.cli.options import (
-    CONTEXT_SETTINGS,
     become_server,
     config_file_option,
     config_option,
-    json_option,
-    local_files,
     open_store,
     ready_option,
     say_ready,
 )
+from dynamo.cli.plain_options import CONTEXT_SETTINGS, json_option, local_files
 from dynamo.cli.store.dashed_values import DashedValues
 from dynamo.cli.store.request_options import refuse_for_files, request_options
 from dynamo.cli.views import show

@@ -2,17 +2,9 @@
 
 import click
 
-from dynamo.cli.cluster.worker import worker
 from dynamo.cli.errors import CommandGroup, Later
-from dynamo.cli.options import (
-    CONTEXT_SETTINGS,
-    become_server,
-    config_file_option,
-    ready_option,
-    say_ready,
-)
+from dynamo.cli.plain_options import CONTEXT_SETTINGS
 from dynamo.cli.version import version_option
-from dynamo.config import ClusterConfig
 
 
 @click.group(cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
@@ -36,57 +28,13 @@ def main() -> None:
     """
 
 
-# The cluster -------------------------------------------------------------------------------------
-
-
 for command in (
     ("init", "cluster.init:init", "Write a cluster.ini to begin with."),
     ("up", "cluster.up_down:up", "Start the servers in cluster.ini."),
     ("down", "cluster.up_down:down", "Stop the servers that `up` started."),
     ("keys", "cluster.keys:keys_group", "Decide who may use the cluster."),
-):
-    main.add_command(Later(*command))
-
-
-@main.command(short_help="Run a master.")
-@click.argument("name")
-@config_file_option
-@ready_option
-def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
-    """Run the master NAME of cluster.ini until it is stopped (Ctrl-C or SIGTERM).
-
-    \b
-    Example:
-      mapreduce master m1
-    """
-    me = config.master(name)
-    from dynamo.net.client import Client
-    from mapreduce.cluster.description import describe
-    from mapreduce.cluster.master import server as master
-    from mapreduce.reuse.cluster.entries import DAY_S, Limits
-    from mapreduce.scheduling.policy import Policy
-
-    become_server(config)
-    ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
-    nodes, description = config.node_addresses.values(), describe(config)
-    with Client(nodes, silence_s=config.timeout_s, cluster=config.name) as store:
-        master.serve(
-            me,
-            config.masters,
-            store,
-            ready,
-            Policy(preempt_after_s=config.preempt_after_s),
-            trusted_network=config.trusted_network,
-            sandboxed=description.sandboxed,
-            description=description,
-            cache_limits=Limits(config.cache_mb << 20, config.cache_days * DAY_S),
-            cluster=config.name,
-        )
-
-
-main.add_command(worker)
-
-for command in (
+    ("master", "cluster.master:master", "Run a master."),
+    ("worker", "cluster.worker:worker", "Run a worker."),
     ("submit", "jobs.submit:submit", "Upload inputs, run a job, and fetch its output."),
     ("new_job", "jobs.submit:new_job", "Create a job: its code, inputs and output."),
     ("run_job", "jobs.submit:run_job", "Start a job."),

@@ -1,8 +1,6 @@
-"""Options that many commands share, and how commands open the store."""
+"""Options of the commands that use a cluster, and how they open its store and masters."""
 
-import atexit
 import contextlib
-import gc
 import os
 import resource
 import socket
@@ -14,6 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from dynamo import addresses, ending, keyfiles
+from dynamo.cli.plain_options import local_files
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
 from dynamo.config.from_key import load_for_client
@@ -22,16 +21,8 @@ from dynamo.store import Store
 from mapreduce.cluster.launch import worker_counts
 
 if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
-
     from mapreduce.cluster.connection import Connection
     from mapreduce.runners.cluster.connections import Connections
-
-# Python looks for garbage while it loads libraries and when it exits. Most commands take less time.
-gc.set_threshold(100_000, 20, 20)
-atexit.register(gc.freeze)
-
-CONTEXT_SETTINGS = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 
 
 def load_config(ctx: click.Context, path: str, *, needs_file: bool = False) -> ClusterConfig:
@@ -69,15 +60,6 @@ def become_server(config: ClusterConfig) -> None:
     click.get_current_context().call_on_close(restore)
 
 
-def local_files(
-    ctx: click.Context, parameter: click.Parameter, incomplete: str
-) -> "list[CompletionItem]":
-    """Completes an argument in the shell with the names of local files."""
-    from click.shell_completion import CompletionItem
-
-    return [CompletionItem(incomplete, type="file")]
-
-
 _config_option = partial(
     click.option,
     "--config",
@@ -97,10 +79,6 @@ config_file_option = _config_option(
 """For commands that run servers or change the cluster as cluster.ini says: they need the file."""
 unread_config_option = _config_option()
 """The command gets the path, for `load_config`."""
-details_option = click.option(
-    "--details", is_flag=True, help="At the end, also show stages, usage and all counters."
-)
-json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 ready_option = click.option("--ready-fd", type=int, default=None, hidden=True)
 """The pipe on which a server reports to `mapreduce up` that it is ready."""
 ssh_option = click.option("--ssh", "over_ssh", is_flag=True, help="On all hosts, over ssh.")

@@ -11,14 +11,8 @@ from msgspec.structs import replace
 from dynamo import keyfiles, people
 from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.errors import CommandGroup
-from dynamo.cli.options import (
-    CONTEXT_SETTINGS,
-    config_file_option,
-    config_option,
-    json_option,
-    open_store,
-    ssh_option,
-)
+from dynamo.cli.options import config_file_option, config_option, open_store, ssh_option
+from dynamo.cli.plain_options import CONTEXT_SETTINGS, json_option
 from dynamo.cli.store.s3 import first_gateway
 from dynamo.cli.views import gateway_view, servers_view, show
 from dynamo.config import ClusterConfig

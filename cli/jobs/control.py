@@ -11,14 +11,8 @@ from typing import Any
 
 import click
 
-from dynamo.cli.options import (
-    config_option,
-    details_option,
-    json_option,
-    open_cluster,
-    open_master,
-    open_store,
-)
+from dynamo.cli.options import config_option, open_cluster, open_master, open_store
+from dynamo.cli.plain_options import details_option, json_option
 from dynamo.cli.views import job_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError

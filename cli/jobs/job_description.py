@@ -23,7 +23,6 @@ from mapreduce.data.inputs import InputSpec
 from mapreduce.environments import masking, requirements, variables
 from mapreduce.environments.masked_output import masked_output
 from mapreduce.errors import NO_MODULE, SourceError
-from mapreduce.executor import child
 from mapreduce.jobs.options import JobOptions, StepOptions, names
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 from mapreduce.usercode.shipping import loading, modules, sidefiles, source_check
@@ -129,6 +128,8 @@ def _complete_job(
     except ModuleNotFoundError as error:
         raise SourceError(f"{code.filename}: {error}; {NO_MODULE}") from None
     except Exception as error:
+        from mapreduce.executor import child  # slow to import
+
         trace = error.__traceback__
         while trace and trace.tb_next and trace.tb_frame.f_code.co_filename == __file__:
             trace = trace.tb_next

@@ -13,7 +13,7 @@ import click
 
 from dynamo import ending
 from dynamo.cli.errors import CommandError, CommandGroup
-from dynamo.cli.options import CONTEXT_SETTINGS
+from dynamo.cli.plain_options import CONTEXT_SETTINGS
 from mapreduce.jsonwire.messages import NewMasterJob, Shutdown, encode
 from mapreduce.jsonwire.processes import serve_master, serve_worker
 

@@ -6,7 +6,7 @@ import click
 
 from dynamo.cli.jobs import executable_description, job_description
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, name_value_pairs
-from dynamo.cli.options import details_option, local_files
+from dynamo.cli.plain_options import details_option, local_files
 from dynamo.cli.views import job_view
 from dynamo.errors import RequestError
 from mapreduce.report.record import of_summary

@@ -15,14 +15,8 @@ from dynamo.cli.errors import CommandError, with_notes
 from dynamo.cli.jobs import job_creation
 from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
-from dynamo.cli.options import (
-    config_option,
-    details_option,
-    local_files,
-    open_cluster,
-    open_master,
-    open_store,
-)
+from dynamo.cli.options import config_option, open_cluster, open_master, open_store
+from dynamo.cli.plain_options import details_option, local_files
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig

@@ -11,7 +11,8 @@ from dynamo.backup.format import Backup
 from dynamo.backup.inspection import Damage
 from dynamo.backup.lock import locked
 from dynamo.cli.errors import CommandError
-from dynamo.cli.options import json_option, load_config, open_store, unread_config_option
+from dynamo.cli.options import load_config, open_store, unread_config_option
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError

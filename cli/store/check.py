@@ -8,7 +8,8 @@ import click
 from dynamo.catalog import damage, keys, scan
 from dynamo.catalog.damage import Problem, Problems
 from dynamo.cli.errors import CommandError
-from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.options import config_option, open_store
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.file_counter import counting
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig

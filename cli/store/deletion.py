@@ -9,7 +9,8 @@ import click
 from dynamo import files, paths
 from dynamo.catalog import calls, moves, naming, trash
 from dynamo.catalog.folders import check as check_rules
-from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.options import config_option, open_store
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.file_counter import counting
 from dynamo.cli.store.folder_states import Restoration, Versions, is_success, restoration
 from dynamo.cli.views import show

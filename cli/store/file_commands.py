@@ -7,7 +7,8 @@ import click
 
 from dynamo import files, paths
 from dynamo.catalog import calls, trash
-from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.options import config_option, open_store
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.file_counter import counting
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from dynamo import keyfiles, people, sizes
 from dynamo.catalog import census, folders
 from dynamo.catalog.folders import Folders, Rule
-from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.options import config_option, open_store
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, NotPermitted, RequestError

@@ -9,7 +9,8 @@ from typing import Any
 import click
 import msgspec
 
-from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.options import config_option, open_store
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.dashed_values import DashedValues
 from dynamo.cli.store.request_options import request_options
 from dynamo.cli.views import show

@@ -17,7 +17,8 @@ from dynamo.backup.saving import SUCCESS
 from dynamo.catalog.folders import RULES, top_of
 from dynamo.catalog.folders import check as check_rules
 from dynamo.cli.errors import CommandError
-from dynamo.cli.options import config_option, json_option, open_master, open_store
+from dynamo.cli.options import config_option, open_master, open_store
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.store import backup as backups
 from dynamo.cli.store.backup import counted, warn
 from dynamo.cli.views import show

@@ -8,7 +8,8 @@ import click
 from dynamo import keyfiles
 from dynamo.catalog import folders
 from dynamo.cli.errors import CommandError
-from dynamo.cli.options import config_option, json_option, open_store
+from dynamo.cli.options import config_option, open_store
+from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import node_view, show, tolerance_view
 from dynamo.cli.views.node_view import Statuses, milliseconds, rate
 from dynamo.config import ClusterConfig

@@ -90,14 +90,6 @@ def _largest_key(progress: ReduceProgress) -> LargestKey | None:
     return LargestKey(safe_name(_short.repr(progress.largest_key)), progress.largest_size)
 
 
-def in_words(used: Usage) -> str:
-    """A line for the error of an attempt, where no history shows what it has used."""
-    return (
-        f"It had used {used.cpu_seconds:.2f} s of processor time, and "
-        f"{used.peak_memory_bytes >> 20:,} MiB of memory at its peak."
-    )
-
-
 def process_cpu_s() -> float:
     """The processor time of all threads of this process, and of its children that have ended."""
     children = resource.getrusage(resource.RUSAGE_CHILDREN)

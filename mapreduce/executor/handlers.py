@@ -29,7 +29,8 @@ from mapreduce.outcomes import FullResult
 from mapreduce.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.reuse.code import watching
 from mapreduce.reuse.prints import FingerprintTask, LookTask
-from mapreduce.skipping.selection import SelectedTask, SomeRecords
+from mapreduce.skipping.selection import SelectedTask
+from mapreduce.skipping.some_records import SomeRecords
 from mapreduce.tasks import attempts
 from mapreduce.tasks.attempt_context import (
     ALL_RECORDS,

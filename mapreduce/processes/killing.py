@@ -14,6 +14,7 @@ import ctypes
 import fcntl
 import os
 import signal
+import sys
 from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
@@ -145,9 +146,17 @@ def _all_children() -> dict[int, list[int]]:
 
 def marked(mark: str) -> set[int]:
     """The ids of all processes that have this mark in their initial environment."""
+    result = set()
+    if sys.platform == "linux":  # psutil is slow to import, and parses every variable
+        entry = f"\0{MARK}={mark}\0".encode()
+        for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208
+            # It may have exited, or be another user's.
+            with contextlib.suppress(OSError), open(f"/proc/{name}/environ", "rb", 0) as file:  # noqa: PTH123
+                if entry in b"\0" + file.read():
+                    result.add(int(name))
+        return result
     import psutil
 
-    result = set()
     for process in psutil.pids():
         with contextlib.suppress(psutil.Error, OSError):  # it has exited, or is another user's
             if psutil.Process(process).environ().get(MARK) == mark:

@@ -40,15 +40,13 @@ def job_bars() -> "Iterator[Progress]":
 
     from mapreduce.report.stages import in_progress
 
-    console = Console(stderr=True)
     with Progress(
         TextColumn("{task.description:<7}"),
         BarColumn(),
         TaskProgressColumn(),
         MofNCompleteColumn(),
         TimeElapsedColumn(),
-        console=console,
-        disable=not console.is_terminal,
+        console=Console(stderr=True),
     ) as progress:
         bars = {}
 
@@ -95,7 +93,7 @@ def progress_callback(progress: "Progress | bool | None") -> "Iterator[Progress]
     elif progress is not False and notebook_bar.is_here():
         with notebook_bar.shown() as update:
             yield lambda status: update(*in_one_bar(status))
-    elif progress:
+    elif progress and sys.stderr.isatty():
         with job_bars() as show:
             yield show
     else:

@@ -25,7 +25,6 @@ from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
 from mapreduce.outcomes import FullResult
 from mapreduce.report.reporter import FullReporter
 from mapreduce.reuse.effects import fingerprinting
-from mapreduce.reuse.local.cache import LocalCache
 from mapreduce.reuse.local.cache_folder import CacheFolder
 from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 from mapreduce.reuse.reuser import Reuser
@@ -200,6 +199,8 @@ class Driver:
             case LookAtFiles(paths):
                 return self._fingerprinted(paths).reads.files
             case UseCache(effect):
+                from mapreduce.reuse.local.cache import LocalCache  # with the shuffle
+
                 self._cache_folder = self._cache_folder or CacheFolder.default()
                 cache = LocalCache(self._cache_folder, self._store, self.run)
                 return effect(Resources(cache, self._store, self.run, self._began_ns))

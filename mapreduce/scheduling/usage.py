@@ -29,3 +29,11 @@ def total(usages: Iterable[Usage]) -> Usage:
         if usage.peak_memory_bytes > peak_bytes:
             peak_bytes = usage.peak_memory_bytes
     return Usage(cpu_seconds=round(cpu_seconds, 3), peak_memory_bytes=peak_bytes, records=records)
+
+
+def in_words(used: Usage) -> str:
+    """A line for the error of an attempt, where no history shows what it has used."""
+    return (
+        f"It had used {used.cpu_seconds:.2f} s of processor time, and "
+        f"{used.peak_memory_bytes >> 20:,} MiB of memory at its peak."
+    )

@@ -29,7 +29,7 @@ from mapreduce.tasks.attempt_context import (
 )
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.usercode import calling, current, error_context, functions
-from mapreduce.usercode.executables.streaming import ExecutableTask
+from mapreduce.usercode.executables.running import ExecutableTask
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.task_context import RunningContext
 

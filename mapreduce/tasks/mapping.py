@@ -14,7 +14,7 @@ from mapreduce.tasks import pickled_input
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.tasks.progress import ProgressReader
 from mapreduce.usercode import async_mappers, calling, functions
-from mapreduce.usercode.executables.streaming import ExecutableTask
+from mapreduce.usercode.executables.running import ExecutableTask
 
 
 def mapped(task: AttemptContext) -> Iterator[Pair]:

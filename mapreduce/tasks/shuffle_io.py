@@ -22,7 +22,8 @@ from mapreduce.tasks import piece_fetcher
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.tasks.piece_store import PieceSink, piece_fetch
 from mapreduce.usercode import calling, error_context
-from mapreduce.usercode.executables.streaming import Executable, ExecutableTask
+from mapreduce.usercode.executables.running import ExecutableTask
+from mapreduce.usercode.executables.streaming import Executable
 
 _UNCOMPRESSED_TASKS = 16
 _UNCOMPRESSED_BYTES = 32 << 20

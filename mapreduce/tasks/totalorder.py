@@ -23,7 +23,7 @@ from mapreduce.jobs import store_keys
 from mapreduce.tasks import mapping, shuffle_io
 from mapreduce.tasks.attempt_context import AttemptContext
 from mapreduce.usercode import calling
-from mapreduce.usercode.executables.streaming import ExecutableTask
+from mapreduce.usercode.executables.running import ExecutableTask
 
 FILTERED = 16
 """So many records are sampled for each wanted key, as a mapper may drop most of them."""

@@ -73,10 +73,10 @@ class FunctionContext:
 def _for_json(item: Any) -> Any:
     """The item, or its `repr`: what is rejected is often broken, and must not fail the job."""
     from mapreduce.data.formats import tabular  # few tasks need them
-    from mapreduce.data.formats.json import json_lines  # few tasks need them
+    from mapreduce.data.formats.json import json_encoder  # few tasks need them
 
     try:
-        json_lines.ENCODER.encode(plain := tabular.plain(item))
+        json_encoder.ENCODER.encode(plain := tabular.plain(item))
     except Exception:  # an object's own methods may raise anything
         return ascii(item)
     return plain

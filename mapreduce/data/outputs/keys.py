@@ -21,7 +21,7 @@ from dynamo.errors import UNDECODABLE, DynamoError, RequestError
 from dynamo.store import Store, check_key, check_value
 from mapreduce.api import Pair
 from mapreduce.data.formats.contract import BlockEncoder, Encoder, shown
-from mapreduce.data.formats.json.json_lines import ENCODER
+from mapreduce.data.formats.json.json_encoder import ENCODER
 from mapreduce.data.inputs.keys import INTERNAL
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs.parts import Part

@@ -12,7 +12,6 @@ import msgspec
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.checks import check_requests
-from mapreduce.diagnostics import metering
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.jobs.specs import JobSpec
@@ -27,6 +26,7 @@ from mapreduce.runners.result import Progress, RunResult
 from mapreduce.runs.run import Run
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId
+from mapreduce.scheduling.usage import in_words
 
 _TICK_S = 0.2
 
@@ -123,7 +123,7 @@ def _event(outcome: Outcome) -> events.Event:
         return events.AttemptReturned(outcome.attempt, WORKER)
     error = outcome.error
     if outcome.spent and outcome.usage:
-        error = f"{error.rstrip()}\n{metering.in_words(outcome.usage)}"
+        error = f"{error.rstrip()}\n{in_words(outcome.usage)}"
     if outcome.output and outcome.output[-200:] not in error:
         error += f"\nIt printed:\n{outcome.output[-2000:]}"
     return events.AttemptFailed(outcome.attempt, WORKER, error, outcome.lost)

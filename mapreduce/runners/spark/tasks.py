@@ -20,7 +20,6 @@ import msgspec
 
 from dynamo.store import MemoryStore
 from mapreduce.data.pieces import Piece
-from mapreduce.diagnostics import metering
 from mapreduce.diagnostics.metering import Meter
 from mapreduce.environments.masked_output import masked_output
 from mapreduce.errors import JobError
@@ -33,6 +32,7 @@ from mapreduce.outcomes import FullResult
 from mapreduce.processes.worker_limits import WorkerLimits
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId
+from mapreduce.scheduling.usage import in_words
 from mapreduce.usercode import async_mappers
 from mapreduce.usercode.isolation.working_folder import working_in
 
@@ -172,7 +172,7 @@ class _Attempt:
             described = describe(error, self._common.subjob.spec.env)
             told = f"{self.id.task} failed in {times}; the last error:\n{described}"
             if used := self._meter.usage:
-                told = f"{told.rstrip()}\n{metering.in_words(used)}"
+                told = f"{told.rstrip()}\n{in_words(used)}"
             raise RuntimeError(MARK.join(["", told.replace(MARK, " "), ""])) from None
         return Ended(self.id, result, time.time(), self._new_split_points())
 

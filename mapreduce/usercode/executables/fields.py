@@ -17,7 +17,7 @@ import msgspec
 
 from mapreduce.api import Pair
 from mapreduce.data.formats import Batch
-from mapreduce.data.formats.json.json_lines import ENCODER
+from mapreduce.data.formats.json.json_encoder import ENCODER
 from mapreduce.data.formats.text.lines import LineBatch
 
 FEED_BYTES = 256 << 10

@@ -9,30 +9,23 @@ its manual and the source of PipeMapRed.
 """
 
 import contextlib
-import functools
-import itertools
 import os
 import shlex
 import shutil
-import tempfile
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any
 
-from mapreduce.api import Context, Pair, Step
-from mapreduce.data.formats import Batch
-from mapreduce.data.shuffle import Group, LineForm, LineGroups, LinePairs, whole_lines
-from mapreduce.data.slices import Slice
-from mapreduce.errors import JobError, ProgramFailed
+from mapreduce.api import Step
+from mapreduce.data.pieces import LineForm
+from mapreduce.errors import JobError
 from mapreduce.jobs.options import LineOptions, StepOptions, names
 from mapreduce.jobs.specs import SideFile, StepSpec
-from mapreduce.usercode.executables import fields, grep
-from mapreduce.usercode.executables.environment import NO_FILE, FilePart, environment, file_parts
 from mapreduce.usercode.executables.fields import FirstFields
-from mapreduce.usercode.executables.piping import Ended, piped, started
-from mapreduce.usercode.executables.stderr import StderrParser
+
+if TYPE_CHECKING:
+    from mapreduce.usercode.executables.running import ExecutableTask
 
 
 @dataclass(frozen=True)
@@ -107,7 +100,14 @@ class Executable:
         return LineForm(self.output_separator.encode(), self.key_fields)
 
     def __call__(self) -> "ExecutableTask":
-        return ExecutableTask(self)
+        from mapreduce.usercode.executables import running  # with the shuffle; only tasks need it
+
+        separator = self.input_separator.encode()
+        return running.ExecutableTask(
+            running.Command(
+                self.__name__, self.words, separator, self.form, self.reads_keys, self.whole_files
+            )
+        )
 
     def files(self) -> list[str]:
         """The local files that the command names. They are sent with the job.
@@ -182,170 +182,6 @@ def step(lines: LineOptions, step_spec: StepSpec) -> Step:
 
 def _executable(command: str | None, *lines: Any) -> Executable | None:
     return Executable(command, *lines) if command else None
-
-
-# In a task ---------------------------------------------------------------------------------------
-
-Role = Literal["mapper", "reducer", "combiner"]
-
-
-class ExecutableTask:
-    """The mapper, reducer or combiner of one task that runs an executable."""
-
-    def __init__(self, executable: Executable) -> None:
-        self.context = Context()
-        self._executable = executable
-        self._role: Role = "mapper"
-
-    def mapped(
-        self, batches: Iterator[Batch], slices: Sequence[Slice], *, of_step: bool = False
-    ) -> LinePairs:
-        """The output for the records of `slices`. The program runs once for each file. `of_step`
-        is True if the records are the pairs of another step."""
-        with_keys = of_step or self._executable.reads_keys
-        return self._pairs("mapper", self._mapped(batches, slices, with_keys))
-
-    def reduced(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
-        """The output for the groups of a partition. Counts the groups."""
-        return self._pairs("reducer", self._reduced(self._input(groups, counters)))
-
-    def combined(self, groups: Iterable[Group]) -> LinePairs:
-        """The output for the buffered pairs of a map task."""
-        return self._pairs("combiner", self._run(self._input(groups, Counter())))
-
-    def _input(self, groups: Iterable[Group], counters: Counter[str]) -> Iterator[bytes]:
-        separator = self._executable.input_separator.encode()
-        if isinstance(groups, LineGroups) and groups.form.separator == separator:
-            return groups.texts(counters)  # they have the right form already
-        return fields.lines_of_groups(_counted(groups, counters), separator)
-
-    def _pairs(self, role: Role, texts: Iterator[bytes]) -> LinePairs:
-        self._role = role
-        self.context.where = lambda _: f"in the output of {self._description}"
-        return LinePairs(texts, self._executable.form)
-
-    def _reduced(self, feed: Iterator[bytes]) -> Iterator[bytes]:
-        """The output for a partition. For one without records it is dropped, as in Hadoop: at the
-        end of their input many programs write a result for the last key, even if there was none."""
-        first = next(feed, None)
-        if first is None:
-            for _ in self._run(iter(())):
-                pass
-        else:
-            yield from self._run(itertools.chain([first], feed))
-
-    def _mapped(
-        self, batches: Iterator[Batch], slices: Sequence[Slice], with_keys: bool
-    ) -> Iterator[bytes]:
-        context, parts = self.context, file_parts(slices)
-        was_run = False
-        for path, of_file in itertools.groupby(batches, lambda _: context.input):
-            was_run = True
-            part = parts.get(path) or FilePart(path, 0, 0)  # in an archive, of unknown length
-            if self._executable.whole_files:
-                for _, content in _records(of_file):
-                    yield from self._run(iter([fields.as_bytes(content)]), part)
-            else:
-                yield from self._run(self._lines(of_file, with_keys), part)
-        if not was_run:
-            yield from self._run(iter(()), next(iter(parts.values()), NO_FILE))
-
-    def _lines(self, batches: Iterator[Batch], with_keys: bool) -> Iterator[bytes]:
-        if with_keys:
-            separator = self._executable.input_separator.encode()
-            return fields.lines_of_pairs(_records(batches), separator)
-        return fields.lines_of_batches(batches)
-
-    def _run(self, feed: Iterator[bytes], part: FilePart = NO_FILE) -> Iterator[bytes]:
-        """The program's output, in blocks of whole lines."""
-        return whole_lines(self._blocks(feed, part))
-
-    def _blocks(self, feed: Iterator[bytes], part: FilePart) -> Iterator[bytes]:
-        """The program's output. Raises `ProgramFailed` if it fails or leaves input unread."""
-        context, stderr = self.context, StderrParser(self.context)
-        first = next(feed, b"")  # an early reduce waits here, before the program starts
-        variables = environment(context, part, os.environ)
-        try:
-            process = started(self._words, self._folder, variables)
-        except ProgramFailed as error:
-            raise ProgramFailed(f"{self._description} {error}") from None
-        pipes = piped(process, itertools.chain([first], feed), stderr.parse)
-        context.ending.callback(pipes.close)
-        ended = yield from pipes
-        stderr.finish()
-        self._check(ended, stderr.tail)
-
-    def _check(self, ended: Ended, tail: str) -> None:
-        errors = f"its stderr ends with\n{tail}" if tail else "it wrote nothing to stderr"
-        if ended.status and not grep.found_nothing(self._executable.words, ended.status, tail):
-            if ended.status == 1 and not tail:
-                errors += " (if a grep in it has found nothing, write `grep ... || [ $? = 1 ]`)"
-            raise ProgramFailed(f"{self._description} {ended}; {errors}", ended.status)
-        if grep.dropped_matches(tail):
-            raise ProgramFailed(
-                f"{self._description} has dropped matches, because grep takes input with a NUL or "
-                f"invalid bytes for binary: write `grep -a`; {errors}",
-                ended.status,
-            )
-        if ended.unread:
-            raise ProgramFailed(
-                f"{self._description} {ended} without reading all of its input: let it read to "
-                f"the end, as in `head -3; cat > /dev/null`; {errors}",
-                ended.status,
-            )
-
-    @property
-    def _words(self) -> Sequence[str]:
-        """The command. As in Hadoop, a program among the job's files precedes one of the same name
-        in the PATH. But a file that is not executable and named by an argument is taken for
-        data."""
-        program, *arguments = self._executable.words
-        sent = self._folder / program
-        is_argument = any(Path(word).name == program for word in arguments)
-        if "/" not in program and sent.is_file() and (os.access(sent, os.X_OK) or not is_argument):
-            program = f"./{program}"
-        return [program, *arguments]
-
-    @functools.cached_property
-    def _folder(self) -> Path:
-        """The folder of this task in which the program runs. It has the job's side files."""
-        context = self.context
-        folder = Path(
-            context.ending.enter_context(
-                tempfile.TemporaryDirectory(
-                    prefix="program-", dir=context.scratch, ignore_cleanup_errors=True
-                )
-            )
-        )
-        for name in context.file_names:
-            assert context.find_file is not None
-            link_side_file(folder, name, context.find_file(name), self._executable.words)
-        return folder
-
-    @property
-    def _description(self) -> str:
-        return f"the {self._role} {self._executable.__name__!r}"
-
-
-def _records(batches: Iterator[Batch]) -> Iterator[Pair]:
-    return itertools.chain.from_iterable(batch.pairs for batch in batches)
-
-
-def _counted(groups: Iterable[Group], counters: Counter[str]) -> Iterator[Group]:
-    for group in groups:
-        counters["reduce_input_groups"] += 1
-        yield group
-
-
-def link_side_file(folder: Path, name: str, file: Path, words: Sequence[str]) -> None:
-    """Link a side file into a program's folder, by its name and each relative path in `words`."""
-    places = [Path(word) for word in words if "/" in word and word.rpartition("/")[2] == name]
-    for place in {Path(name), *places}:
-        if not place.is_absolute() and ".." not in place.parts:
-            link = folder / place
-            link.parent.mkdir(parents=True, exist_ok=True)
-            if not link.exists():
-                link.symlink_to(file)
 
 
 # Requirements of a job's executables -------------------------------------------------------------

@@ -15,7 +15,8 @@ from mapreduce.jobs.specs import ReduceTask
 from mapreduce.outcomes import FullResult, Outcome, Skipped
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.skipping.search import run, search
-from mapreduce.skipping.selection import SelectedTask, SomeRecords
+from mapreduce.skipping.selection import SelectedTask
+from mapreduce.skipping.some_records import SomeRecords
 
 ATTEMPT = AttemptId(TaskId("job.1", "map", 0), 3)
 TASK = ReduceTask(attempt=ATTEMPT)

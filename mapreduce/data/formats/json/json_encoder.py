@@ -1,0 +1,34 @@
+"""Values as JSON, also those of numpy and of subclasses of the built-in types."""
+
+from datetime import date, time
+from typing import Any
+
+import msgspec
+
+from mapreduce.data.formats.contract import shown
+
+
+def _plain(value: Any) -> Any:
+    """Convert a value that msgspec does not support: a numpy value, or an instance of a subclass of
+    a built-in type. numpy values are recognized by their `dtype`, without importing numpy."""
+    kind = getattr(getattr(value, "dtype", None), "kind", "")
+    if kind and getattr(value, "ndim", 0):
+        return list(value)
+    if kind == "f":
+        return float(str(value))  # 0.1 for float32(0.1), as other formats write it
+    if kind == "M":
+        return str(value) if value == value else None  # NaT, which does not equal itself
+    if kind and kind in "biuSU":
+        return value.item()
+    if isinstance(value, date | time):
+        return value.isoformat()  # of a subclass, such as pandas' Timestamp
+    for plain in (str, int, float):
+        if isinstance(value, plain) and type(value) is not bool:
+            return plain(value)
+    if type(value) in (bool, type(None), tuple):
+        raise TypeError(f"a dict has the key {shown(value)}, and in JSON keys are texts or numbers")
+    raise TypeError(f"there is no JSON for objects of type {type(value).__name__}")
+
+
+ENCODER = msgspec.json.Encoder(enc_hook=_plain)
+"""Encodes any value that JSON can represent."""

@@ -1,0 +1,86 @@
+"""Lets an attempt process a range of its records, or all but the bad ones."""
+
+import reprlib
+from collections.abc import Iterator
+from typing import Any
+
+from msgspec.structs import replace
+
+from mapreduce.data.formats import Batch
+from mapreduce.data.shuffle import Group
+from mapreduce.outcomes import FullResult, Skipped
+from mapreduce.skipping.selection import SelectedTask
+from mapreduce.tasks.attempt_context import Selection
+
+
+class SomeRecords(Selection):
+    """Selects records of a map attempt, or groups of a reduce attempt, while they are read."""
+
+    is_whole = False
+
+    def __init__(self, task: SelectedTask) -> None:
+        self.keeps_output = task.probe is None
+        self.records = 0
+        """How many have been read, skipped ones included."""
+        self.skipped: list[Skipped] = []
+        self._task = task
+        self._probe = task.probe
+        self._without = task.without
+
+    def completed(self, result: FullResult) -> FullResult:
+        """The attempt's result with the skipped records. That of a probe has only their number."""
+        if not self.keeps_output:
+            return FullResult(records=self.records)
+        counted = {"skipped_records": len(self.skipped)} if self.skipped else {}
+        return replace(result, counters=result.counters | counted, skipped=tuple(self.skipped))
+
+    @property
+    def is_done(self) -> bool:
+        """True for a probe that has read its range. If that is empty, it counts all records."""
+        return self._probe is not None and 0 < self._probe[1] <= self.records
+
+    def of_batch(self, batch: Batch, input: str) -> Iterator[Batch]:
+        first = self.records
+        self.records += batch.size
+        for number in self._without:
+            if first <= number < self.records:
+                [(key, _)] = batch.part(number - first, number - first + 1).pairs
+                self._skip(number, input, key)
+        for start, stop in chosen(first, self.records, self._probe, self._without):
+            yield batch.part(start - first, stop - first)
+
+    def of_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
+        for number, group in enumerate(groups):
+            self.records = number + 1
+            if number in self._without:
+                self._skip(number, "", group[0])
+            elif self._probe is None or self._probe[0] <= number < self._probe[1]:
+                yield group
+            if self.is_done:
+                break
+
+    def again(self) -> Selection:
+        return SomeRecords(self._task)
+
+    def _skip(self, number: int, input: str, key: Any) -> None:
+        skipped = Skipped(number=number, input=input, position=reprlib.repr(key))
+        self.skipped.append(skipped)
+
+
+def chosen(
+    start: int, stop: int, probe: tuple[int, int] | None, without: tuple[int, ...]
+) -> Iterator[tuple[int, int]]:
+    """The selected ranges of the records from `start` up to `stop`.
+
+    >>> list(chosen(10, 20, None, (3, 12, 19))), list(chosen(10, 20, (15, 30), ()))
+    ([(10, 12), (13, 19)], [(15, 20)])
+    """
+    if probe is not None:
+        start, stop = max(start, probe[0]), min(stop, probe[1])
+    for number in without:
+        if start <= number < stop:
+            if start < number:
+                yield start, number
+            start = number + 1
+    if start < stop:
+        yield start, stop
