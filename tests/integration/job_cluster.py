@@ -112,6 +112,8 @@ class _Processes(ClusterProcesses):
 
     def __init__(self, config: ClusterConfig) -> None:
         super().__init__(config)
+        self.has_hash_seeds = False
+        """Whether each worker gets another seed for `hash`, as on machines of their own."""
         self._small_disk: tuple[str, Path] | None = None
 
     @contextlib.contextmanager
@@ -129,9 +131,8 @@ class _Processes(ClusterProcesses):
             options = command[command.index("--config") :]
             module = "tests.integration.serve_holding_master"
             return [sys.executable, "-m", module, server.name, *options]
-        if server.kind == "worker":  # no two machines have the same hashes
-            seed = "".join(filter(str.isdigit, server.name))
-            command = ["env", f"PYTHONHASHSEED={seed}", *command]
+        if server.kind == "worker" and self.has_hash_seeds:
+            command = ["env", f"PYTHONHASHSEED={server.name[1:]}", *command]
         if server.kind == "worker" and self._small_disk and self._small_disk[0] == server.name:
             folder = self._small_disk[1]
             # It is mounted for this process and its children only, and goes with them.

@@ -27,7 +27,7 @@ LARGEST = 100
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("worker", "node"),
-    [("w2", "n3"), pytest.param("w1", "n1", marks=pytest.mark.faults)],
+    [("w2", "n3"), pytest.param("w1", "n1", marks=[pytest.mark.faults, pytest.mark.long])],
     ids=["apart", "side by side"],
 )
 def test_a_worker_and_a_node_killed_in_the_middle_change_nothing(

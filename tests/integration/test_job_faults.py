@@ -67,14 +67,14 @@ VICTIM_RUNS = {"map": "map", "store": "map", "fetch": "reduce", "reduce": "reduc
 TELLING = {
     ("worker", "store"), ("worker", "reduce"),
     ("node", "fetch"), ("node", "commit"),
-    ("master", "fetch"),
+    ("master", "map"), ("master", "fetch"),
 }  # fmt: skip
-"""What plain `pytest` tries, beside tests/mapreduce/cluster/master/test_masters.py; `make faults`
-tries the rest."""
+"""What CI tries, beside tests/mapreduce/cluster/master/test_masters.py: each kind of server, and
+each phase. `make faults` and `make test-long` try the rest."""
 
 
 CELLS = [
-    pytest.param(*cell, marks=() if cell in TELLING else pytest.mark.faults)
+    pytest.param(*cell, marks=() if cell in TELLING else [pytest.mark.faults, pytest.mark.long])
     for cell in itertools.product(
         ("worker", "node", "master"), ("map", "store", "fetch", "reduce", "commit")
     )

@@ -73,7 +73,9 @@ class Laboratory:
 @pytest.fixture(scope="module")
 def jobs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, HeldJob]]:
     """A job of each program, all of which run."""
-    with JobCluster(tmp_path_factory.mktemp("cluster"), SLOTS, masters=1) as cluster:
+    cluster = JobCluster(tmp_path_factory.mktemp("cluster"), SLOTS, masters=1)
+    cluster.processes.has_hash_seeds = True
+    with cluster:
         laboratory = Laboratory(cluster, tmp_path_factory.mktemp("marks"), BOOKS)
         several = SLOTS + 1  # more than one worker takes
         yield {
@@ -288,7 +290,7 @@ def calm(tmp_path: Path) -> Iterator[JobCluster]:
 @pytest.mark.systems
 @pytest.mark.parametrize(
     "source",
-    [ROOT / "examples" / "wordcount.py", LABORATORY / "indexer.py"],
+    lengths.first([LABORATORY / "indexer.py", ROOT / "examples" / "wordcount.py"], in_ci=0),
     ids=lambda source: source.stem,
 )
 def test_books_of_megabytes_and_ten_reduces(calm: JobCluster, tmp_path: Path, source: Path) -> None:
@@ -297,6 +299,7 @@ def test_books_of_megabytes_and_ten_reduces(calm: JobCluster, tmp_path: Path, so
     assert lines_of(job) == sequential(source, books)
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_maps_run_once_where_they_wait_for_one_another_too(
     calm: JobCluster, tmp_path: Path
@@ -309,7 +312,7 @@ def test_maps_run_once_where_they_wait_for_one_another_too(
 
 
 @pytest.mark.systems
-@pytest.mark.parametrize("victim", ["task", "worker"])
+@pytest.mark.parametrize("victim", lengths.first(["worker", "task"], in_ci=1))
 @pytest.mark.parametrize("seed", lengths.first([1, 2], in_ci=1))
 def test_exits_and_stalls_of_ten_seconds(
     calm: JobCluster, tmp_path: Path, seed: int, victim: str

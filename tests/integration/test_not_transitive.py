@@ -15,6 +15,7 @@ from click.testing import CliRunner
 from dynamo.cli.mapreduce import main
 from dynamo.config import load
 from mapreduce.cluster.consensus.election import Election
+from tests import lengths
 from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.integration.namespaces import Network, ProcessesOnHosts, why_not
 from tests.waiting import wait_until
@@ -73,7 +74,7 @@ def test_a_job_goes_on_when_its_leader_and_a_worker_lose_sight_of_each_other(
 
 
 @pytest.mark.systems
-@pytest.mark.parametrize("moment", ["map", "setup", "reduce"])
+@pytest.mark.parametrize("moment", lengths.first(["map", "setup", "reduce"], in_ci=2))
 def test_what_two_hosts_hold_for_each_other_comes_through_the_third(
     network: Network, tmp_path: Path, moment: str
 ) -> None:

@@ -23,6 +23,7 @@ from dynamo.paths import SKIPPED_KEYS
 from dynamo.store import MemoryStore
 from mapreduce import Job, Mapper
 from mapreduce.cluster.launch.loopback import write_config
+from tests import lengths
 from tests.running import running
 from tests.waiting import DEADLINE_S
 
@@ -48,7 +49,13 @@ class InMemory(DynamoFileSystem):
 
 
 class Fixtures(abstract.AbstractFixtures):  # type: ignore[misc]
-    @pytest.fixture(params=["memory", "cluster"])
+    def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
+        """Patterns are matched above the store, and other tests have some on a cluster."""
+        in_ci = 1 if metafunc.function.__name__.endswith("_glob_edge_cases") else 2
+        stores = lengths.first(["memory", "cluster"], in_ci=in_ci)
+        metafunc.parametrize("fs", stores, indirect=True)
+
+    @pytest.fixture
     def fs(self, request: pytest.FixtureRequest, cluster: ClusterConfig) -> DynamoFileSystem:
         if request.param == "memory":
             return InMemory()
