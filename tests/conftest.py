@@ -95,9 +95,9 @@ def child_processes() -> dict[int, str]:
 
 def _command_line(pid: int) -> str:
     """The command line of a process, or "" where it has ended (a zombie has none); on which pipe a
-    server said that it is ready is no matter."""
+    server said that it is ready is no matter, nor whether it is patient."""
     command = _text(Path(f"/proc/{pid}/cmdline")).replace("\0", " ").strip()
-    return re.sub(r" --ready-fd \d+", "", command)
+    return re.sub(rf" --ready-fd \d+| {running.PATIENTLY}", "", command)
 
 
 def _text(path: Path) -> str:
@@ -127,8 +127,8 @@ def no_process_is_left() -> Iterator[None]:
 def shared_clusters_are_restored(no_process_is_left: None) -> Iterator[None]:
     """A test that fails halfway must not fail the next ones."""
     yield
-    for config in running.clusters:
-        running.restore(config)
+    for config, cluster in running.clusters:
+        running.restore(config, cluster)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -3,9 +3,9 @@
 Imports are nine tenths of the start of a server, a command or a task's process. After `install`,
 `subprocess.Popen` asks a *parent* for these programs: a process with one thread that has imported
 their modules, and does nothing but fork. The fork takes the arguments, variables, folder, file
-descriptors, limits and session that a spawned process would have. It is forked twice while the
-caller is a subreaper (prctl(2)), which makes it the caller's own child: waiting and signals work
-as always. A server or command begins by forking a parent of its own, for the programs it starts.
+descriptors, limits, network and session that a spawned process would have. It is forked twice while
+the caller is a subreaper (prctl(2)), which makes it the caller's own child: waiting and signals
+work as always. A server or command first forks a parent of its own, for the programs it starts.
 
 What differs: the fork finds modules imported, and its hash seed is 0. Everything else is spawned:
 other programs, those behind `sh` or `bwrap`, and those with other `_READ_AT_START` variables.
@@ -69,13 +69,14 @@ CLUSTERS: Modules = (
     "mapreduce.cluster.worker.server",
 )
 
-_OUR_MODULES = re.compile(r"mapreduce|(dynamo\.cli|mapreduce\.cluster)\..*|tests\..*\.serv\w+")
+_OUR_MODULES = re.compile(r"mapreduce|(dynamo\.cli|mapreduce\.cluster)\..*|tests.*\.serv\w+")
 _READ_AT_START = re.compile(rb"(PYTHON|LC_|LD_|MALLOC_|GEVENT).*|LANG|TZ|MAPREDUCE_CORE")
 """Variables that Python, the C library or an imported module has read before the fork."""
 _SEED = {b"PYTHONHASHSEED": b"0"}
 _TITLE_BYTES, _VARIABLES_BYTES = 4096, 65536
 """The room that a parent has for what /proc shows of its forks."""
 _LIMITS = {number for name, number in vars(resource).items() if name.startswith("RLIMIT_")}
+_NETWORK = Path("/proc/thread-self/ns/net")
 _PR_SET_CHILD_SUBREAPER, _PR_GET_CHILD_SUBREAPER = 36, 37
 
 _libc = ctypes.CDLL(None)
@@ -88,6 +89,8 @@ def modules_for(words: list[str]) -> Modules | None:
     match words:
         case ["-P", "-c", code, *_] if "mapreduce.executor" in code:
             return TASKS
+        case ["-P", "-c", code, *rest] if "dynamo.cli" in code:
+            pass
         case ["-P", "-m", name, *rest] | ["-m", name, *rest] if _OUR_MODULES.fullmatch(name):
             pass
         case [script, *rest] if script in _scripts():
@@ -152,6 +155,7 @@ class Parents:
         with contextlib.ExitStack() as stack:
             folder = os.open(call.cwd or ".", os.O_PATH | os.O_DIRECTORY)
             stack.callback(os.close, folder)
+            network = stack.enter_context(_NETWORK.open("rb")).fileno()
             channel, its_end = map(stack.enter_context, _socket_pair())
             with self._lock:
                 control = self._only or self._parent(request)
@@ -159,7 +163,7 @@ class Parents:
                     socket.send_fds(control, [b"."], [its_end.fileno()])
                     its_end.close()
                     assert channel.recv(1), f"the parent of {request.words} has ended"
-            socket.send_fds(channel, [pickle.dumps(request)], [folder, *fds.values()])
+            socket.send_fds(channel, [pickle.dumps(request)], [folder, network, *fds.values()])
             pid = channel.recv(32)
             assert pid, f"the fork for {request.words} has failed"
             return int(pid)
@@ -215,8 +219,7 @@ def _request(call: SimpleNamespace) -> SimpleNamespace | None:
 def _circumstances(variables: dict[bytes, bytes]) -> object:
     """What a fork can't take over, so it must be as it was when the parent started."""
     read = {name: value for name, value in variables.items() if _READ_AT_START.fullmatch(name)}
-    network = Path("/proc/thread-self/ns/net").readlink()
-    return _SEED | read, network, os.getpid(), os.getsid(0), os.geteuid(), sys.executable
+    return _SEED | read, os.getpid(), os.getsid(0), os.geteuid(), sys.executable
 
 
 def _socket_pair() -> tuple[socket.socket, socket.socket]:
@@ -263,6 +266,9 @@ def _become_requested(channel: socket.socket) -> list[str]:
     if not message:  # the caller was interrupted
         os._exit(1)
     request = pickle.loads(message)
+    folder, network, *passed = fds
+    if not os.path.samestat(os.fstat(network), _NETWORK.stat()):
+        assert _libc.setns(network, 0) == 0, "the caller's network is out of reach"
     if request.has_own_session:
         os.setsid()
     else:
@@ -280,13 +286,14 @@ def _become_requested(channel: socket.socket) -> list[str]:
             return _become_requested(_serve())
         its_end.close()
     _take_over(request)
-    os.fchdir(fds[0])
-    os.close(fds[0])
+    os.fchdir(folder)
+    os.close(folder)
+    os.close(network)
     above = max(request.fds) + 1
     channel = socket.socket(fileno=_moved(channel.detach(), above))
     if control:
         Parents(socket.socket(fileno=_moved(control.detach(), above))).install()
-    for number, fd in zip(request.fds, [_moved(fd, above) for fd in fds[1:]], strict=True):
+    for number, fd in zip(request.fds, [_moved(fd, above) for fd in passed], strict=True):
         os.dup2(fd, number)
         os.close(fd)
     _open_streams()

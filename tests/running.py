@@ -7,28 +7,40 @@ from contextlib import closing, contextmanager
 from dynamo import keyfiles
 from dynamo.config import ClusterConfig
 from mapreduce.cluster.connection import Connection
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
 from tests.waiting import DEADLINE_S, wait_until
 
-clusters: list[ClusterConfig] = []
+clusters: list[tuple[ClusterConfig, ClusterProcesses]] = []
 """Those that run now. One that outlives a test is shared, and conftest.py restores it."""
+PATIENTLY = "tests.serve_patiently"
+
+
+def patiently(command: list[str]) -> list[str]:
+    """The command `python ... -m MODULE ...` of a server, with patient failure detectors."""
+    place = command.index("-m") + 1
+    return [*command[:place], PATIENTLY, *command[place:]]
+
+
+class PatientProcesses(ClusterProcesses):
+    def command(self, server: Server) -> list[str]:
+        return patiently(super().command(server))
 
 
 @contextmanager
-def running(config: ClusterConfig) -> Iterator[ClusterProcesses]:
-    cluster = ClusterProcesses(config)
-    clusters.append(config)
+def running(config: ClusterConfig, *, patient: bool = True) -> Iterator[ClusterProcesses]:
+    """A test that makes a server silent, and waits until others notice, can't be `patient`."""
+    cluster = PatientProcesses(config) if patient else ClusterProcesses(config)
+    clusters.append((config, cluster))
     try:
         cluster.up(say=lambda line: None)
         yield cluster
     finally:
-        clusters.remove(config)
+        clusters.remove((config, cluster))
         cluster.down(say=lambda line: None)
 
 
-def restore(config: ClusterConfig) -> None:
+def restore(config: ClusterConfig, cluster: ClusterProcesses) -> None:
     """Undo what a test may have left: stopped or ended servers, running jobs, drained workers."""
-    cluster = ClusterProcesses(config)
     alive = cluster.running()
     for process in alive.values():
         process.signal(signal.SIGCONT)

@@ -172,8 +172,9 @@ class ProcessesOnHosts(ClusterProcesses):
         super().__init__(config)
         self._network = network
 
-    def command(self, server: Server) -> list[str]:
-        return self._network.command(f"n{server.name[1:]}", super().command(server))
+    def _launch(self, server: Server) -> int:
+        with self._network.entered(f"n{server.name[1:]}"):
+            return super()._launch(server)
 
 
 def _ip(*arguments: str) -> str:

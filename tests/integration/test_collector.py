@@ -25,13 +25,14 @@ SETTINGS = "keys = keys\ntimeout_s = 9\nreap_after_s = 10\nkeep_deleted_s = 1"
 
 
 IMPATIENT_NODE = """
-import os, runpy
+import os
 from dynamo.catalog import leases
+from dynamo.cli.dynamo import main
 from dynamo.net.transport import rpc
 
 leases.PATIENCE = int(os.environ.get("TEST_PATIENCE", leases.PATIENCE))
 rpc.PING_S, rpc.SILENCE_S = 1.0, 8.0
-runpy.run_module("dynamo.cli.dynamo", run_name="__main__")
+main()
 """
 """ZeroMQ gives up the connections of a stopped process before a lease is over, as by default."""
 
@@ -45,7 +46,10 @@ def cluster(tmp_path, monkeypatch):
     monkeypatch.setattr(ClusterProcesses, "command", command)
     config = write_config(tmp_path, masters=0, workers=0, settings=SETTINGS)
     key = config.keys / keyfiles.SERVER_KEY
-    with running(config) as processes, Client(config.node_addresses.values(), key=key) as store:
+    with (
+        running(config, patient=False) as processes,
+        Client(config.node_addresses.values(), key=key) as store,
+    ):
         yield config, processes, store
 
 

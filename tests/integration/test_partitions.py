@@ -12,29 +12,28 @@ import pytest
 from dynamo.config import ClusterConfig
 from dynamo.errors import QuorumFailed
 from dynamo.net.client import Client
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
+from mapreduce.cluster.launch.cluster_processes import Server
 from mapreduce.cluster.launch.loopback import write_config
 from tests.integration.machines import Trial
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, ProcessesOnHosts, why_not
 from tests.integration.serve_on_host import moved
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 PORT = 7401
 
 
-class ProcessesOnHosts(ClusterProcesses):
-    """Each node runs on the host of its name."""
+class NodesOnHosts(ProcessesOnHosts):
+    """They have the addresses of `config`, which are not those of its file."""
 
     def __init__(self, config: ClusterConfig, network: Network) -> None:
-        super().__init__(config)
+        super().__init__(config, network)
         self._addresses = list(config.node_addresses.values())
         self._file = str(config.path)
-        self._network = network
 
     def command(self, server: Server) -> list[str]:
         module = "tests.integration.serve_on_host"
         command = [sys.executable, "-m", module, server.name, *self._addresses]
-        return self._network.command(server.name, [*command, "--config", self._file])
+        return [*command, "--config", self._file]
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +55,7 @@ def network(hosts: Network) -> Iterator[Network]:
 def trial(network: Network, tmp_path: Path) -> Iterator[Trial]:
     written = write_config(tmp_path, nodes=len(NODES), masters=0, workers=0)
     config = moved(written, [f"{network.address(node)}:{PORT}" for node in NODES])
-    with Trial(config, ProcessesOnHosts(config, network), seed=2) as trial:
+    with Trial(config, NodesOnHosts(config, network), seed=2) as trial:
         trial.work.go_on(operations=60)
         yield trial
 
@@ -127,7 +126,7 @@ def test_a_client_that_reaches_a_node_that_reaches_nobody_is_served_by_others(
     written = write_config(tmp_path, nodes=3, masters=0, workers=0)
     hosts = NODES[:3]
     config = moved(written, [f"{network.address(node)}:{PORT}" for node in hosts])
-    processes = ProcessesOnHosts(config, network)
+    processes = NodesOnHosts(config, network)
     processes.up(lambda line: None)
     addresses = list(config.node_addresses.values())
     try:

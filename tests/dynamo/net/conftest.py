@@ -14,7 +14,7 @@ from tests import running as servers
 @pytest.fixture(scope="package")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
     """A cluster that every test of this package uses and none harms."""
-    yield from running(tmp_path_factory.mktemp("cluster"))
+    yield from running(tmp_path_factory.mktemp("cluster"), patient=True)
 
 
 @pytest.fixture
@@ -35,9 +35,9 @@ def client(cluster: ClusterConfig) -> Iterator[Client]:
         yield client
 
 
-def running(folder: Path, nodes: int = 3) -> Iterator[ClusterConfig]:
+def running(folder: Path, nodes: int = 3, patient: bool = False) -> Iterator[ClusterConfig]:
     config = write_config(folder, nodes=nodes, masters=0, workers=0)
-    with servers.running(config):
+    with servers.running(config, patient=patient):
         yield config
 
 
