@@ -38,16 +38,13 @@ SHORTEST = 4
 SHORTEST_PART = 12
 """Messages and logs cut long texts. This much of a value's beginning or end is hidden too; it is
 what `reprlib` leaves."""
-_OURS_IN_ERRORS = re.compile(
-    r"""
+_OURS_IN_ERRORS = r"""(?mx)
     ^([ |]+) File\ ".*",\ line\ \d+ (,\ in\ .* (\n\1\ \ .*)*)?  # a frame, with its line of code
     | \([^()\n]+,\ line\ \d+\)                                  # the place of a function
     | ',\ byte\ [\d,]+                                          # a place in an input
     | (exited\ with\ status | killed\ by\ signal)\ \d+          # the end of a program
     | [\d.,]+\ [KMGT]iB                                         # a limit
-    """,
-    re.MULTILINE | re.VERBOSE,
-)
+    """
 """All else in an error may come from user code, as our own messages quote keys and items."""
 
 
@@ -77,7 +74,7 @@ def masked_error(text: str, env: Mapping[str, str]) -> str:
     >>> masked_error("in Sum.reduce (sum.py, line 1), at the key 1", {"DEBUG": "1"})
     'in Sum.reduce (sum.py, line 1), at the key ***'
     """
-    users = _OURS_IN_ERRORS.sub(lambda ours: " " * len(ours[0]), text) if env else text
+    users = re.sub(_OURS_IN_ERRORS, lambda ours: " " * len(ours[0]), text) if env else text
     return _hidden(text, [*_long_spans(text, env), *_short_spans(users, env)])
 
 

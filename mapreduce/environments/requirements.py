@@ -22,24 +22,22 @@ from mapreduce.jobs.specs import Task
 Declared = str | os.PathLike[str] | Sequence[str]
 """The path of a requirements file, or its lines."""
 
-_COMMENT = re.compile(r"(^|\s)#.*")
-_INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
-_LOCAL_OPTION = re.compile(r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*\$\{)(\S+)")
-_PACKAGE = re.compile(
-    r"""(?!-) (?: (?P<name>[\w.-]+) \s* (?P<extras>\[[^]]*\])? \s*@\s* )?
+# Compiled at their first use: every job imports this module, and few have requirements.
+_COMMENT = r"(^|\s)#.*"
+_INCLUDE = r"(?:-r\s*|--requirement[=\s]\s*)(.+)"
+_LOCAL_OPTION = r"(-f|--find-links|-c|--constraint)[=\s]\s*(?!.*\$\{)(\S+)"
+_PACKAGE = r"""(?x)
+    (?!-) (?: (?P<name>[\w.-]+) \s* (?P<extras>\[[^]]*\])? \s*@\s* )?
     (?P<place>[^;]+? (?:\.whl|\.tar\.gz|\.zip)) (?P<later_extras>\[[^]]*\])? (?P<fragment>\#\S+)?
-    \s* (?P<rest>;.*|(?<=\s)--.*)?""",
-    re.VERBOSE,
-)
-_FILE_URL = re.compile(r"file:(?://(?:localhost)?(?=/)|(?!//))(.*)")
+    \s* (?P<rest>;.*|(?<=\s)--.*)?"""
+_FILE_URL = r"file:(?://(?:localhost)?(?=/)|(?!//))(.*)"
 _FIND_LINKS, _CONSTRAINT = "--find-links ", "--constraint "
-_SENT = re.compile(
-    rf"^(?:(?P<option>{_FIND_LINKS}|{_CONSTRAINT}|)(?P<path>/.*)"
-    r"|(?P<name>\S+ @ file://)(?P<quoted>[^\s#]+)(?P<rest>.*))(?=  # sent, sha256 )",
-    re.MULTILINE,
+_SENT = (
+    rf"(?m)^(?:(?P<option>{_FIND_LINKS}|{_CONSTRAINT}|)(?P<path>/.*)"
+    r"|(?P<name>\S+ @ file://)(?P<quoted>[^\s#]+)(?P<rest>.*))(?=  # sent, sha256 )"
 )
 _PACKAGES = (".whl", ".tar.gz", ".zip")
-_PROJECT = re.compile(r"-e\b.*|--editable\b.*|[./].*")
+_PROJECT = r"-e\b.*|--editable\b.*|[./].*"
 
 
 class InstallTask(Task, frozen=True, kw_only=True):
@@ -64,7 +62,7 @@ def read(declared: Declared) -> str:
 
 def sent_files(text: str) -> list[str]:
     """The files that a job sends for a result of `read`."""
-    return list(dict.fromkeys(map(_sent_path, _SENT.finditer(text))))
+    return list(dict.fromkeys(map(_sent_path, re.finditer(_SENT, text))))
 
 
 def has_local_files(text: str) -> bool:
@@ -86,7 +84,7 @@ def with_files_at(text: str, path_of: Callable[[str], str | os.PathLike[str]]) -
             return str(path)
         return option + shlex.quote(str(path.parent if option == _FIND_LINKS else path))
 
-    return _SENT.sub(moved, text)
+    return re.sub(_SENT, moved, text)
 
 
 def _sent_path(line: re.Match[str]) -> str:
@@ -105,14 +103,16 @@ def _of_file(path: Path, including: tuple[Path, ...]) -> Iterator[str]:
 
 
 def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) -> Iterator[str]:
-    for line in filter(None, (_COMMENT.sub("", line).strip() for line in lines)):
-        if included := _INCLUDE.fullmatch(line):
+    for line in filter(None, (re.sub(_COMMENT, "", line).strip() for line in lines)):
+        if included := re.fullmatch(_INCLUDE, line):
             yield from _of_file(folder / included[1], including)
-        elif (option := _LOCAL_OPTION.fullmatch(line)) and (name := _path(option[2], folder)):
+        elif (option := re.fullmatch(_LOCAL_OPTION, line)) and (name := _path(option[2], folder)):
             yield from _local(_FIND_LINKS if "-f" in option[1] else _CONSTRAINT, folder, name)
-        elif (package := _PACKAGE.fullmatch(line)) and (name := _path(package["place"], folder)):
+        elif (package := re.fullmatch(_PACKAGE, line)) and (
+            name := _path(package["place"], folder)
+        ):
             yield _sent_package(package, (folder / name).absolute())
-        elif _PROJECT.fullmatch(line):
+        elif re.fullmatch(_PROJECT, line):
             raise JobError(
                 f"the requirement {line!r} is a project in a folder, or editable: build a wheel "
                 "(pip wheel --no-deps FOLDER) and name that file, or send it with --module"
@@ -124,7 +124,7 @@ def _cleaned(lines: Iterable[str], folder: Path, including: tuple[Path, ...]) ->
 def _path(place: str, folder: Path) -> str:
     """The local path for a path or a URL. "" for other URLs, and for a file: URL of something that
     is not here, as the workers may have it."""
-    if url := _FILE_URL.fullmatch(place):
+    if url := re.fullmatch(_FILE_URL, place):
         return unquote(url[1]) if (folder / unquote(url[1])).exists() else ""
     return "" if "://" in place or "${" in place else place
 

@@ -4,7 +4,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from html import escape
 
 QUICK_S = 5.0
 """A job that succeeds in this time leaves nothing in the notebook."""
@@ -54,5 +53,7 @@ def _bar(text: str, done: float) -> dict[str, str]:
     >>> _bar("map 1 of 4", 0.25)["text/html"]
     '<progress value="0.250"></progress> map 1 of 4'
     """
+    from html import escape  # slow to import, and only notebooks get here
+
     html = f'<progress value="{done:.3f}"></progress> {escape(text)}'
     return {"text/html": html, "text/plain": text}
