@@ -3,10 +3,11 @@ knows the runners, and no task process imports them."""
 
 import copy
 import dataclasses
+import functools
 import glob
 import os
 import tempfile
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, get_args
 
@@ -32,12 +33,20 @@ from mapreduce.environments import requirements as requirements_file
 from mapreduce.errors import InputMissing, JobError
 from mapreduce.jobs import graph, options
 from mapreduce.jobs.options import JobOptions
-from mapreduce.jobs.specs import INTERMEDIATE_FORMAT, Code, JobSpec, Read, StepSpec
+from mapreduce.jobs.specs import (
+    INTERMEDIATE_FORMAT,
+    Code,
+    Compared,
+    Dependency,
+    JobSpec,
+    Read,
+    StepSpec,
+)
 from mapreduce.runners import choice
-from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.result import Progress, RunResult, warn_of_modules
 from mapreduce.usercode import async_mappers, calling, functions, method_checks
 from mapreduce.usercode.executables import streaming
-from mapreduce.usercode.shipping import items, loading, pickling, sidefiles
+from mapreduce.usercode.shipping import items, loading, pickling, sidefiles, stored_code
 
 if TYPE_CHECKING:
     from mapreduce.runners.cluster.client import Cluster
@@ -58,8 +67,10 @@ class Job:
     `inputs`            what it reads, if `run` is not told: paths, `Items`, results or `Input`s
     `input_format`      how inputs are read: see docs/reference/formats.md
     `files`, `modules`  local files for `context.file(name)`, and Python modules to import
+    `modules_by_value`  True: tasks get your other modules as this program has them, in any runner
     `env`               environment variables of its tasks: a dict, or names of variables here
     `requirements`      libraries that workers install: a requirements file, or a list of its lines
+    `depends_on`        for `reuse`, further paths and values whose change makes tasks run again
 
     The other parameters are explained in `mapreduce.jobs.options.JobOptions`, in
     docs/guides/jobs.md and by `mapreduce run --help`.
@@ -94,6 +105,7 @@ class Job:
         overwrite: bool = _DEFAULT.overwrite,
         files: Iterable[str | Path] = (),
         modules: Iterable[str | Path] = (),
+        modules_by_value: bool = False,
         env: variables.Declared = (),
         requirements: requirements_file.Declared = (),
         params: Mapping[str, object] | None = None,
@@ -110,6 +122,7 @@ class Job:
         reuse: bool = _DEFAULT.reuse,
         reuse_despite_changes: bool = _DEFAULT.reuse_despite_changes,
         reuse_check: bool = _DEFAULT.reuse_check,
+        depends_on: object = (),
         labels: Mapping[str, str] | None = None,
         priority: float = _DEFAULT.priority,
         max_running: int = _DEFAULT.max_running,
@@ -126,6 +139,7 @@ class Job:
         self.outputs = dict(outputs or {})
         self.files = tuple(files)
         self.modules = tuple(modules)
+        self.modules_by_value = modules_by_value
         self.env = variables.parsed(env)
         self.requirements = requirements
         self.params = {key: str(value) for key, value in (params or {}).items()}
@@ -147,6 +161,7 @@ class Job:
         self.reuse = reuse
         self.reuse_despite_changes = reuse_despite_changes
         self.reuse_check = reuse_check
+        self.depends_on = depends_on
         self.labels = {} if labels is None else options.checked_labels(labels)
         self.priority = priority
         self.max_running = max_running
@@ -204,6 +219,7 @@ class Job:
             raise
         if kept is not None:
             result.remove_with_me(kept)
+        warn_of_modules(result)
         return result
 
     def spec(
@@ -228,15 +244,35 @@ class Job:
         """The same with its classes as they are in this program, and these as bytes. `as_objects`:
         the output is pickled pairs, whatever the job's own format."""
         given = self._inputs(inputs)
-        files = {Path(path).name.partition(".")[0] for path in self.modules}
-        needed = {name for one in items.paths_of(self.steps, given) for name in one.names}
-        code, data = pickling.pickle_program(
-            self._program(given), same_machine=same_machine, sent_as_files=files, needed=needed
-        )
+        env = variables.resolved(self.env)
+        imports_all = same_machine and not self.modules_by_value
+        code, data = self._pickle(given, env, imports_all=imports_all)
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._described(code, given, output, *names), given)
-        masking.warn_of_short(spec.env)
-        return msgspec.structs.replace(spec, partition_by="") if as_objects else spec, data
+        if env:
+            from mapreduce.own_modules import env_reads  # few jobs need it
+
+            masking.warn_of_short(env)
+            env_reads.warn(pickling.own_modules(imports_all, self._sent_modules()), env)
+        spec = msgspec.structs.replace(spec, partition_by="") if as_objects else spec
+        return stored_code.stored(spec, data)
+
+    def _pickle(
+        self, inputs: Iterable[Given], env: Mapping[str, str], *, imports_all: bool
+    ) -> tuple[Code, bytes]:
+        """With `imports_all`, tasks import all modules of the program except `__main__`."""
+        given, sent = self._inputs(inputs), self._sent_modules()
+        return pickling.pickle_program(
+            self._program(given),
+            same_machine=imports_all,
+            sent_as_files=sent,
+            needed={name for one in items.paths_of(self.steps, given) for name in one.names},
+            is_strict=self.modules_by_value,
+            compare=functools.partial(_compared, sent=sent, env=env),
+        )
+
+    def _sent_modules(self) -> set[str]:
+        return {Path(path).name.partition(".")[0] for path in self.modules}
 
     def _inputs(self, inputs: Iterable[Given]) -> tuple[Input, ...]:
         """The job's inputs in a run that is given `inputs`."""
@@ -265,6 +301,7 @@ class Job:
             modules=sidefiles.given(self.modules),
             env=variables.resolved(self.env),
             requirements=required,
+            depends_on=_dependencies(self.depends_on),
         )
 
     def _described(
@@ -287,6 +324,20 @@ class Job:
             python=loading.PYTHON,
             **{**values, "output_format": output_format},
         )
+
+
+def _dependencies(given: object) -> tuple[Dependency, ...]:
+    if isinstance(given, tuple) and not given:
+        return ()
+    from mapreduce.reuse.code import dependencies  # few jobs need it
+
+    return dependencies.of(given)
+
+
+def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
+    from mapreduce.own_modules.of_program import compared  # commands don't need it
+
+    return compared(code, by_value, **job)
 
 
 def _compiled(

@@ -32,7 +32,8 @@ ENGINE = named(
     runs processes usercode tasks""",
 )
 FEATURES = named(
-    "mapreduce", "reuse.prints outcomes skipping environments diagnostics reuse.code reuse"
+    "mapreduce",
+    "reuse.prints outcomes skipping environments diagnostics reuse.code reuse own_modules",
 )
 DRIVERS = named("mapreduce", "checks report executor cluster jsonwire runners")
 INTERFACES = named("mapreduce", "engine job dataset hadoop")

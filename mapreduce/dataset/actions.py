@@ -14,7 +14,6 @@ from mapreduce.errors import JobError
 from mapreduce.job import Job
 from mapreduce.runners.result import RunResult, report
 from mapreduce.usercode.current import REJECTED
-from mapreduce.usercode.shipping import pickling
 
 Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
@@ -33,7 +32,7 @@ def job_of(
     small_sides: sizes.SmallSides,
     options: Options,
     rewrite: Rewrite = list,
-) -> Job:
+) -> results.PipelineJob:
     """The job that writes the items of `last`."""
     options = {"name": "pipeline", "input_format": "auto", **options}
     files = layout.taken_from(options, output)
@@ -86,8 +85,9 @@ def persisted(last: Node, options: Options) -> Source:
     result = job.run(**how)
     report(result)
     modules: tuple[str, ...] = ()
-    if how.get("runner") in ("cluster", "spark"):  # other tasks can import all but `__main__`
-        modules = pickling.own_modules_in(job.pickled(output=result.output, as_objects=True)[1])
+    # Other tasks can import all but `__main__`.
+    if how.get("runner") in ("cluster", "spark") or job.modules_by_value:
+        modules = job.own_modules()
     return Source((), (result,), None, {"runner": "local", **how}, modules, last.depth)
 
 
@@ -101,7 +101,7 @@ def check_has_inputs(last: Node) -> None:
 
 def prepared(
     last: Node, options: Options, output: str, output_format: str | None, rewrite: Rewrite = list
-) -> tuple[Job, dict[str, Any]]:
+) -> tuple[results.PipelineJob, dict[str, Any]]:
     """The job, and the arguments with which to run it."""
     for name, value in options.items() if not output else ():
         if name in _OF_WRITE or (name == "files" and layout.is_count(value)):

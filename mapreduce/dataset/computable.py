@@ -24,7 +24,7 @@ from mapreduce.dataset.fields import function_of
 from mapreduce.dataset.nodes import Apply, Node, Shuffle, Source
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
-from mapreduce.runners.result import RunResult, import_pandas, report
+from mapreduce.runners.result import RunResult, import_pandas, report, warn
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -178,7 +178,9 @@ class Computable(Generic[T_co]):
             options["partition_by"] = partition_by
         if not (path := os.fspath(output)):
             raise JobError("write needs the name of a folder")
-        return actions.run(self._node, {"runner": runner, **options}, path, format)
+        result = actions.run(self._node, {"runner": runner, **options}, path, format)
+        warn(result)
+        return result
 
     def explain(self, *, runner: Runner | None = None, **options: Any) -> None:
         """Print the steps that an action would run."""

@@ -11,6 +11,7 @@ from mapreduce.dataset import frames
 from mapreduce.job import Job
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.result import RunResult, import_pandas
+from mapreduce.usercode.shipping import pickling
 
 
 class PipelineJob(Job):
@@ -32,6 +33,10 @@ class PipelineJob(Job):
         return Job.pickled(
             job, *inputs, output=output, as_objects=as_objects, same_machine=same_machine
         )
+
+    def own_modules(self) -> tuple[str, ...]:
+        """The program's modules of which the items may have classes, if these travel by value."""
+        return pickling.own_modules_in(self._of_objects()._pickle((), {}, imports_all=False)[1])
 
     def _of_objects(self) -> "PipelineJob":
         if self._for_objects is None:

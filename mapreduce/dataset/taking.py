@@ -17,7 +17,7 @@ from mapreduce.dataset.chains import Chain
 from mapreduce.dataset.nodes import Node
 from mapreduce.dataset.operations import Items, Operation
 from mapreduce.errors import NotUploaded
-from mapreduce.runners.result import RunResult, report
+from mapreduce.runners.result import RunResult, as_one_action, report
 
 FIRST_BYTES = 4 << 20
 MORE = 8
@@ -35,6 +35,7 @@ class Limits(NamedTuple):
     """A task writes so many times the items that later steps need if they drop none."""
 
 
+@as_one_action()
 def taken(last: Node, count: int, options: actions.Options) -> list[Any]:
     """The first `count` items."""
     actions.check_has_inputs(last)

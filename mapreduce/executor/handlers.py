@@ -94,7 +94,8 @@ def _map_or_reduce(
             **asdict(done), reads=watch.reads(task.context), isolation=loaded.code.cost
         )
         result = host.meter.completed(result, task)
-    if warnings := loaded.warnings + masking.counter_warnings(task.context.counters, env):
+        warnings = loaded.warnings() + masking.counter_warnings(task.context.counters, env)
+    if warnings:
         result = replace(result, notes=result.notes + warnings)
     if subjob.compares_libraries:
         result = replace(result, libraries=loaded.libraries, worker=host.allowance.worker)
@@ -145,7 +146,8 @@ def _fingerprint(host: Host, subjob: SubjobSpec, task: FingerprintTask | LookTas
     with loaded.code.task(subjob, task) as program:
         if isinstance(task, LookTask):
             return fingerprinting.look_at(task.paths)
-        return fingerprinting.run(subjob.spec, program, loaded.side_files, host.scratch)
+        missed = loaded.comparison.missed() if loaded.comparison else {}
+        return fingerprinting.run(subjob.spec, program, loaded.side_files, host.scratch, missed)
 
 
 _HANDLERS: Mapping[type[Task], Callable[[Host, SubjobSpec, Any], FullResult]] = {

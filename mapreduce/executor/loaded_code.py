@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
@@ -16,10 +17,13 @@ from mapreduce.jobs.specs import JobSpec, SubjobSpec
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.per_process import Keep
 from mapreduce.usercode.isolation.taskcode import LoadedOnce, TaskCode
-from mapreduce.usercode.shipping import loading, own_variables, sidefiles
+from mapreduce.usercode.shipping import loading, sidefiles, stored_code
 from mapreduce.usercode.shipping.ownership import forget_modules
 from mapreduce.usercode.shipping.shadowing import shadowed_by
 from mapreduce.usercode.shipping.sidefiles import SideFiles
+
+if TYPE_CHECKING:
+    from mapreduce.own_modules.comparison import Comparison
 
 
 @dataclass
@@ -29,7 +33,11 @@ class Loaded:
     run: str
     code: TaskCode
     side_files: SideFiles
-    warnings: tuple[Note, ...] = ()
+    comparison: "Comparison | None" = None
+
+    def warnings(self) -> tuple[Note, ...]:
+        """Of the program's values that tasks miss. Call it at the end of a task."""
+        return self.comparison.warnings() if self.comparison else ()
 
     @functools.cached_property
     def libraries(self) -> dict[str, str]:
@@ -37,6 +45,15 @@ class Loaded:
         from mapreduce.reuse.code.steps import libraries_of  # slow to import
 
         return libraries_of(self.code.program)
+
+
+def comparison_for(spec: JobSpec) -> "Comparison | None":
+    """Compare the newly loaded modules of a job with the program's, if it has any."""
+    if not spec.code.compared.checksums:
+        return None
+    from mapreduce.own_modules.comparison import Comparison  # many jobs have none
+
+    return Comparison(spec)
 
 
 def with_requirements(
@@ -108,6 +125,7 @@ class CodeLoader:
         side_files = SideFiles(spec, run, self._files, store, self._scratch)
         with contextlib.ExitStack() as imports:
             imports.callback(side_files.forget)
+            code = stored_code.fetched(spec, code, side_files.find)
             imports.enter_context(with_requirements(spec, side_files, tell, self._installed))
             modules = side_files.modules()
             self._check_versions(run, modules)
@@ -123,8 +141,7 @@ class CodeLoader:
             self._loaded_before.add(run)
             self.pickled = code
             imports.callback(task_code.close)
-            warnings = own_variables.warnings(spec.code.variables)
-            self._loaded = Loaded(run, task_code, side_files, warnings)
+            self._loaded = Loaded(run, task_code, side_files, comparison_for(spec))
             self._imports = imports.pop_all()
         return self._loaded
 

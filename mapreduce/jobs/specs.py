@@ -21,6 +21,20 @@ INTERMEDIATE_FORMAT = "pickle"
 """The file format of the data between two steps."""
 ITEMS_FILE = ".items-"
 """How the names of the side files with `Items` begin."""
+CODE_FILE = ".mapreduce-code"
+"""The name of the side file with a large pickle of the job's code."""
+OUR_FILES = ITEMS_FILE, CODE_FILE
+
+
+class Compared(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The program's values in the modules that tasks import: see `mapreduce.own_modules`."""
+
+    checksums: dict[str, int] = {}
+    """By the place of each variable."""
+    assigned: tuple[str, ...] = ()
+    """The places that tasks may change. They are compared only before the first task."""
+    locations: dict[str, tuple[str, ...]] = {}
+    """The paths in the program of those top-level modules among them that are sent as files."""
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,8 +56,9 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     """The arguments of `Dataset.to_job`. With the same ones, tasks get the same steps."""
     mappers: tuple[str, ...] = ()
     """The mappers of single inputs. `InputSpec.mapper` is an index into them, from 1."""
-    variables: dict[str, int] = {}
-    """For local tasks, the checksums of the program's values in the modules that they import."""
+    compared: Compared = Compared()
+    log_levels: dict[str, int] = {}
+    """Those of the program's loggers: see `mapreduce.usercode.shipping.log_levels`."""
 
 
 class Read(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -93,6 +108,15 @@ class SideFile(msgspec.Struct, frozen=True, kw_only=True):
     """For a file that exists only in memory yet: see `mapreduce.usercode.shipping.modules`."""
 
 
+class Dependency(msgspec.Struct, frozen=True):
+    """One entry of `depends_on`: see `mapreduce.reuse.code.dependencies`."""
+
+    name: str
+    version: str
+    """As the program has seen it that has created the job."""
+    path: str = ""
+
+
 class JobSpec(JobOptions, frozen=True, kw_only=True):
     """A complete job description, as given by the user: its options, and the following."""
 
@@ -109,6 +133,7 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     `mapreduce.environments.variables`."""
     requirements: str = ""
     """The libraries that workers install for it: see `mapreduce.environments.requirements`."""
+    depends_on: tuple[Dependency, ...] = ()
     python: str = ""
     """The version of Python that pickled the code, such as "3.11"."""
     owner: str = ""

@@ -42,7 +42,7 @@ IN_CODE.update(options.names(options.StepOptions, is_code=True))
 OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
 """These reach a task only through its split."""
 _APART = {
-    *("inputs", "steps", "reads", "params", "env", "memory_bytes"),
+    *("inputs", "steps", "reads", "params", "env", "memory_bytes", "depends_on"),
     *("output_format", "merged", "partition_by"),
 }
 
@@ -138,6 +138,7 @@ def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, An
     return {
         **{f"the option {name}": fields[name] for name in counted},
         **{f"the parameter {name}": value for name, value in run.spec.params.items()},
+        **{f"{one.name} of depends_on": one.version for one in run.spec.depends_on},
         "the environment": variables.fingerprint(run.spec.env),
         "the sampling": subjob.sampling,
         "the runner": run.reuses_tasks,

@@ -1,5 +1,6 @@
 """The result of a job, from any runner."""
 
+import contextlib
 import importlib
 import itertools
 import numbers
@@ -8,6 +9,7 @@ import sys
 import weakref
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, overload
 
@@ -17,7 +19,7 @@ from mapreduce.api import Pair
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.errors import JobError
-from mapreduce.jobs.notes import Note
+from mapreduce.jobs.notes import OWN_MODULES, Note
 from mapreduce.outcomes import HotLine
 from mapreduce.report.summary import Summary
 from mapreduce.runners.output_decoder import OutputDecoder
@@ -160,10 +162,44 @@ def _is_repeated(note: Note) -> bool:
     return _reloads[note.subject] == 2
 
 
+_said: ContextVar[set[str]] = ContextVar("said")
+
+
+@contextlib.contextmanager
+def as_one_action() -> Iterator[None]:
+    """The runs in the block print a warning only once."""
+    token = _said.set(set())
+    try:
+        yield
+    finally:
+        _said.reset(token)
+
+
+def _say(lines: Iterable[str]) -> None:
+    said = _said.get(set())
+    for line in lines:
+        if line not in said:
+            said.add(line)
+            print(safe_name(line), file=sys.stderr)
+
+
+def warn_of_modules(result: RunResult) -> None:
+    """Print which of the program's values the tasks have missed. Every run that a program waits
+    for ends with this, as its output may be wrong."""
+    _say(str(note) for note in result.notes if note.subject.startswith(OWN_MODULES))
+
+
+def warn(result: RunResult) -> None:
+    """Print the other warnings and the repeated loads, at the end of a dataset's action."""
+    others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
+    _say(str(note) for note in others if note.topic == "warning" or _is_repeated(note))
+
+
 def report(result: RunResult) -> None:
-    """Print the warnings, repeated loads, what was skipped or rejected, and the profile, for a
-    caller that hands on only the items of a result."""
-    lines = [str(note) for note in result.notes if note.topic == "warning" or _is_repeated(note)]
+    """`warn`, and print what was skipped or rejected and the profile, for a caller that hands on
+    only the items of a result."""
+    warn(result)
+    lines = []
     if count := result.counters.get("skipped_records"):
         errors = (f"; the first error: {one.error}" for one in result._summary.skipped)
         lines.append(f"warning: skipped records: {count:,}{next(errors, '')}")

@@ -19,7 +19,7 @@ from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.data.shuffle import Piece
 from mapreduce.errors import BadPair
-from mapreduce.jobs.specs import ITEMS_FILE, MapTask, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.jobs.specs import OUR_FILES, MapTask, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.tasks import broadcast, input_types, mapping, shuffle_io, table_types, totalorder
 from mapreduce.tasks.attempt_context import (
     ALL_RECORDS,
@@ -89,7 +89,7 @@ def context_of(
         reducers=subjob.reducers,
         params=subjob.spec.params,
         split=task_spec.share_name,
-        file_names=[one.name for one in subjob.spec.files if not one.name.startswith(ITEMS_FILE)],
+        file_names=[one.name for one in subjob.spec.files if not one.name.startswith(OUR_FILES)],
         scratch=environment.scratch,
         find_file=environment.side_files.find,
         find_broadcast=functools.partial(broadcast.table, subjob, environment),

@@ -13,4 +13,5 @@ origins, libraries, sent, settings
               the user's modules, libraries, side files and executables, the process
 named, watching, files
               the files and variables that code names, those that a task reads, and their versions
+dependencies  what a job declares with `depends_on`
 """

@@ -90,7 +90,7 @@ class Files:
     def _files(self, path: str, code: Collection[str]) -> list[str]:
         """The file with this path, those in the folder, or those that match the pattern."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
-            return [path, *(path + log for log in _LOGS if _has_content(path + log))]
+            return with_logs(path)
         if _PATTERN.fullmatch(path):
             found: Iterator[str] = glob.iglob(path)  # noqa: PTH207
         elif os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
@@ -179,6 +179,11 @@ def _numbered(texts: Iterable[str], folders: Iterable[str]) -> Iterator[str]:
 
 def _matches(folder: str, pattern: str) -> Iterator[str]:
     return itertools.islice(glob.iglob(str(Path(folder, pattern))), MOST_FILES)  # noqa: PTH207
+
+
+def with_logs(file: str) -> list[str]:
+    """A file, and if it is a database, the files with its latest changes."""
+    return [file, *(file + log for log in _LOGS if _has_content(file + log))]
 
 
 def _has_content(path: str) -> bool:

@@ -14,7 +14,7 @@ from mapreduce.api import Input, Step
 from mapreduce.reuse.code import statements
 from mapreduce.reuse.code.parts import names_in
 from mapreduce.usercode.shipping.imports import location_of_name, with_packages
-from mapreduce.usercode.shipping.loading import MODULE
+from mapreduce.usercode.shipping.loading import MODULE, SentModule
 from mapreduce.usercode.shipping.ownership import is_own, is_own_file, location_of
 
 Namespace = dict[str, Any]
@@ -157,6 +157,7 @@ def _file_of(space: Namespace) -> str:
     """The file that has run as this module in this process, or ""."""
     module = sys.modules.get(space.get("__name__") or "")
     has_run = module is not None and vars(module) is space and space["__name__"] != "__main__"
+    has_run &= not isinstance(module, SentModule)
     return str(space.get("__file__") or "") if has_run and space.get("__spec__") else ""
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
-from mapreduce.jobs.specs import ITEMS_FILE, SideFile
+from mapreduce.jobs.specs import ITEMS_FILE, OUR_FILES, SideFile
 from mapreduce.reuse.code import statements
 from mapreduce.reuse.code.libraries import file_digest
 from mapreduce.usercode.executables.streaming import Executable
@@ -36,7 +36,7 @@ class SentFiles:
         find: Callable[[str], Path],
         executables: Iterable[Executable],
     ) -> None:
-        self._files = {one.name: one for one in files if not one.name.startswith(ITEMS_FILE)}
+        self._files = {one.name: one for one in files if not one.name.startswith(OUR_FILES)}
         self._find = find
         self._scripts = self._named(" ".join(one.__name__ for one in executables))
         """The files that a command names. They count only for the tasks that may use them."""

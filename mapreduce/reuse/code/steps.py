@@ -6,7 +6,7 @@ This may run user code, so it belongs in a process that may run tasks.
 import functools
 import re
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,7 +15,7 @@ from mapreduce.data import shuffle
 from mapreduce.data.locations import ITEMS
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
-from mapreduce.reuse.code import libraries, named, sent, settings, unclaimed
+from mapreduce.reuse.code import dependencies, libraries, named, sent, settings, unclaimed
 from mapreduce.reuse.code.mentions import Mentions
 from mapreduce.reuse.code.origins import Modules
 from mapreduce.reuse.code.reach import Reach
@@ -40,11 +40,15 @@ _PICKLE_MODULES = {"pickle", "_pickle", "cloudpickle", "dill", "joblib", "shelve
 
 
 def of_program(
-    spec: JobSpec, program: Program, find_file: Callable[[str], Path]
+    spec: JobSpec,
+    program: Program,
+    find_file: Callable[[str], Path],
+    missed: Mapping[str, str] | None = None,
 ) -> tuple[StepPrints, ...]:
     """The fingerprints of all steps. The program is loaded by a `TaskCode` that is still open, and
-    no task has changed it. `find_file` gives the local path of a side file."""
-    return _Job(spec, program, find_file).prints()
+    no task has changed it. `find_file` gives the local path of a side file. `missed` has a text
+    for each "module:variable" in which tasks may lack the program's value."""
+    return _Job(spec, program, find_file, missed or {}).prints()
 
 
 def libraries_of(program: Program) -> dict[str, str]:
@@ -71,8 +75,15 @@ class _Stage(NamedTuple):
 
 
 class _Job:
-    def __init__(self, spec: JobSpec, program: Program, find_file: Callable[[str], Path]) -> None:
+    def __init__(
+        self,
+        spec: JobSpec,
+        program: Program,
+        find_file: Callable[[str], Path],
+        missed: Mapping[str, str],
+    ) -> None:
         self._spec = spec
+        self._missed = missed
         self._program = program
         executables = (code for code in _all_code(program) if isinstance(code, Executable))
         self._files = sent.SentFiles(spec.files, find_file, executables)
@@ -80,6 +91,7 @@ class _Job:
         self._versions = functools.cache(libraries.ingredients)
         self._modules = Modules(spec.code.job)
         self._named = named.Files(spec)
+        self._declared = dependencies.ingredients(spec.depends_on)
 
     def prints(self) -> tuple[StepPrints, ...]:
         steps = range(len(self._program.steps))
@@ -158,6 +170,8 @@ class _Job:
                 **self._versions(frozenset(used)),
                 **settings.ingredients(reach, has_executables=bool(executables)),
                 **named.variables(texts, scripts),
+                **self._missed_in(paths),
+                **self._declared,
                 "the seed of random numbers": Digests(repr).of("", self._seeds[stage.step]),
             }
             named_files = self._named.versions(texts, followed)
@@ -180,6 +194,13 @@ class _Job:
             named=named_files,
             may_read=tuple(sorted({"job", "run"} & reach.words)),
         )
+
+    def _missed_in(self, paths: Collection[str]) -> dict[str, str]:
+        return {
+            f"the program's value of {place.replace(':', '.')}": text
+            for place, text in self._missed.items()
+            if self._modules.location(place.partition(":")[0]) in paths
+        }
 
 
 def _joined(own: Mapping[str, str], common: Mapping[str, str]) -> dict[str, str]:

@@ -3,7 +3,7 @@
 Only a process that runs the job's tasks has the code, the libraries and the Python that they use.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -23,7 +23,11 @@ def look_at(paths: Iterable[str]) -> FullResult:
     return FullResult(reads=Reads(both))
 
 
-def run(spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path) -> FullResult:
+def run(
+    spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path, missed: Mapping[str, str]
+) -> FullResult:
+    """`missed` is as for `steps.of_program`."""
+
     def without_copies(code: CodePrint) -> CodePrint:
         """Nobody edits the run's own copies of modules."""
         own = tuple(one for one in code.files if not Path(one).is_relative_to(scratch))
@@ -38,6 +42,6 @@ def run(spec: JobSpec, program: Program, side_files: SideFiles, scratch: Path) -
         StepPrints(
             {n: without_copies(one) for n, one in step.maps.items()}, without_copies(step.reduce)
         )
-        for step in steps.of_program(spec, program, side_files.find)
+        for step in steps.of_program(spec, program, side_files.find, missed)
     )
     return FullResult(code_prints=tuple(prints))

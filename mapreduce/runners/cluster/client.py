@@ -27,7 +27,7 @@ from mapreduce.runners.cluster import connections, job_filter, notebook, outages
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.submission import Submission
-from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.result import Progress, RunResult, warn_of_modules
 
 
 class Submittable(Protocol):
@@ -155,6 +155,7 @@ class Cluster:
             raise
         if spec.files or spec.modules:
             _forget_files(running)
+        warn_of_modules(result)
         if output is None:
             result._is_temporary = True
             remove = functools.partial(_remove_files, self._to, result.output)

@@ -13,6 +13,8 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
+from msgspec.structs import replace
+
 from dynamo.store import Store
 from mapreduce.api import Pair
 from mapreduce.cluster import records
@@ -36,7 +38,7 @@ from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.usercode import calling
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import TaskCode
-from mapreduce.usercode.shipping import loading, sidefiles
+from mapreduce.usercode.shipping import loading, sidefiles, stored_code
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 
@@ -49,10 +51,12 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
     if the run failed.
     """
     spec, code = records.read_spec(store, record.name)
+    spec = replace(spec, env={name: os.environ.get(name, "") for name in spec.env})  # for the code
     splits = _plan(store, record, spec, task)
     with contextlib.ExitStack() as resources:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
         side_files = SideFiles(spec, record.run, "store", store, scratch)
+        code = stored_code.fetched(spec, code, side_files.find)
         resources.enter_context(with_requirements(spec, side_files))
         resources.enter_context(sidefiles.importable(side_files.modules()))
         resources.enter_context(pools.code_importable(spec, code, record.run, scratch))

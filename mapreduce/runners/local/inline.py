@@ -18,7 +18,7 @@ from mapreduce.environments.masking import masked_error
 from mapreduce.errors import JobFailed
 from mapreduce.executor import handlers
 from mapreduce.executor.child import describe
-from mapreduce.executor.loaded_code import Loaded, with_requirements
+from mapreduce.executor.loaded_code import Loaded, comparison_for, with_requirements
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
 from mapreduce.outcomes import FullResult
 from mapreduce.runners.driver import Driver
@@ -28,8 +28,9 @@ from mapreduce.scheduling import events
 from mapreduce.scheduling.resources import Capacity
 from mapreduce.usercode.isolation import pools, randomness
 from mapreduce.usercode.isolation.taskcode import TaskCode
-from mapreduce.usercode.shipping import loading, sidefiles
+from mapreduce.usercode.shipping import loading, sidefiles, stored_code
 from mapreduce.usercode.shipping.loading import Program
+from mapreduce.usercode.shipping.ownership import imported_anew
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 _ENOUGH = Capacity(cpus=1 << 30, memory_bytes=1 << 60, gpus=1 << 30)
@@ -48,8 +49,11 @@ def run(
     the value of one of its variables: then `JobFailed` is.
 
     `limit` is the most input records to map, for a first test. `program` is the program in `code`
-    if this process already has it.
+    if this process already has it. Tasks run that, unless it uses modules that are sent as files:
+    then they import the user's modules anew, as with the runner "local".
     """
+    imports_anew = program is not None and bool(spec.code.compared.locations)
+    program = None if imports_anew else program
     with tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder:
         work = Path(folder)
         store = MemoryStore()
@@ -58,11 +62,16 @@ def run(
         with variables.applied(spec.env), masked_output(spec.env), contextlib.ExitStack() as stack:
             with _masked_errors(spec):
                 stack.enter_context(with_requirements(spec, side_files))
+            if imports_anew:
+                stack.enter_context(imported_anew())
             stack.enter_context(sidefiles.importable(side_files.modules()))
+            code = stored_code.fetched(spec, code, side_files.find)
 
             def load() -> Program:
                 with _masked_errors(spec):
-                    return program or loading.load(driver.spec, code, spec.name)
+                    return program or loading.load(
+                        driver.spec, code, spec.name, beside_program=imports_anew
+                    )
 
             is_running = program is not None
             for_pools = pools.code_importable(driver.spec, code, spec.name, work)
@@ -73,7 +82,9 @@ def run(
                 contextlib.closing(TaskCode(spec, load, is_running=is_running)) as task_code,
                 driver.keeping_work(),
             ):
-                _run_tasks(driver, Loaded(spec.name, task_code, side_files), store, work)
+                comparison = None if is_running else comparison_for(spec)
+                loaded = Loaded(spec.name, task_code, side_files, comparison)
+                _run_tasks(driver, loaded, store, work)
     return driver.result()
 
 

@@ -27,6 +27,7 @@ _TIMERS: dict[int, int] = {
     signal.SIGPROF: signal.ITIMER_PROF,
 }
 """Signal -> its timer, which is stopped first: without a handler these signals kill the process."""
+_LAST_RESORT = logging.lastResort or logging.NullHandler()
 _OF_SYS = (
     *("path", "argv", "stdin", "stdout", "stderr"),
     *("excepthook", "displayhook", "breakpointhook"),
@@ -207,6 +208,7 @@ _SETTINGS: tuple[tuple[Callable[[], Any], Callable[[Any], object]], ...] = (
     (gc.isenabled, lambda enabled: gc.enable() if enabled else gc.disable()),
     (gc.get_threshold, lambda thresholds: gc.set_threshold(*thresholds)),
     (_loggers, _set_loggers),
+    (lambda: _LAST_RESORT.level, _LAST_RESORT.setLevel),
     (_event_loop, _set_event_loop),
 )
 """A function that reads each setting, and one that sets it. The environment comes first."""

@@ -18,6 +18,7 @@ from mapreduce.jobs import options
 from mapreduce.jobs.graph import mappers_of
 from mapreduce.jobs.specs import Code, JobSpec, StepSpec
 from mapreduce.usercode.executables import streaming
+from mapreduce.usercode.shipping import log_levels, stored_code
 from mapreduce.usercode.shipping.source_check import NAMED
 
 PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
@@ -80,12 +81,16 @@ def make_cached(function: Callable[..., Any], maxsize: int | None, typed: bool) 
     return functools.lru_cache(maxsize, typed)(function)
 
 
-def load(spec: JobSpec, data: bytes, run: str) -> Program:
-    """Load the code of a job from its stored form `data`. A source file is run.
+def load(spec: JobSpec, data: bytes, run: str, *, beside_program: bool = False) -> Program:
+    """Load the code of a job from its stored form `data`. A source file is run. `beside_program`
+    is True in the process that has pickled the code.
 
     Errors of the user's code are raised unchanged. Raises `SourceError` for a missing class.
     """
+    _remove_sent_modules()
     try:
+        if spec.code.kind == "pickle":
+            return _unpickled(spec, data, _NewClasses if beside_program else _Unpickler)
         return _loaded(spec, data, run)
     except ImportError as error:
         error.add_note(NO_MODULE)
@@ -93,9 +98,6 @@ def load(spec: JobSpec, data: bytes, run: str) -> Program:
 
 
 def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
-    _remove_partial_modules()
-    if spec.code.kind == "pickle":
-        return _unpickled(spec, data)
     if spec.code.kind == "executables":
         steps = tuple(streaming.step(spec.code.lines, step) for step in spec.steps)
         return Program((steps[0].mapper,), steps)
@@ -184,19 +186,22 @@ _TYPES: Mapping[Any, Callable[[str], Any]] = {
 and "False"."""
 
 
-def _unpickled(spec: JobSpec, data: bytes) -> Program:
+def _unpickled(spec: JobSpec, data: bytes, unpickler: type[pickle.Unpickler]) -> Program:
     if spec.python not in ("", PYTHON):
         raise JobError(
             f"the code of job {spec.name!r} was pickled by Python {spec.python}, but this worker "
             f"runs Python {PYTHON}, which can't load it: use the same version for both, or submit "
             "the job as a source file (`mapreduce new_job`)"
         )
-    # Older versions sent no sources.
-    program, others, sources = (*_Unpickler(io.BytesIO(data)).load(), {})[:3]
+    loaded = unpickler(io.BytesIO(stored_code.filled(data, spec.env))).load()
+    program, others, sources, copies = (*loaded, {}, {})[:4]  # older versions sent fewer
     for filename, text in sources.items():
         _show_lines(filename, text)
+    for module in copies:
+        _module_for(module, copies)
     for (module, name), value in others.items():
-        setattr(_module_for(module), name, value)
+        setattr(_module_for(module, copies), name, value)
+    log_levels.apply(spec.code.log_levels)
     return Program(*program)
 
 
@@ -226,8 +231,31 @@ class _Unpickler(pickle.Unpickler):
         return super().find_class(_MOVED.get(module, module), _RENAMED.get((module, name), name))
 
 
-class _PartialModule(ModuleType):
-    """A module of the program that submitted the job, with only the names that were sent."""
+class _NewClasses(_Unpickler):
+    """Where cloudpickle finds the original of a class, it gives that the methods of the pickle."""
+
+    def find_class(self, module: str, name: str) -> Any:
+        found = super().find_class(module, name)
+        if name in ("_make_skeleton_class", "_make_skeleton_enum"):
+            return lambda *parts: found(*parts[:-2], None, parts[-1])  # without the class's id
+        return found
+
+
+# Modules that travel by value. Stored jobs name the public functions here. ------------------------
+
+
+class SentModule(ModuleType):
+    """The one copy of a module of the program. It is the globals of the module's functions, the
+    value of all variables that refer to the module, and what `import` finds."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """For libraries that pickle the job's functions again, such as joblib."""
+        names = {name: value for name, value in vars(self).items() if name != "__builtins__"}
+        return make_module, ({"__name__": self.__name__},), names
+
+
+class _PartialModule(SentModule):
+    """It has only the names that the job's code uses."""
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(
@@ -236,27 +264,46 @@ class _PartialModule(ModuleType):
         )
 
 
-def _module_for(name: str) -> ModuleType:
-    """The module that gets the names which were sent. pickle imports the packages above it too, so
-    partial ones stand for those that this machine lacks."""
+def make_module(names: Mapping[str, Any]) -> ModuleType:
+    """A module with its name and place. Its functions add the globals that they use."""
+    module = _PartialModule(names["__name__"])
+    vars(module).update(names)
+    return module
+
+
+def whole_module(module: ModuleType) -> ModuleType:
+    """A module from `make_module`, to which the pickle then gives all its names."""
+    module.__class__ = SentModule
+    return module
+
+
+def fill_module(module: ModuleType, names: Mapping[str, Any]) -> None:
+    vars(module).update(names)
+
+
+def _module_for(name: str, copies: Mapping[str, ModuleType]) -> ModuleType:
+    """The module that gets the names which were sent. `import` needs the packages above it too:
+    they are among the `copies`, or, in a pickle of an older version, may be on this machine."""
     if name not in sys.modules:
         package, _, last = name.rpartition(".")
-        top = name.partition(".")[0]
-        if package and _is_missing(top):
-            setattr(_module_for(package), last, sys.modules.setdefault(name, _PartialModule(name)))
-    return sys.modules.setdefault(name, _PartialModule(name))
+        needs_package = package in copies or (package and _is_missing(name.partition(".")[0]))
+        sys.modules[name] = copies.get(name) or _PartialModule(name)
+        if needs_package:
+            # `from .prices import prices` has given the name to something else.
+            vars(_module_for(package, copies)).setdefault(last, sys.modules[name])
+    return sys.modules[name]
 
 
 def _is_missing(package: str) -> bool:
     if package in sys.modules:
-        return isinstance(sys.modules[package], _PartialModule)
+        return isinstance(sys.modules[package], SentModule)
     return importlib.util.find_spec(package) is None
 
 
-def _remove_partial_modules() -> None:
-    """Remove the partial modules of the last job: the next job may have the whole module."""
+def _remove_sent_modules() -> None:
+    """Remove those of the last job: the next job may have other modules of their names."""
     for name, module in list(sys.modules.items()):
-        if isinstance(module, _PartialModule):
+        if isinstance(module, SentModule):
             del sys.modules[name]
 
 

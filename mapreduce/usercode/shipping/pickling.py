@@ -10,10 +10,9 @@ import importlib
 import io
 import linecache
 import os
-import pickle
 import sys
 import threading
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Set
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, BinaryIO
 
@@ -23,8 +22,8 @@ import msgspec
 from mapreduce.api import Step
 from mapreduce.errors import JobError
 from mapreduce.jobs import options
-from mapreduce.jobs.specs import Code, StepSpec
-from mapreduce.usercode.shipping import loading, own_variables, structs
+from mapreduce.jobs.specs import Code, Compared, StepSpec
+from mapreduce.usercode.shipping import loading, log_levels, structs
 from mapreduce.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.usercode.shipping.loading import Program
 from mapreduce.usercode.shipping.ownership import installed_folders, is_own_file, location_of
@@ -33,6 +32,7 @@ from mapreduce.usercode.shipping.source_check import NAMED
 CLASS_BYTES = 64 << 10
 """Larger classes of the user's program are sent only if the job's code refers to them."""
 
+_CODE = (FunctionType, type, ModuleType, functools._lru_cache_wrapper)
 _Names = set[tuple[str, str]]
 """Pairs of a module's name and a name in it."""
 
@@ -51,6 +51,8 @@ def pickle_program(
     same_machine: bool = False,
     sent_as_files: Collection[str] = (),
     needed: Collection[tuple[str, str]] = (),
+    is_strict: bool = False,
+    compare: Callable[[list[Any], Set[str]], Compared] = lambda code, by_value: Compared(),
 ) -> tuple[Code, bytes]:
     """Pickle the code of a running program. Returns its description and the pickle.
 
@@ -60,33 +62,39 @@ def pickle_program(
     `__main__`.
 
     The pickle contains everything that the job's code uses from these modules. It also contains
-    their other classes, so that objects of these can be keys and values. Modules that functions
-    import when they are called are imported now. `needed` are further names that tasks use, each
-    with its module.
+    their other classes, so that objects of these can be keys and values. `needed` are further names
+    that tasks use, each with its module.
+
+    Modules that functions import when they are called are imported now. Such an import may never
+    run, so what it would need is left out if that can't be pickled, unless `is_strict`.
+
+    If tasks may import modules of the program, `compare` gets all functions, classes and modules
+    in the pickle, and the names of the modules that tasks don't import.
     """
     module = next(filter(None, map(_module_of, _code_in(program))), None)
     filename = getattr(module, "__file__", None) or "<interactive>"
     late: _Names = set()
-    data = b""
+    left_out: Set[str] = set()
     while True:
-        own = _own_modules(same_machine, sent_as_files)
+        own = own_modules(same_machine, sent_as_files)
         own_needed = {name for name in needed if sys.modules.get(name[0]) in own}
         try:
             with _registering, _by_value(own):
                 data, pickler = _pickled(program, own, late | own_needed)
-        except (TypeError, pickle.PicklingError, AttributeError) as error:
-            if late:  # an import inside a function may never run; if it does, its error says more
-                break
-            raise JobError(
-                f"the job's classes can't be pickled: {error}; if the object belongs to a module "
-                "of yours, send that file with the job: modules=[...]"
-            ) from error
+        except JobError:
+            if is_strict or not late:
+                raise
+            left_out = {name for name, _ in late} - pickler.modules.keys()
+            break
         imported = set() if same_machine else _imported_late(pickler, sent_as_files)
         if imported <= late:
             break
         late |= imported
-    variables = own_variables.checksums(pickler.code) if same_machine else {}
-    return Code(kind="pickle", filename=filename, variables=variables), data
+    compared = Compared()
+    if same_machine or sent_as_files or left_out:
+        compared = compare(pickler.code, {one.__name__ for one in own} - left_out | {"__main__"})
+    levels = log_levels.of_program()
+    return Code(kind="pickle", filename=filename, compared=compared, log_levels=levels), data
 
 
 @contextlib.contextmanager
@@ -108,16 +116,48 @@ def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple
     needed = {(module, name): vars(sys.modules[module])[name] for module, name in late}
     file = io.BytesIO()
     code_pickler = _Pickler(file)
-    code_pickler.dump((tuple(program), needed))
+    try:
+        code_pickler.dump((tuple(program), needed))
+    except Exception as error:  # an object's own methods may raise any error
+        raise _refusal(error, program, late) from error
     code = file.getvalue()
     others = _classes_in(one for one in own if one in modules or one.__name__.encode() in code)
     file = io.BytesIO()
     pickler = _Pickler(file)
-    # The sources come last, as they are collected while the rest is pickled.
-    pickler.dump(
-        (tuple(program), others | _by_name(code_pickler.functions) | needed, pickler.sources)
-    )
+    names = others | _by_name(code_pickler.functions) | needed
+    for module, _ in names:
+        pickler.copy_of(vars(sys.modules[module]))
+    # The sources and modules come last, as they are collected while the rest is pickled.
+    pickler.dump((tuple(program), names, pickler.sources, pickler.modules))
     return file.getvalue(), code_pickler
+
+
+def _refusal(error: Exception, program: Program, late: _Names) -> JobError:
+    from mapreduce.usercode.shipping.unpicklable import culprit
+
+    tracer = _Tracer(io.BytesIO())
+    with contextlib.suppress(Exception):
+        tracer.dump(tuple(program))
+        for module, name in sorted(late):
+            value = vars(sys.modules[module])[name]
+            tracer.sent.append(loading.make_module({"__name__": module, name: value}))
+            tracer.dump(value)
+    found = culprit(tracer.sent, _can_pickle)
+    return JobError(
+        f"the job's code can't be pickled{found and f' because of {found}'}: {error}. Make the "
+        "object in a function with @mapreduce.per_process; or, if it belongs to a module of yours, "
+        "send that file with the job: modules=[...]"
+    )
+
+
+class _Call:
+    """Is loaded as the result of a call, which is made once for all references to it."""
+
+    def __init__(self, function: Callable[..., Any], *arguments: Any) -> None:
+        self._call = function, arguments
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._call
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
@@ -127,11 +167,14 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def __init__(self, file: BinaryIO) -> None:
         super().__init__(file, protocol=5)
+        self._by_value = cloudpickle.list_registry_pickle_by_value()
         self.sources: dict[str, str] = {}
         self.functions: list[FunctionType] = []
         """The functions that are pickled by value."""
         self.code: list[Any] = []
         """All functions, classes and modules, also those that are pickled by name."""
+        self.modules: dict[str, _Call] = {}
+        """The modules that are pickled by value, wholly or in part, with their packages."""
         self.imports: set[str] = set()
         self.names = {"__doc__"}
         """The names that functions with imports may use from the imported modules. `__doc__` makes
@@ -145,7 +188,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 self.sources[name] = "".join(linecache.getlines(name))
             make, parts = self.dispatch_table[CodeType](value)
             return loading.make_code, (name, make, parts)
-        if isinstance(value, FunctionType | type | ModuleType | functools._lru_cache_wrapper):
+        if isinstance(value, _CODE):
             self.code.append(value)
         if isinstance(value, functools._lru_cache_wrapper) and not _goes_by_name(value):
             return _reduced_cache(value)
@@ -156,13 +199,71 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         reduced = super().reducer_override(value)
         if isinstance(value, type(msgspec.Struct)) and reduced is not NotImplemented:
             return structs.with_fields(value, reduced)
-        is_sent = isinstance(value, FunctionType) and reduced is not NotImplemented
-        if is_sent:
-            self.functions.append(value)
-        if is_sent and (imported := set(imported_by(value))):
-            self.imports |= imported
-            self.names.update(*(code.co_names for code in codes_in(value.__code__)))
+        if type(value) is ModuleType and (copy := self.copy_of(vars(value))):
+            names = {name: one for name, one in vars(value).items() if name != "__builtins__"}
+            return loading.whole_module, (copy,), names, None, None, loading.fill_module
+        if isinstance(value, FunctionType) and reduced is not NotImplemented:
+            return self._sent_function(value, reduced)
         return reduced
+
+    def _sent_function(self, function: FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+        self.functions.append(function)
+        if imported := set(imported_by(function)):
+            self.imports |= imported
+            self.names.update(*(code.co_names for code in codes_in(function.__code__)))
+        if (copy := self.copy_of(function.__globals__)) is None:
+            return reduced
+        make, (code, _, *others), *state = reduced
+        return make, (code, _Call(vars, copy), *others), *state
+
+    def copy_of(self, space: dict[str, Any]) -> _Call | None:
+        """The module with these globals, if it travels by value. cloudpickle would make one copy
+        for its functions, and another for the variables that refer to it."""
+        name = str(space.get("__name__"))
+        if name not in self._by_value or getattr(sys.modules.get(name), "__dict__", 0) is not space:
+            return None
+        if name not in self.modules:
+            if package := sys.modules.get(name.rpartition(".")[0]):
+                self.copy_of(vars(package))
+            place = ("__name__", "__package__", "__file__", "__path__")
+            names = {key: space[key] for key in place if key in space}
+            if "__path__" in names:  # that of a folder without __init__.py looks for its package
+                names["__path__"] = list(names["__path__"])
+            self.modules[name] = _Call(loading.make_module, names)
+        return self.modules[name]
+
+
+class _Tracer(_Pickler):
+    """Notes the objects that it enters."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        super().__init__(file)
+        self.sent: list[Any] = []
+
+    def reducer_override(self, value: Any) -> Any:
+        reduced = super().reducer_override(value)
+        if isinstance(value, ModuleType):
+            is_by_value = value.__name__ in self.modules
+        else:
+            is_by_value = reduced is not NotImplemented or not isinstance(value, _CODE)
+        self.sent += [value] if is_by_value else []
+        return reduced
+
+
+class _DataPickler(_Pickler):
+    """Enters no code."""
+
+    def reducer_override(self, value: Any) -> Any:
+        is_code = isinstance(value, _CODE) and value is not int
+        return (int, ()) if is_code else super().reducer_override(value)
+
+
+def _can_pickle(value: Any) -> bool:
+    try:
+        _DataPickler(io.BytesIO()).dump(value)
+    except Exception:
+        return False
+    return True
 
 
 def _goes_by_name(cached: Any) -> bool:
@@ -198,8 +299,8 @@ def _imported_late(pickler: _Pickler, sent_as_files: Collection[str]) -> _Names:
     return names
 
 
-def _own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[ModuleType]:
-    """The program's own modules that are imported now."""
+def own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[ModuleType]:
+    """Those of the program's own modules that are imported now, and travel by value."""
     if same_machine:
         return [sys.modules["__main__"]]
     installed = installed_folders()
@@ -217,7 +318,7 @@ def _own_modules(same_machine: bool, sent_as_files: Collection[str]) -> list[Mod
 def own_modules_in(data: bytes) -> tuple[str, ...]:
     """The program's own modules that a pickle may name. Code that has these names is sent with the
     classes of these modules."""
-    names = (module.__name__ for module in _own_modules(False, ()))
+    names = (module.__name__ for module in own_modules(False, ()))
     return tuple(sorted(name for name in names if name.encode() in data))
 
 

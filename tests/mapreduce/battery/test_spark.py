@@ -1,5 +1,6 @@
 """Spark writes the bytes of a plain sequential evaluation, like the other runners."""
 
+import contextlib
 import os
 import signal
 import socket
@@ -18,6 +19,8 @@ from tests.mapreduce.battery.jobs import BATTERY, ON_LOCAL
 from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
 from tests.mapreduce.battery.test_lists import check_sales
+from tests.mapreduce.battery.test_own_modules import check_both_ways, check_large_value
+from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.mapreduce.usercode.isolation import model_job
 from tests.spark import needs_spark, stop_java
 
@@ -51,6 +54,12 @@ def test_pipelines_run_on_spark(tmp_path: Path) -> None:
         pipelines.check(pipeline, f"{tmp_path}/given", output, runner="spark", backups=True)
     pipelines.check_actions(f"{tmp_path}/given", runner="spark")
     pipelines.check_cleaning(f"{tmp_path}/given", f"{tmp_path}/cleaned", runner="spark")
+
+
+def test_own_modules_mean_the_same_on_spark(tmp_path, monkeypatch, capsys) -> None:
+    with contextlib.closing(Notebook(tmp_path, monkeypatch)) as notebook:
+        check_both_ways(notebook, capsys, runner="spark")
+        check_large_value(notebook, runner="spark")
 
 
 TEXT = b"to be or not to be\nthat is the question\n" * 50

@@ -1,0 +1,12 @@
+"""Warns if tasks have other values in the user's modules than the user expects.
+
+A module reaches tasks in one of two ways (`mapreduce.usercode.shipping.pickling`). If they import
+it, they miss what the program has set in it. If it travels by value, it has read the program's
+environment, and not `env`. Values are neither sent nor shown for this: one may be a password.
+
+search       the variables that the job's code names
+checksums    a number for a value, the same in the program and in tasks
+of_program   the program's side: it takes the checksums
+comparison   the side of tasks: they compare theirs
+env_reads    the environment variables that a module reads when it is imported
+"""

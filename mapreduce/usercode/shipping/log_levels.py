@@ -1,0 +1,38 @@
+"""Lets tasks log at the levels of the program that has started the job.
+
+Handlers and formats stay in the program. Tasks get no handler either, as that would turn their own
+`logging.basicConfig` off: their messages go to stderr by Python's handler of last resort.
+"""
+
+import logging
+from collections.abc import Iterator, Mapping
+
+
+def of_program() -> dict[str, int]:
+    """Name -> the least level that the logger shows, unless it inherits that. The root is ""."""
+    # A library that has its own class of loggers must be the one that creates them.
+    known = list(logging.root.manager.loggerDict.values())
+    named = [one for one in known if type(one) is logging.Logger and (one.level or one.handlers)]
+    levels = {one.name: _shown(one) for one in named if _shown(one) != _shown(one.parent)}
+    return levels if (root := _shown(logging.root)) == logging.WARNING else {"": root, **levels}
+
+
+def _shown(logger: logging.Logger | None) -> int:
+    logger = logger or logging.root
+    handlers = (one for one in _handlers(logger) if not isinstance(one, logging.NullHandler))
+    handled = min((one.level for one in handlers), default=logging.WARNING)
+    return max(logger.getEffectiveLevel(), handled, logging.root.manager.disable + 1)
+
+
+def _handlers(logger: logging.Logger) -> Iterator[logging.Handler]:
+    yield from logger.handlers
+    if logger.propagate and logger.parent:
+        yield from _handlers(logger.parent)
+
+
+def apply(levels: Mapping[str, int]) -> None:
+    """Set the levels of `of_program` in this process."""
+    for name, level in levels.items():
+        logging.getLogger(name).setLevel(level)
+    if levels and logging.lastResort:
+        logging.lastResort.setLevel(min(logging.WARNING, *levels.values()))

@@ -1,0 +1,176 @@
+"""Helper modules with state mean the same in every runner, by value and by import."""
+
+import contextlib
+import logging
+import sys
+
+import pytest
+from click.testing import CliRunner
+
+from dynamo.cli.mapreduce import main
+from mapreduce import Dataset, Job, LocalCluster
+from tests.mapreduce.executor.warm.notebook import Notebook
+
+FILES = {
+    "shop/__init__.py": """
+        import pathlib
+        from .prices import prices
+        with open({runs!r}, "a") as runs:
+            runs.write("x")
+        del runs
+        NAMES = pathlib.Path(__file__).with_name("names.txt")
+    """,
+    "shop/names.txt": "tea",
+    "shop/rules.py": """
+        import datetime, re
+        least, WORD, ZONE, BLOCKED, RATES = 1, re.compile("[a-z]+"), datetime.UTC, set(), {{}}
+        class Tariff:
+            factor = 1
+        def rounded(number):
+            return number
+        def load_rates():
+            global RATES
+            RATES = {{"EUR": 2}}
+    """,
+    "shop/prices.py": """
+        import dataclasses
+        from . import rules
+        @dataclasses.dataclass(frozen=True, order=True)
+        class Price:
+            word: str
+            cents: float
+        def prices(text):
+            words = [word for word in rules.WORD.findall(text) if word not in rules.BLOCKED]
+            long = [word for word in words if len(word) >= rules.least]
+            return [Price(word, rules.rounded(len(word) * rules.Tariff.factor)) for word in long]
+    """,
+    "shop/marks.py": "MARK = 'imported'",
+}
+PROGRAM = """
+    import datetime, re, shop, shop.marks
+    from shop import prices, rules
+    from shop.rules import load_rates
+
+    class Seen:
+        def of(self, price):
+            from shop.marks import MARK
+            import shop.rules
+            load_rates()
+            is_one = shop.rules is rules and load_rates.__globals__ is vars(rules)
+            zone, name = str(rules.ZONE), shop.NAMES.read_text()
+            return price.word, price.cents, zone, MARK, rules.RATES, name, is_one
+
+    rules.least, rules.WORD, rules.ZONE = 2, re.compile(r"\\w+"), datetime.timezone.max
+    rules.Tariff.factor, rules.rounded, shop.marks.MARK = 1.5, int, "set"
+    rules.BLOCKED.update(f"w{number}" for number in range(200))
+"""
+TEXTS = ["a bb w7", "x77 bb"]
+BY_VALUE = [(*one, "UTC+23:59", "set", {"EUR": 2}, "tea", True) for one in [("bb", 3), ("x77", 4)]]
+BY_IMPORT = [
+    (word, len(word), "UTC", "imported", {"EUR": 2}, "tea", True) for word in ("a", "bb", "w", "x")
+]
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with LocalCluster(nodes=1, workers=1) as started:
+        yield started
+
+
+@pytest.fixture
+def notebook(tmp_path, monkeypatch):
+    with contextlib.closing(Notebook(tmp_path, monkeypatch)) as opened:
+        yield opened
+
+
+def check_both_ways(notebook, capsys, **where):
+    runs = notebook.home / "runs"
+    (notebook.home / "shop").mkdir()
+    for name, text in FILES.items():
+        notebook.write(notebook.home / name, text.format(runs=str(runs)))
+    notebook.cell(PROGRAM)
+    prices = Dataset.from_items(TEXTS, per_task=1).flat_map(notebook.names["prices"])
+    seen = prices.distinct(reducers=1).map(notebook.names["Seen"]().of)
+
+    assert sorted(seen.collect(modules_by_value=True, **where)) == BY_VALUE
+    assert "warning" not in capsys.readouterr().err
+    assert runs.read_text() == "x", "tasks have run a top level"
+
+    assert sorted(seen.collect(modules=["shop"], **where)) == BY_IMPORT
+    assert "value of shop.marks.MARK, shop.rules.BLOCKED, " in capsys.readouterr().err
+    assert runs.read_text() != "x"
+
+    # The program still has its own modules and classes.
+    notebook.cell("first = Seen().of(prices('bb')[0])")
+    assert notebook.names["first"] == BY_VALUE[0]
+
+
+def check_large_value(notebook, **where):
+    """It is no part of the code that the job and its tasks carry."""
+    notebook.cell("TABLE = {n: bytes([n]) * 1_000_000 for n in range(12)}")
+    notebook.cell("def size(n): return len(TABLE[n])")
+    sizes = Dataset.range(2, per_task=1).map(notebook.names["size"])
+    assert sizes.collect(**where) == [1_000_000] * 2
+    assert sizes.to_job().pickled(output="out", as_objects=True)[1] == b""
+
+
+def check_log_levels(notebook, capsys, caplog, **where):
+    caplog.set_level(logging.ERROR, "shop.noisy")
+    caplog.set_level(logging.INFO)
+    notebook.cell("""
+        import logging
+        def logs(_):
+            logging.getLogger("shop").info("one")
+            logging.getLogger("shop").debug("two")
+            logging.getLogger("shop.noisy").warning("three")
+    """)
+    Dataset.range(1).map(notebook.names["logs"]).collect(**where)
+    printed = [line.rpartition(": ")[2] for line in capsys.readouterr().err.splitlines()]
+    assert printed + caplog.messages == ["one"]
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_here(runner, notebook, capsys, caplog):
+    check_both_ways(notebook, capsys, runner=runner, processes=1)
+    check_large_value(notebook, runner=runner, processes=1)
+    check_log_levels(notebook, capsys, caplog, runner=runner, processes=1)
+
+
+@pytest.mark.slow
+def test_on_a_cluster(cluster, notebook, capsys, caplog):
+    check_both_ways(notebook, capsys, cluster=cluster)
+    check_large_value(notebook, cluster=cluster)
+    check_log_levels(notebook, capsys, caplog, cluster=cluster)
+
+
+def test_objects_of_modules_by_value_can_be_persisted(notebook):
+    notebook.write(notebook.home / "units.py", "class Gram(int):\n factor = 1")
+    notebook.cell("import units; units.Gram.factor = 3")
+    grams = Dataset.range(2).map(sys.modules["units"].Gram).persist(modules_by_value=True)
+    scaled = grams.map(eval("lambda gram: gram * gram.factor", {}))
+    assert scaled.collect(modules_by_value=True) == [0, 3]
+
+
+@pytest.mark.slow
+def test_no_value_of_env_is_stored_with_the_code(cluster, notebook, monkeypatch):
+    monkeypatch.setenv("SHOP_TOKEN", token := "open sesame")
+    notebook.write(
+        notebook.home / "service.py",
+        """
+        import os
+        HEADERS = {"Authorization": "Bearer " + os.environ["SHOP_TOKEN"]}
+        def ask(key, value):
+            yield HEADERS["Authorization"][::-1], 1
+        """,
+    )
+    notebook.cell("import service")
+    job = Job("ask", mapper=sys.modules["service"].ask, env=["SHOP_TOKEN"])
+    handle = cluster.submit(job, "range:1", name="ask")
+    assert list(handle.results()) == [("emases nepo reraeB", 1)]
+    readings = cluster.store.multi_get(list(cluster.store.list(""))).values()
+    assert not any(token.encode() in bytes(value) for one in readings for value in one.values)
+
+    replay = ["replay", "ask", "map-0", "--config", str(cluster.config.path)]
+    assert "emases nepo reraeB" in CliRunner().invoke(main, replay).output
+    refused = CliRunner().invoke(main, replay, env={"SHOP_TOKEN": "another"})
+    assert "give the variable the value that the job was created with" in refused.output
