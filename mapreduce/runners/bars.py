@@ -1,5 +1,6 @@
 """Progress bars. On stderr they are shown only on a terminal, to keep pipes and logs clean."""
 
+import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -40,13 +41,15 @@ def job_bars() -> "Iterator[Progress]":
 
     from mapreduce.report.stages import in_progress
 
+    console = Console(stderr=True)
     with Progress(
         TextColumn("{task.description:<7}"),
         BarColumn(),
         TaskProgressColumn(),
         MofNCompleteColumn(),
         TimeElapsedColumn(),
-        console=Console(stderr=True),
+        console=console,
+        disable=not console.is_terminal,
     ) as progress:
         bars = {}
 
@@ -93,8 +96,14 @@ def progress_callback(progress: "Progress | bool | None") -> "Iterator[Progress]
     elif progress is not False and notebook_bar.is_here():
         with notebook_bar.shown() as update:
             yield lambda status: update(*in_one_bar(status))
-    elif progress and sys.stderr.isatty():
+    elif progress and _may_be_a_terminal():
         with job_bars() as show:
             yield show
     else:
         yield lambda status: None
+
+
+def _may_be_a_terminal() -> bool:
+    """False if rich, which is slow to import, would surely take stderr for none."""
+    is_forced = "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ
+    return is_forced or (sys.stderr is not None and sys.stderr.isatty())

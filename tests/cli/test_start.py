@@ -1,9 +1,14 @@
 """A command loads what it needs: imports are most of the time of a small job."""
 
+import os
 import subprocess
 import sys
 
+import pytest
+
 from tests.test_layers import inside, named
+
+pytestmark = pytest.mark.spawns
 
 COMMAND = """
 import atexit, sys
@@ -42,7 +47,10 @@ ONLY_IN_THE_COMMAND = ("click", "dynamo.cli", *named("mapreduce", "report runs r
 
 def modules_of(folder, *arguments):
     command = [sys.executable, "-c", COMMAND, *arguments]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
+    plain = {
+        name: os.environ[name] for name in os.environ.keys() - {"FORCE_COLOR", "TTY_COMPATIBLE"}
+    }
+    done = subprocess.run(command, cwd=folder, env=plain, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()[-1].split()
 
