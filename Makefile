@@ -4,7 +4,9 @@
 PYTHON ?= python3
 SEED ?= 1
 SEEDS ?= 1
-EXAMPLES ?= 20000
+# SHORT=1 chooses the short runs of test-python and fuzz-core, which CI has.
+SHORT :=
+EXAMPLES ?= $(if $(SHORT),25,20000)
 MINUTES ?= 60
 # Test processes. Three suit two cores, because many tests wait.
 PROCESSES ?= 3
@@ -15,51 +17,66 @@ DEVELOPERS := $(VENV)/installed-dev
 CORE := $(VENV)/built-core
 CORE_SOURCES := setup.py $(wildcard mapreduce/data/shuffle/pairs/core/*.pyx mapreduce/data/shuffle/pairs/core/*.pxi)
 LARGE := $(VENV)/installed-large
-# "compat" is a plain line in a .pth file; the finder of other editable installs costs each process 14 ms.
-INSTALL := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt \
-	--config-settings editable_mode=compat --editable
 
-.PHONY: help core demo test test-python test-rest test-all test-long check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
+# $(call step,TITLE,COMMAND) shows one line with a dot every two seconds, and the log after a failure.
+step = printf '%s ' '$(1)'; \
+	(while sleep 2 >/dev/null 2>&1 && kill -0 $$$$ 2>/dev/null; do printf .; done) & \
+	log=$$({ $(2); } 2>&1); status=$$?; kill $$!; \
+	if [ $$status = 0 ]; then echo ' done'; else printf ' failed:\n%s\n' "$$log" >&2; exit $$status; fi
+
+PIP := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt --no-compile
+# $(call libraries,EXTRAS) installs the libraries alone: for '.[EXTRAS]' pip would compile the core again.
+# pip would also compile their modules on one core, tests included. Some files are for other Pythons.
+libraries = $(BIN)/python -c 'import sys, tomllib; \
+	project = tomllib.load(sys.stdin.buffer)["project"]; extras = project["optional-dependencies"]; \
+	print(*sum((extras[name] for name in sys.argv[1:]), project["dependencies"]), sep="\n")' \
+	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
+	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
+
+.PHONY: help install install-large core demo test test-python test-rest test-all test-more test-long check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is %s; try: make PYTHON=python3.11" % sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
-	@echo 'Creating $(VENV) and installing dynamo-mapreduce with its libraries:'
-	@$(PYTHON) -m venv $(VENV)
-	@$(INSTALL) '.[ui]'
-	@touch $@ $(CORE)
+	@$(call step,Creating $(VENV) with the libraries,$(PYTHON) -m venv $(VENV) && $(call libraries,ui))
+	@touch $@
 
-$(CORE): $(CORE_SOURCES) | $(READY)
-	@echo 'Compiling the core of the shuffle:'
-	@$(INSTALL) . --no-deps
+# "compat" is a plain line in a .pth file; the finder of other editable installs costs each process 14 ms.
+$(CORE): $(CORE_SOURCES) $(READY)
+	@$(call step,Installing dynamo-mapreduce and compiling its core,\
+		$(PIP) --no-deps --config-settings editable_mode=compat --editable .)
 	@touch $@
 
 $(DEVELOPERS): $(READY) | $(CORE)
-	@echo 'Installing the packages for tests, types and layout:'
-	@$(INSTALL) '.[dev]'
+	@$(call step,Installing the tools for tests and checks,$(call libraries,dev))
 	@touch $@
 
 $(LARGE): $(DEVELOPERS)
-	@echo 'Installing PySpark and ONNX Runtime, which are large:'
-	@$(INSTALL) '.[spark,embeddings]'
+	@$(call step,Installing PySpark and ONNX Runtime,$(call libraries,spark embeddings))
 	@touch $@
 
-core: $(READY) $(CORE)  ## Compile the core of the shuffle again if its sources changed, and say whether it is used
+install: $(DEVELOPERS)  ## Only create .venv, with the tools for tests and checks
+
+install-large: $(LARGE)  ## The same, with PySpark and ONNX Runtime
+
+core: $(CORE)  ## Compile the core of the shuffle again if its sources changed, and say whether it is used
 	@$(BIN)/mapreduce --version
 
-demo: $(READY) $(CORE)  ## Start a cluster, count the words of Python's own library on it, check the answer, stop it
+demo: $(CORE)  ## Start a cluster, count the words of Python's own library on it, check the answer, stop it
 	$(BIN)/python -m examples.demo
 
 # Tests start hundreds of processes, which should find their modules compiled.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist worksteal
+QUICK := not slow and not faults and not systems and not long
 
 test: $(DEVELOPERS)  ## The quick tests, in a few minutes (PROCESSES=n)
-	$(PYTEST) -m 'not slow and not faults and not systems and not long'
+	$(PYTEST) -m '$(QUICK)'
 
-test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core
-	MAPREDUCE_CORE=python $(PYTEST) -k 'not cluster and not test_local_' tests/mapreduce/data/shuffle \
+test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)
+	MAPREDUCE_CORE=python $(PYTEST) $(if $(SHORT),-m '$(QUICK)') \
+		-k 'not cluster and not test_local_' tests/mapreduce/data/shuffle \
 		tests/mapreduce/data/test_ordering.py tests/mapreduce/usercode/test_calling.py \
 		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
 		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/battery/test_parquet_reference.py \
@@ -68,12 +85,16 @@ test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in on
 test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out
 	$(PYTEST) -m '(slow or faults or systems) and not long'
 
-test-all: $(LARGE)  ## Both, as CI runs them
+test-all: $(LARGE)  ## Both in one run
 	$(PYTEST) -m 'not long'
 
-test-long: $(LARGE)  ## What CI leaves out: more seeds, rows and examples, and larger clusters
+test-more: $(LARGE)  ## The tests marked long, and more examples of all property tests
 	$(PYTEST) -m 'long or hypothesis' --hypothesis-profile=thorough --timeout 3600
-	$(BIN)/python -m dynamo.simulation --seed 1 --seeds 2000
+
+# The tests have the simulation's first 200 seeds.
+test-long: $(LARGE)  ## All that CI leaves out; it goes on after a part has failed
+	$(MAKE) --no-print-directory --keep-going test-more test-python fuzz-core simulate \
+		EXAMPLES=300 SEED=201 SEEDS=500
 
 lint: $(DEVELOPERS)  ## ruff: rules and layout
 	$(BIN)/ruff check .
@@ -101,17 +122,17 @@ fuzz: fuzz-core  ## Random messages to the parsers of all that arrives over the 
 
 # In a copy, because a core with the sanitizers runs only in a process that has loaded them.
 SANITIZERS := -fsanitize=address,undefined -fno-sanitize-recover=all
-fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSanitizer (needs gcc)
+fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSanitizer (needs gcc; SHORT=1)
 	rm -rf build/fuzz && mkdir -p build/fuzz && cp -RP cli dynamo mapreduce tests setup.py build/fuzz
 	find build/fuzz -name '*.so' -delete
-	cd build/fuzz && CC=gcc CFLAGS='-O1 $(SANITIZERS)' LDFLAGS='$(SANITIZERS)' \
+	cd build/fuzz && CC=gcc CFLAGS='$(if $(SHORT),-O0,-O1) $(SANITIZERS)' LDFLAGS='$(SANITIZERS)' \
 		$(abspath $(BIN))/python setup.py --quiet build_ext --inplace
 	cd build/fuzz && LD_PRELOAD="$$(gcc -print-file-name=libasan.so)" \
 		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
 		$(abspath $(BIN))/python $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
 		tests/mapreduce/data/shuffle/test_core.py -k 'not other_sources'
 
-soak: $(READY) $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
+soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --seed $(SEED)
 
 systems: $(DEVELOPERS)  ## What the systems we come from promise, at full length: their suites, ssh, sandboxes (some minutes)

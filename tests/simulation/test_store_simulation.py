@@ -1,6 +1,6 @@
 """The node in the simulation: no seed breaks a rule. Also tests the command's output.
 
-CI runs the next 300 seeds with `make simulate`, and `make test-long` 2,000.
+`make test-long` runs 500 more seeds with `make simulate`.
 """
 
 import math
