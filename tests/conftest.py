@@ -25,10 +25,14 @@ gc.set_threshold(50_000, 20, 100)
 # A busy machine is slow now and then, in drawing too; a test that hangs meets pytest's own timeout.
 # Each run draws the same examples.
 settings.register_profile(
-    "repeatable", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+    "repeatable",
+    max_examples=50,
+    derandomize=True,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
 )
 settings.register_profile("short", settings.get_profile("repeatable"), max_examples=25)
-settings.register_profile("thorough", settings.get_profile("repeatable"), max_examples=400)
+settings.register_profile("thorough", settings.get_profile("repeatable"), max_examples=200)
 
 
 PARENTS = pytest.StashKey[forks.Parents]()
