@@ -91,10 +91,10 @@ test-all: $(LARGE)  ## Both in one run
 test-more: $(LARGE)  ## The tests marked long, and more examples of all property tests
 	$(PYTEST) -m 'long or hypothesis' --hypothesis-profile=thorough --timeout 3600
 
-# The tests have the simulation's first 200 seeds.
+# The tests have the simulation's first 50 seeds.
 test-long: $(LARGE)  ## All that CI leaves out; it goes on after a part has failed
 	$(MAKE) --no-print-directory --keep-going test-more test-python fuzz-core simulate \
-		EXAMPLES=300 SEED=201 SEEDS=500
+		EXAMPLES=300 SEED=51 SEEDS=500
 
 lint: $(DEVELOPERS)  ## ruff: rules and layout
 	$(BIN)/ruff check .

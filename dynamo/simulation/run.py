@@ -74,14 +74,18 @@ class Run:
 
 
 def simulate(
-    plan: Plan | int, node_type: NodeMaker = Node, machine_type: type[Machine] = Machine
+    plan: Plan | int,
+    node_type: NodeMaker = Node,
+    machine_type: type[Machine] = Machine,
+    workload: Callable[[World], None] = work,
 ) -> Run:
-    """Run a plan, or the plan of a seed, and check the result."""
+    """Run a plan, or the plan of a seed, and check the result. `workload` runs clients and faults,
+    and leaves the cluster at rest."""
     if isinstance(plan, int):
         plan = Plan.of_seed(plan)
     try:
         world = World(plan, node_type, machine_type)
-        work(world)
+        workload(world)
         at_rest = {key: world.stored_copies(key) for key in plan.key_names}
         read_back(world)
     except Exception as error:

@@ -8,6 +8,7 @@ from dynamo.protocol.node import Node
 from dynamo.simulation.network import Note
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
+from tests import lengths
 from tests.simulation.worlds import report
 
 pytestmark = pytest.mark.slow
@@ -23,8 +24,9 @@ def rules_broken_by(node_type):
         yield from (violation.rule for violation in simulate(absent(seed), node_type).violations)
 
 
-def test_no_rule_is_broken():
-    for run in map(simulate, map(absent, SEEDS)):
+@lengths.seeds(in_ci=2, long=4)
+def test_no_rule_is_broken(seeds):
+    for run in map(simulate, map(absent, seeds)):
         assert not run.violations, report(run)
         notes = [event.text for event in run.trace if isinstance(event, Note)]
         assert notes.count("starts without its disk") == notes.count("gets its disk back") >= 2

@@ -15,6 +15,8 @@ from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
 from dynamo.values.cluster import ClusterState, RingState
+from tests import lengths
+from tests.simulation import schedules
 
 
 def changing(seed: int) -> Plan:
@@ -113,8 +115,12 @@ class AnswersNoClient(Node):
         )
 
 
-FIRST_SEEDS: dict[type[Node], int] = {WritesInOneRing: 81, ReadsDuringBootstrap: 75}
-"""Seeds that detect the two rarest faults; the search continues from there."""
+FIRST_SEEDS: dict[type[Node], int] = {
+    WritesInOneRing: 81,
+    ReadsDuringBootstrap: 106,
+    TrustsItsOldDisk: 6,
+}
+"""Seeds that detect the rarest faults; the search continues from there."""
 BROKEN = [
     ("lost write", WritesInOneRing, hurried),
     ("lost write", ReadsDuringBootstrap, changing),
@@ -123,11 +129,28 @@ BROKEN = [
     ("lost write", TrustsItsOldDisk, restoring),
     ("no answer", AnswersNoClient, Plan.drawn),
 ]
+SCRIPTED = {ReadsDuringBootstrap: "lost write", KeepsUnownedCopies: "misplaced copy"}
+"""Faults that a script provokes. CI searches random plans only for the others."""
+
+
+@pytest.mark.parametrize("node_type", SCRIPTED, ids=lambda node_type: node_type.__name__)
+def test_a_schedule_shows_the_fault(node_type: type[Node]) -> None:
+    assert SCRIPTED[node_type] in schedules.new_members_are_a_quorum.broken_rules(node_type)
+
+
+def test_a_correct_node_passes_the_schedule() -> None:
+    assert not schedules.new_members_are_a_quorum.broken_rules()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("rule", "node_type", "world"), BROKEN, ids=[node_type.__name__ for _, node_type, _ in BROKEN]
+    ("rule", "node_type", "world"),
+    [
+        pytest.param(
+            rule, node, world, id=node.__name__, marks=[pytest.mark.long] * (node in SCRIPTED)
+        )
+        for rule, node, world in BROKEN
+    ],
 )
 def test_a_broken_node_is_detected(rule: str, node_type: type[Node], world: Any) -> None:
     first = FIRST_SEEDS.get(node_type, 1)
@@ -137,9 +160,9 @@ def test_a_broken_node_is_detected(rule: str, node_type: type[Node], world: Any)
     pytest.fail(f"no {rule!r} in 200 seeds, although the node is broken on purpose")
 
 
-@pytest.mark.slow
+@lengths.seeds(in_ci=3, long=10)
 @pytest.mark.parametrize("world", [changing, restoring])
-def test_a_correct_node_breaks_no_rule_there(world: Any) -> None:
-    for seed in range(1, 11):
+def test_a_correct_node_breaks_no_rule_there(world: Any, seeds: range) -> None:
+    for seed in seeds:
         run = simulate(world(seed))
         assert not run.violations, (run.summary, *map(str, run.violations[:5]))

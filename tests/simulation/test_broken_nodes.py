@@ -35,6 +35,7 @@ from dynamo.values import versions
 from dynamo.values.cluster import ClusterState
 from dynamo.values.contexts import MARK
 from dynamo.values.versions import NOTHING_SEEN, Siblings
+from tests.simulation import schedules
 from tests.simulation.worlds import (
     drawn_without_anti_entropy,
     often_down,
@@ -383,18 +384,51 @@ WORLDS: dict[object, Callable[[int], Plan]] = {
 }
 """Plans in which a fault shows soon; for all others any plan will do."""
 FIRST_SEEDS: dict[object, int] = {
+    RepeatsDelayedPuts: 4,
+    ReturnsCorruptCopies: 13,
+    ReplacesCorruptCopies: 32,
+    DeletesHintsTooEarly: 6,
+    NeverSyncs: 9,
     ReusesRequestIds: 17,
     RestartsWithAnOldDisk: 79,
     KeepsItsActors: 9,
 }
-"""Seeds that detect the rarest faults; the search continues from there."""
+"""Seeds that detect the rarer faults; the search continues from there."""
+SCHEDULES = {
+    Resurrects: schedules.a_delete_is_missed,
+    ReturnsCorruptCopies: schedules.a_corrupt_copy_is_read,
+    ReplacesCorruptCopies: schedules.a_corrupt_copy_is_written_to,
+    NeverCompares: schedules.a_stale_copy_is_left_to_anti_entropy,
+    NeverRepairs: schedules.a_stale_copy_is_left_to_read_repair,
+    ReadsOneCopy: schedules.a_stale_copy_is_read,
+    NeverSyncs: schedules.power_fails_everywhere,
+    RestartsWithAnOldDisk: schedules.a_node_writes_between_restarts,
+    **dict.fromkeys((IgnoresContexts, ListsDeletedKeys, ListsTooFewKeys), schedules.calm),
+    **dict.fromkeys(
+        (StoresHintsAsCopies, DropsHints, DeletesHintsTooEarly, NeverDelivers),
+        schedules.an_owner_returns_behind_a_cut,
+    ),
+}
+"""Scripts that provoke a fault. CI searches random plans only for the other faults."""
+ROWS = {
+    (machine if node is Node else node): (rule, node, machine) for rule, node, machine in BROKEN
+}
+
+
+@pytest.mark.parametrize("broken", SCHEDULES, ids=lambda broken: broken.__name__)
+def test_a_schedule_shows_the_fault(broken: type) -> None:
+    rule, node_type, machine_type = ROWS[broken]
+    assert rule in SCHEDULES[broken].broken_rules(node_type, machine_type)
+    assert not SCHEDULES[broken].broken_rules()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "node_type", "machine_type"),
-    BROKEN,
-    ids=[(machine if node is Node else node).__name__ for _, node, machine in BROKEN],
+    [
+        pytest.param(*row, id=broken.__name__, marks=[pytest.mark.long] * (broken in SCHEDULES))
+        for broken, row in ROWS.items()
+    ],
 )
 def test_a_broken_node_is_detected(
     rule: str, node_type: type[Node], machine_type: type[Machine]

@@ -18,6 +18,8 @@ from dynamo.protocol.requests import conditional_put
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import Run, simulate
 from dynamo.values import versions
+from tests import lengths
+from tests.simulation import schedules
 
 
 class ShowsExpiredValues(Node):
@@ -202,25 +204,28 @@ def without_conflicts(seed: int) -> Plan:
     return replace(conditional(seed), keys=200, duplication=0.3, ephemeral_keys=0)
 
 
-BROKEN: list[tuple[str, type[Node], Callable[[int], Plan]]] = [
+SCRIPTED = pytest.mark.long
+"""For the search for a fault that a schedule shows in CI."""
+
+BROKEN = [
     ("expired value", ShowsExpiredValues, ephemeral),
     ("hidden value", HidesValuesTooEarly, ephemeral),
     ("leftover", NeverDrops, ephemeral),
     ("lost write", DropsTooEarly, ephemeral_without_crashes),
-    ("resurrected", WritesNoTombstones, partitioned),
+    pytest.param("resurrected", WritesNoTombstones, partitioned, marks=SCRIPTED),
     ("invented value", IgnoresExpiry, ephemeral),
     ("condition overlooked", IgnoresConditions, conditional),
     ("both succeeded", IgnoresConditions, conditional),
     ("refused for nothing", ShowsExpiredValues, conditional),
 ]
 
-BROKEN_PUTS: list[
-    tuple[str, type[conditional_put.PendingConditionalPut], Callable[[int], Plan]]
-] = [
-    ("condition overlooked", ReadsOnlyLocally, missing),
+BROKEN_PUTS = [
+    pytest.param("condition overlooked", ReadsOnlyLocally, missing, marks=SCRIPTED),
     ("both succeeded", ReadsOnce, colliding),
     ("refused for nothing", ConflictsWithItself, without_conflicts),
 ]
+FIRST_SEEDS = {WritesNoTombstones: 33, ReadsOnlyLocally: 9, ReadsOnce: 26}
+"""Seeds that detect the rarest faults; the search continues from there."""
 
 
 def name_of(part: Any) -> str:
@@ -232,7 +237,7 @@ def name_of(part: Any) -> str:
 def test_a_broken_node_is_detected(
     rule: str, node_type: type[Node], world: Callable[[int], Plan]
 ) -> None:
-    expect(rule, lambda seed: simulate(world(seed), node_type))
+    expect(rule, lambda seed: simulate(world(seed), node_type), FIRST_SEEDS.get(node_type, 1))
 
 
 @pytest.mark.slow
@@ -244,33 +249,48 @@ def test_a_broken_conditional_put_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("dynamo.protocol.requests.coordinator.PendingConditionalPut", put_type)
-    expect(rule, lambda seed: simulate(world(seed)))
+    expect(rule, lambda seed: simulate(world(seed)), FIRST_SEEDS.get(put_type, 1))
 
 
-def expect(rule: str, run: Callable[[int], Run]) -> None:
-    for seed in range(1, 201):
+def test_a_replaced_value_returns_unless_a_tombstone_outlives_it() -> None:
+    schedule = schedules.a_stale_copy_outlives_the_value_that_replaced_it
+    assert not schedule.broken_rules()
+    assert "resurrected" in schedule.broken_rules(WritesNoTombstones)
+
+
+def test_a_condition_is_overlooked_unless_a_quorum_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    schedule = schedules.a_node_that_missed_a_key_is_asked_to_create_it
+    assert not schedule.broken_rules()
+    monkeypatch.setattr(
+        "dynamo.protocol.requests.coordinator.PendingConditionalPut", ReadsOnlyLocally
+    )
+    assert "condition overlooked" in schedule.broken_rules()
+
+
+def expect(rule: str, run: Callable[[int], Run], first: int) -> None:
+    for seed in range(first, first + 200):
         if any(violation.rule == rule for violation in run(seed).violations):
             return
     pytest.fail(f"no {rule!r} in 200 seeds, although the node is broken on purpose")
 
 
-@pytest.mark.slow
+@lengths.seeds(in_ci=2, long=8)
 @pytest.mark.parametrize(
     "world", [ephemeral_without_crashes, partitioned, colliding, missing, without_conflicts]
 )
-def test_a_correct_node_breaks_no_rule_there(world: Callable[[int], Plan]) -> None:
-    for seed in range(1, 9):
+def test_a_correct_node_breaks_no_rule_there(world: Callable[[int], Plan], seeds: range) -> None:
+    for seed in seeds:
         run = simulate(world(seed))
         assert not run.violations, (run.summary, *map(str, run.violations[:5]))
 
 
-@pytest.mark.slow
-def test_expiry_and_conditions_occur_and_break_no_rule() -> None:
-    runs = [simulate(world(seed)) for world in (ephemeral, conditional) for seed in range(1, 11)]
+@lengths.seeds(in_ci=4, long=10)
+def test_expiry_and_conditions_occur_and_break_no_rule(seeds: range) -> None:
+    runs = [simulate(world(seed)) for world in (ephemeral, conditional) for seed in seeds]
     for run in runs:
         assert not run.violations, (run.summary, *map(str, run.violations[:5]))
     operations = [operation for run in runs for operation in run.history.operations]
-    assert sum(op.ephemeral and op.succeeded for op in operations) > 200
+    assert sum(op.ephemeral and op.succeeded for op in operations) > 20 * len(seeds)
     for condition in (Condition.ABSENT, Condition.UNCHANGED):
         ended = [op for op in operations if op.condition is condition]
         assert any(op.succeeded for op in ended)

@@ -2,13 +2,12 @@
 
 from collections.abc import Iterable
 
-import pytest
-
 from dynamo.protocol.messages import Envelope
 from dynamo.protocol.node import Node, Step
 from dynamo.protocol.requests.put import PendingPut
 from dynamo.simulation.network import Note
 from dynamo.simulation.run import Run, simulate
+from tests import lengths
 from tests.simulation.worlds import busy, report
 
 
@@ -21,10 +20,10 @@ def slowest_s(run: Run) -> float:
     return max(op.ended_at - op.began_at for op in run.history.operations if op.ended_at)
 
 
-@pytest.mark.slow
-def test_a_busy_machine_counts_as_up_and_no_operation_fails() -> None:
+@lengths.seeds(in_ci=3, long=10)
+def test_a_busy_machine_counts_as_up_and_no_operation_fails(seeds: range) -> None:
     slowest = 0.0
-    for seed in range(1, 11):
+    for seed in seeds:
         run = simulate(busy(seed))
         assert not run.violations, report(run)
         assert not reports_of_members_down(run), report(run)

@@ -11,6 +11,7 @@ from dynamo.protocol.repair.reaper import Reaper
 from dynamo.protocol.replica.acknowledgements import Acknowledgements
 from dynamo.simulation.plan import REAPING_EVERY, Plan
 from dynamo.simulation.run import simulate
+from tests import lengths
 from tests.simulation.worlds import report
 
 pytestmark = pytest.mark.slow
@@ -75,8 +76,9 @@ def test_members_that_trust_the_clock_of_the_reaper_are_detected(monkeypatch):
     expect("lost write", range(REAPING_EVERY, 2001, REAPING_EVERY), monkeypatch)
 
 
-def test_with_correct_clocks_and_no_restart_every_outcome_is_known():
-    for seed in range(1, 6):
+@lengths.seeds(in_ci=2, long=5)
+def test_with_correct_clocks_and_no_restart_every_outcome_is_known(seeds):
+    for seed in seeds:
         run = simulate(replace(racing(seed), settings=replace(Plan.settings, timeout_s=60.0)))
         overtaken = [op for op in run.history.operations if op.overtaken]
         assert overtaken

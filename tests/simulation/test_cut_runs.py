@@ -10,6 +10,7 @@ import pytest
 from mapreduce.runs import journal_entries, requests
 from mapreduce.runs.lifecycle import Lifecycle
 from mapreduce.runs.run import Run as JobRun
+from tests import lengths
 from tests.simulation.jobs.plan import Plan, diamond
 from tests.simulation.jobs.world import Run, World, simulate
 
@@ -40,6 +41,15 @@ def not_committing(plan: Plan) -> Run:
     return simulate(replace(plan, jobs=(replace(job, steps=job.steps[:1]),), commits=0.7))
 
 
+ENDS = {
+    succeeding: {"succeeded"},
+    failing: {"failed"},
+    killed: {"killed"},
+    not_committing: {"succeeded", "failed"},
+}
+DEPOSES = {"dead": False, "deposed": True}
+
+
 def cut(scenario, *, before: tuple[int, ...] = (), deposes: bool = False) -> Iterator[Run]:
     """Runs in which a leader is cut off after its first action, after its second, and so on. The
     leaders before it are cut as `before` says."""
@@ -51,27 +61,17 @@ def cut(scenario, *, before: tuple[int, ...] = (), deposes: bool = False) -> Ite
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("deposes", [False, True], ids=["dead", "deposed"])
-@pytest.mark.parametrize(
-    ("scenario", "ends"),
-    [
-        (succeeding, {"succeeded"}),
-        (failing, {"failed"}),
-        (killed, {"killed"}),
-        (not_committing, {"succeeded", "failed"}),
-    ],
-)
-def test_a_run_ends_rightly_wherever_its_leader_is_cut_off(scenario, ends, deposes):
+@lengths.each(scenario=list(ENDS), deposes=DEPOSES)
+def test_a_run_ends_rightly_wherever_its_leader_is_cut_off(scenario, deposes):
     runs = list(cut(scenario, deposes=deposes))
     for run in runs:
         assert not run.violations, (run.world.plan.cuts, run.violations)
     assert len(runs) > 20
-    assert {run.world.records["job"].state.value for run in runs} <= ends
+    assert {run.world.records["job"].state.value for run in runs} <= ENDS[scenario]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("deposes", [False, True], ids=["dead", "deposed"])
-@pytest.mark.parametrize("first", [3, 25, 45, 70])
+@lengths.each(first=[3, 25, 45, 70], deposes=DEPOSES)
 def test_a_takeover_can_be_cut_off_too(first, deposes):
     for run in cut(succeeding, before=(first,), deposes=deposes):
         assert not run.violations, (run.world.plan.cuts, run.violations)

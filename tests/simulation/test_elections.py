@@ -5,9 +5,13 @@ from contextlib import closing
 import pytest
 
 from mapreduce.cluster.consensus.raft import HEARTBEAT_S, TIMEOUT_S
+from tests import lengths
 from tests.simulation.elections import SimulatedMasters
 
-pytestmark = [pytest.mark.parametrize("seed", range(10)), pytest.mark.parametrize("count", [3, 5])]
+pytestmark = [
+    pytest.mark.parametrize("seed", lengths.first(range(10), quick=1, in_ci=4)),
+    pytest.mark.parametrize("count", [3, 5]),
+]
 
 
 @pytest.fixture

@@ -17,6 +17,7 @@ from dynamo.simulation.workload import VirtualClient, read_back
 from dynamo.simulation.world import World
 from dynamo.simulation.writes import Violation
 from dynamo.values import versions
+from tests import lengths
 from tests.simulation.test_broken_nodes import Resurrects
 from tests.simulation.worlds import report
 
@@ -56,13 +57,13 @@ def has_reaped(run: Run) -> bool:
     )
 
 
-@pytest.mark.slow
-def test_deleted_values_stay_deleted_after_their_tombstones_are_reaped() -> None:
-    runs = [simulate(soon_reaped(seed)) for seed in range(1, 41)]
+@lengths.seeds(in_ci=6, long=40)
+def test_deleted_values_stay_deleted_after_their_tombstones_are_reaped(seeds: range) -> None:
+    runs = [simulate(soon_reaped(seed)) for seed in seeds]
     for run in runs:
         assert not run.violations, report(run)
     assert sum(map(has_reaped, runs)) > len(runs) // 2
-    assert not any(has_reaped(simulate(soon_reaped(seed), NeverReaps)) for seed in range(1, 11))
+    assert not any(has_reaped(simulate(soon_reaped(seed), NeverReaps)) for seed in seeds[::4])
 
 
 def delete_while_one_is_down(node_type: type[Node], ttl_s: float | None = None) -> list[Violation]:

@@ -14,12 +14,10 @@ import pytest
 from mapreduce.scheduling import events, reservations
 from mapreduce.scheduling.resources import Capacity, Resources
 from mapreduce.scheduling.scheduler import Scheduler
+from tests import lengths
 from tests.simulation.jobs.plan import JobPlan, Plan, StepPlan, WorkerPlan
 from tests.simulation.jobs.rules import check
 from tests.simulation.jobs.world import simulate
-
-CHUNK = 25
-CHUNKS = [1, *(pytest.param(n, marks=pytest.mark.slow) for n in range(1 + CHUNK, 200, CHUNK))]
 
 
 def scheduler_with(capacities: dict[str, Capacity], requests: dict[str, Resources]):
@@ -65,16 +63,16 @@ def drawn(seed: int):
     return replace(plan, bound_s=900.0, has_requests=True), scheduler_with(capacities, requests)
 
 
-@pytest.mark.parametrize("first", CHUNKS)
-def test_no_seed_breaks_a_rule(first: int) -> None:
-    for seed in range(first, first + CHUNK):
+@lengths.seeds(quick=5, in_ci=40, long=200)
+def test_no_seed_breaks_a_rule(seeds: range) -> None:
+    for seed in seeds:
         run = simulate(*drawn(seed))
         assert not run.violations, run.report
 
 
 def test_the_rule_notices_a_scheduler_that_ignores_requests(monkeypatch) -> None:
     monkeypatch.setattr("mapreduce.scheduling.resources.Claim.lacks", lambda *_: (0, 0, 0))
-    reports = (simulate(*drawn(seed)).report for seed in range(1, CHUNK))
+    reports = (simulate(*drawn(seed)).report for seed in range(1, 25))
     assert any("has too few" in report for report in reports)
 
 
@@ -97,8 +95,7 @@ def _maps(count: int) -> StepPlan:
     return StepPlan(map_nodes=((),) * count, reduce_nodes=())
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", lengths.first(range(1, 5), in_ci=2))
 def test_a_large_task_starts_long_before_the_small_ones_are_done(seed, monkeypatch) -> None:
     assert small_tasks_done_before_the_large_one(seed) < 150
     monkeypatch.setattr(reservations, "wanted", lambda *_: None)

@@ -19,19 +19,18 @@ from mapreduce.reuse.ingredients import TaskPrints
 from mapreduce.reuse.prints import CodePrint
 from mapreduce.runs.requests import SaveWhole
 from mapreduce.scheduling.events import JobState
+from tests import lengths
 from tests.simulation.jobs.plan import DIAMOND, diamond
 from tests.simulation.jobs.reuse.plan import BAD_FILE, ReusePlan, drawn, first_version
 from tests.simulation.jobs.reuse.world import simulate
 from tests.simulation.jobs.world import Run
-from tests.simulation.test_cut_runs import without
-
-SEEDS = 40
+from tests.simulation.test_cut_runs import DEPOSES, without
 
 
-@pytest.mark.slow
-def test_no_seed_breaks_a_rule() -> None:
+@lengths.seeds(in_ci=12, long=39)
+def test_no_seed_breaks_a_rule(seeds: range) -> None:
     counted: Counter[str] = Counter()
-    for seed in range(1, SEEDS):
+    for seed in seeds:
         run = simulate(drawn(seed))
         assert not run.violations, (seed, run.violations)
         counted += run.world.counted
@@ -89,8 +88,7 @@ def test_only_what_depends_on_a_change_runs(case: Case) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("deposes", [False, True], ids=["dead", "deposed"])
-@pytest.mark.parametrize("name", ["lost entries", "evictions", "a failure without the option"])
+@lengths.each(name=["lost entries", "evictions", "a failure without the option"], deposes=DEPOSES)
 def test_the_leader_can_be_cut_off(name: str, deposes: bool) -> None:
     for run in CASES[name].cut(deposes, every=17):
         assert CASES[name].is_right(run), (run.world.plan.cuts, run.violations)

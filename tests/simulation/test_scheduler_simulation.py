@@ -1,4 +1,4 @@
-"""The scheduler in a virtual cluster: 500 seeds break no rule and equal a sequential run.
+"""The scheduler in a virtual cluster: no seed breaks a rule, and all equal a sequential run.
 
 The modules in `tests/simulation/jobs/`: `plan` has the parameters of a seed; `world` has clock,
 store and elections; `worker` and `leader` drive the tracker; `users` and `trouble` disturb it;
@@ -16,6 +16,7 @@ import pytest
 
 from mapreduce.scheduling import fairness
 from mapreduce.scheduling.stages import ScheduledSubjob
+from tests import lengths
 from tests.simulation.jobs.__main__ import main
 from tests.simulation.jobs.plan import (
     BIG_EVERY,
@@ -30,27 +31,25 @@ from tests.simulation.jobs.plan import (
 from tests.simulation.jobs.world import World, simulate, simulate_seed
 from tests.waiting import DEADLINE_S
 
-SEEDS = 500
-CHUNK = 25
-CHUNKS = [1, *(pytest.param(n, marks=pytest.mark.slow) for n in range(1 + CHUNK, SEEDS, CHUNK))]
 
-
-@pytest.mark.parametrize("first", CHUNKS)
-def test_no_seed_breaks_a_rule(first: int) -> None:
-    for seed in range(first, first + CHUNK):
+@lengths.seeds(quick=10, in_ci=100, long=500)
+def test_no_seed_breaks_a_rule(seeds: range) -> None:
+    for seed in seeds:
         run = simulate_seed(seed)
         assert not run.violations, run.report
 
 
-def test_some_seeds_have_ten_thousand_tasks() -> None:
+@pytest.mark.slow
+def test_a_seed_with_ten_thousand_tasks_breaks_no_rule() -> None:
     plan = Plan.drawn(BIG_EVERY)
     assert sum(step.maps + step.reduces for step in plan.jobs[0].steps) >= 10_000
-    assert BIG_EVERY <= SEEDS
+    run = simulate(plan)
+    assert not run.violations, run.report
 
 
-@pytest.mark.slow
-def test_without_trouble_each_job_succeeds_unless_its_input_is_bad() -> None:
-    for seed in range(1, 31):
+@lengths.seeds(in_ci=10, long=30)
+def test_without_trouble_each_job_succeeds_unless_its_input_is_bad(seeds: range) -> None:
+    for seed in seeds:
         run = simulate(Plan.drawn(seed).without(*TROUBLE))
         assert not run.violations, run.report
         for name, record in run.world.records.items():
@@ -58,7 +57,7 @@ def test_without_trouble_each_job_succeeds_unless_its_input_is_bad() -> None:
             assert record.state.value == expected, (name, run.report)
 
 
-@pytest.mark.parametrize("seed", range(1, 21))
+@pytest.mark.parametrize("seed", lengths.first(range(1, 21), quick=2, in_ci=20))
 def test_the_attempts_of_a_killed_job_are_gone_within_two_seconds(seed: int) -> None:
     step = StepPlan(map_nodes=((),) * 50, reduce_nodes=((),))
     job = JobPlan(name="job", starts_at=0.0, steps=(step,))
@@ -77,8 +76,11 @@ def test_the_attempts_of_a_killed_job_are_gone_within_two_seconds(seed: int) -> 
     assert before > after == 0
 
 
-def test_pieces_that_one_worker_can_not_reach_are_read_by_another_and_not_recomputed() -> None:
-    for seed in range(1, 31):
+@lengths.seeds(quick=3, in_ci=10, long=30)
+def test_pieces_that_one_worker_can_not_reach_are_read_by_another_and_not_recomputed(
+    seeds: range,
+) -> None:
+    for seed in seeds:
         run = simulate(walled(seed))
         assert not run.violations, run.report
         assert run.world.records["job"].state.value == "succeeded", run.report
@@ -97,9 +99,9 @@ def longest_of_small_jobs(seed: int) -> float:
     return max(took.values())
 
 
-@pytest.mark.slow
-def test_a_short_job_does_not_wait_for_a_long_one() -> None:
-    assert all(longest_of_small_jobs(seed) < 15.0 for seed in range(1, 11))
+@lengths.seeds(in_ci=3, long=10)
+def test_a_short_job_does_not_wait_for_a_long_one(seeds: range) -> None:
+    assert all(longest_of_small_jobs(seed) < 15.0 for seed in seeds)
 
 
 def test_the_rules_notice_if_jobs_are_served_in_order(
@@ -112,10 +114,10 @@ def test_the_rules_notice_if_jobs_are_served_in_order(
     assert any("which has less" in simulate(crowded(seed)).report for seed in range(1, 11))
 
 
-@pytest.mark.slow
-def test_shares_hold_while_people_compete_for_slots() -> None:
+@lengths.seeds(in_ci=4, long=12)
+def test_shares_hold_while_people_compete_for_slots(seeds: range) -> None:
     counted: Counter[str] = Counter()
-    for seed in range(1, 13):
+    for seed in seeds:
         run = simulate(contested(seed))
         assert not run.violations, run.report
         counted.update(run.world.counted)
@@ -125,19 +127,19 @@ def test_shares_hold_while_people_compete_for_slots() -> None:
 @pytest.mark.slow
 def test_trouble_occurs() -> None:
     """Seeds without trouble would prove little."""
-    counted: Counter[str] = Counter()
-    for seed in range(1, 101):
-        counted.update(simulate_seed(seed).world.counted)
-    expected = (
+    missing = {
         *("messages lost", "messages duplicated", "crashes", "deaths", "deadly", "stragglers"),
         *("drains", "pieces lost", "pieces missing", "skipped"),
         *("leaders", "two leaders", "killed in a commit", "decisions refused", "replies refused"),
         *("reported again", "adopted", "early", "preempted", "backups", "returned"),
         *("Pause(paused=True)", "Pause(paused=False)", "Kill(interrupted=False)", "TaskKilled"),
         *("succeeded", "failed", "killed"),
-    )
-    never = [event for event in expected if not counted[event]]
-    assert not never, counted
+    }
+    for seed in range(1, 101):
+        missing -= set(+simulate_seed(seed).world.counted)
+        if not missing:
+            return
+    pytest.fail(f"these did not occur in any seed: {', '.join(sorted(missing))}")
 
 
 # A seed always gives the same run ----------------------------------------------------------------

@@ -21,6 +21,7 @@ from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
 from dynamo.simulation.slow_links import SlowLink
 from dynamo.simulation.world import World
+from tests import lengths
 from tests.simulation.worlds import report
 
 VALUE = bytes(1 << 20)
@@ -112,8 +113,7 @@ def test_no_request_goes_on_for_ever(monkeypatch):
     assert cluster.put("key", w=3).after_s == pytest.approx(15.0, abs=0.1)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", lengths.first(range(1, 5), in_ci=2))
 def test_no_rule_is_broken(seed):
     run = simulate(replace(Plan.drawn(seed), slow_links=3))
     assert not run.violations, report(run)

@@ -18,26 +18,22 @@ from dynamo.simulation.__main__ import main
 from dynamo.simulation.network import NODE_DOWN, Note
 from dynamo.simulation.plan import FAULTS, Plan
 from dynamo.simulation.run import Run, simulate
+from tests import lengths
 from tests.simulation.test_broken_nodes import IgnoresContexts
 from tests.simulation.worlds import hard, report, single
 from tests.waiting import DEADLINE_S
 
-SEEDS = 200
-CHUNK = 10
-CHUNKS = [1, *(pytest.param(n, marks=pytest.mark.slow) for n in range(1 + CHUNK, SEEDS, CHUNK))]
+
+@pytest.mark.parametrize("seed", lengths.first(range(1, 51), quick=2, in_ci=50))
+def test_no_seed_breaks_a_rule(seed: int) -> None:
+    run = simulate(seed)
+    assert not run.violations, report(run)
 
 
-@pytest.mark.parametrize("first", CHUNKS)
-def test_no_seed_breaks_a_rule(first: int) -> None:
-    for seed in range(first, first + CHUNK):
-        run = simulate(seed)
-        assert not run.violations, report(run)
-
-
-@pytest.mark.slow
+@lengths.seeds(in_ci=5, long=25)
 @pytest.mark.parametrize("world", [hard, single])
-def test_no_hard_plan_breaks_a_rule(world: Callable[[int], Plan]) -> None:
-    for seed in range(1, 26):
+def test_no_hard_plan_breaks_a_rule(world: Callable[[int], Plan], seeds: range) -> None:
+    for seed in seeds:
         run = simulate(world(seed))
         assert not run.violations, report(run)
 
@@ -111,8 +107,7 @@ class RunsAllComponents(Node):
         return tuple(map(AlwaysTicks, super()._tickers()))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", [16, 20, 40])
+@pytest.mark.parametrize("seed", lengths.first([16, 20, 40], in_ci=2))
 def test_a_component_that_a_step_skips_has_no_work(seed: int) -> None:
     assert simulate(seed).fingerprint == simulate(seed, RunsAllComponents).fingerprint
 

@@ -23,6 +23,7 @@ from dynamo.protocol.messages import ClearPlan, CommitPlan, Envelope, ErrorReply
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import Change, ChangeKind, Phase, initial_state
 from dynamo.values.ring import Ring
+from tests import lengths
 
 N, R, W = 3, 2, 2
 PARTITIONS = 8
@@ -318,10 +319,11 @@ class World:
             assert not missed, f"{reader.me} reads {read} and misses {missed}; {reader.table}"
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("block", range(5))
-def test_every_read_meets_every_acknowledged_write_whatever_phases_nodes_are_in(block: int) -> None:
-    for seed in range(block * 20, block * 20 + 20):
+@lengths.seeds(in_ci=20, long=100)
+def test_every_read_meets_every_acknowledged_write_whatever_phases_nodes_are_in(
+    seeds: range,
+) -> None:
+    for seed in seeds:
         world = World(seed)
         try:
             for _ in range(600):
@@ -331,9 +333,7 @@ def test_every_read_meets_every_acknowledged_write_whatever_phases_nodes_are_in(
             raise AssertionError("\n".join([f"seed {seed}", *world.story, str(error)])) from error
 
 
-@pytest.mark.parametrize(
-    "block", [0, *(pytest.param(block, marks=pytest.mark.slow) for block in (1, 2, 3))]
-)
+@pytest.mark.parametrize("block", lengths.first(range(4), in_ci=1))
 def test_when_faults_stop_every_change_finishes_and_all_agree(block: int) -> None:
     finished = set()
     for seed in range(block * 15, block * 15 + 15):

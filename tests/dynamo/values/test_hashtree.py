@@ -17,6 +17,7 @@ from dynamo.values.hashtree import (
     segment_of,
 )
 from dynamo.values.ring import Ring, claim
+from tests import lengths
 
 SHAPES = ((4, 2), (16, 4), (27, 3), (8, 8), (1024, 32))
 """Segments and width: deep and flat trees, with many and with few keys in a segment."""
@@ -175,8 +176,7 @@ def test_trees_are_equal_after_all_differences_are_repaired(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shape", [(1024, 32), (1024, 4), (256, 16), (4096, 2)])
-@pytest.mark.parametrize("differing", [0, 1, 7, 50])
+@lengths.each(shape=[(1024, 32), (1024, 4), (256, 16), (4096, 2)], differing=[0, 1, 7, 50])
 def test_a_descent_transfers_hashes_for_differences_only(
     shape: tuple[int, int], differing: int
 ) -> None:

@@ -26,8 +26,7 @@ def test_nothing_is_lost_and_nothing_is_left(seed):
     assert Run(seed).run() == []
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", lengths.first(range(3), in_ci=2))
 def test_nothing_is_lost_while_nodes_are_down(seed):
     assert Run(seed, on_nodes=True).run() == []
 
