@@ -14,8 +14,9 @@ from examples import hadoop_wordcount
 from mapreduce import Executable, Job, Mapper, Reducer
 from mapreduce.environments import library_versions
 from mapreduce.errors import JobFailed
+from tests import lengths
 from tests.mapreduce.battery import pipelines
-from tests.mapreduce.battery.jobs import BATTERY, ON_LOCAL
+from tests.mapreduce.battery.jobs import BATTERY, ON_SPARK
 from tests.mapreduce.battery.jobs.common import Case
 from tests.mapreduce.battery.test_battery import check_here
 from tests.mapreduce.battery.test_lists import check_sales
@@ -39,21 +40,33 @@ def spark() -> Iterator[None]:
 
 @pytest.mark.parametrize(
     "case",
-    [case if case in ON_LOCAL else pytest.param(case, marks=pytest.mark.long) for case in BATTERY],
+    [case if case in ON_SPARK else pytest.param(case, marks=pytest.mark.long) for case in BATTERY],
     ids=lambda case: case.name,
 )
 def test_spark_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "spark")
 
 
-def test_pipelines_run_on_spark(tmp_path: Path) -> None:
+@pytest.fixture
+def given(tmp_path: Path) -> str:
     (tmp_path / "given").write_bytes(pipelines.TEXT)
-    for pipeline in pipelines.PIPELINES:
-        output = f"{tmp_path}/{pipeline.name}"
-        # The shared context speculates, which async functions must allow.
-        pipelines.check(pipeline, f"{tmp_path}/given", output, runner="spark", backups=True)
-    pipelines.check_actions(f"{tmp_path}/given", runner="spark")
-    pipelines.check_cleaning(f"{tmp_path}/given", f"{tmp_path}/cleaned", runner="spark")
+    return f"{tmp_path}/given"
+
+
+@pytest.mark.parametrize("name", lengths.first(["joins", "commonest", "rounds"], in_ci=1))
+def test_pipelines_run_on_spark(name: str, given: str, tmp_path: Path) -> None:
+    [pipeline] = (pipeline for pipeline in pipelines.PIPELINES if pipeline.name == name)
+    # The shared context speculates, which async functions must allow.
+    pipelines.check(pipeline, given, f"{tmp_path}/out", runner="spark", backups=True)
+
+
+def test_take_and_sample_on_spark(given: str) -> None:
+    pipelines.check_actions(given, runner="spark")
+
+
+@pytest.mark.long
+def test_cleaning_on_spark(given: str, tmp_path: Path) -> None:
+    pipelines.check_cleaning(given, f"{tmp_path}/out", runner="spark")
 
 
 def test_own_modules_mean_the_same_on_spark(tmp_path, monkeypatch, capsys) -> None:

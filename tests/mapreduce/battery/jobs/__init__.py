@@ -4,6 +4,7 @@ by hand, and each cut so that it has several splits, several reducers and severa
 `BATTERY` is all of them, which the inline runner runs. What differs in nothing that goes from
 process to process is left out of `ON_LOCAL`, and what tries nothing of the store or the master
 beyond the others, out of `ON_CLUSTER`; but each still has a case for every thing a job can say.
+Spark runs the same tasks, so `ON_SPARK` has a case for each way in which data goes between them.
 """
 
 from tests.mapreduce.battery.jobs.flows import FLOWS
@@ -16,6 +17,15 @@ from tests.mapreduce.battery.jobs.words import WORDS
 
 BATTERY = [*WORDS, *TYPES, *SPILLS, *ORDERS, *FLOWS, *FORMATS, *GRAPHS]
 
+_SPARK = {
+    "keys of all types",
+    "spills, secondary sort",
+    "total order of what a step gave, the greatest first, in one file",
+    "steps with named outputs, side files and modules",
+    "join of three inputs, each with a mapper and a format",
+    "nothing",
+    "a diamond of tables",
+}
 _CLUSTER = {
     # A combining class, setup and cleanup, emitted pairs, status, counters; a glob.
     "words emitted with a combining class",
@@ -58,4 +68,6 @@ _LOCAL = _CLUSTER | {
 }
 ON_LOCAL = [case for case in BATTERY if case.name in _LOCAL]
 ON_CLUSTER = [case for case in BATTERY if case.name in _CLUSTER]
+ON_SPARK = [case for case in ON_CLUSTER if case.name in _SPARK]
+assert len(ON_SPARK) == len(_SPARK), _SPARK - _CLUSTER
 assert len(ON_LOCAL) == len(_LOCAL), _LOCAL - {case.name for case in BATTERY}

@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -151,6 +152,18 @@ class MyReducer(Reducer):
 '''
 
 
+@pytest.fixture(scope="module")
+def cluster_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("spark")
+
+
+@pytest.fixture(scope="module")
+def url(cluster_folder: Path) -> Iterator[str]:
+    """Of a cluster for all tests. Each program gets executors of its own."""
+    with spark.standalone_cluster(cluster_folder) as url:
+        yield url
+
+
 def run_command(folder: Path, *words: str | Path) -> str:
     """Run a command in `folder`, which also has its temporary files. Returns its stderr."""
     (folder / "tmp").mkdir()
@@ -172,7 +185,9 @@ def run_command(folder: Path, *words: str | Path) -> str:
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @spark.needs_spark
-def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: Path) -> None:
+def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(
+    url: str, cluster_folder: Path, tmp_path: Path
+) -> None:
     """The job has the output of an undisturbed run, and nothing else. The task that hangs loses to
     a backup."""
     (tmp_path / "faulty.py").write_text(FAULTY)
@@ -184,12 +199,11 @@ def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: 
     (tmp_path / "marks").mkdir()
     speculation = {"interval": "100ms", "quantile": "0.5", "minTaskRuntime": "1s"}
     settings = [f"--conf=spark.speculation.{name}={value}" for name, value in speculation.items()]
-    with spark.standalone_cluster(tmp_path) as url:
-        run_command(
-            tmp_path, COMMAND, "run", "faulty.py", "given", "-o", "out", "--reducers", "2",
-            "--task-per-file", "--named-output", "lines=text", "--set", "marks=marks",
-            "--runner", "spark", "--master", url, *settings,
-        )  # fmt: skip
+    run_command(
+        tmp_path, COMMAND, "run", "faulty.py", "given", "-o", "out", "--reducers", "2",
+        "--task-per-file", "--named-output", "lines=text", "--set", "marks=marks",
+        "--runner", "spark", "--master", url, *settings,
+    )  # fmt: skip
     words = Counter(word for line in lines for word in line.split())
     written = {path.name: path.read_text() for path in (tmp_path / "out").iterdir()}
     del written["_SUCCESS"]
@@ -197,7 +211,8 @@ def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(tmp_path: 
     assert sorted(parts.splitlines()) == sorted(f"{word}\t{n}" for word, n in words.items())
     assert written == {f"lines-m-{n:05d}": f"{line}\t1\n" for n, line in enumerate(lines)}
     assert {path.name for path in (tmp_path / "marks").iterdir()} == {lines[n] for n in (2, 5, 8)}
-    assert not list(tmp_path.rglob("mapreduce-*"))  # folders of tasks, also of killed ones
+    for folder in tmp_path, cluster_folder:
+        assert not list(folder.rglob("mapreduce-*"))  # folders of tasks, also of killed ones
 
 
 OWN_CONTEXT = """
@@ -245,10 +260,42 @@ with SparkContext(appName="own", conf=conf) as context:
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @spark.needs_spark
-def test_a_cluster_gets_files_and_modules_and_the_programs_context_goes_on(tmp_path: Path) -> None:
+def test_a_cluster_gets_files_and_modules_and_the_programs_context_goes_on(
+    url: str, tmp_path: Path
+) -> None:
     (tmp_path / "program.py").write_text(OWN_CONTEXT)
-    with spark.standalone_cluster(tmp_path) as url:
-        run_command(tmp_path, sys.executable, "program.py", url)
+    run_command(tmp_path, sys.executable, "program.py", url)
+
+
+FROM_A_FUNCTION = """\
+from mapreduce import Mapper
+
+class Waits(Mapper):
+    async def map(self, key, value):
+        return [(key, value)]
+
+def MyMapper():
+    return Waits()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@spark.needs_spark
+def test_a_cluster_runs_an_async_mapper_from_a_function_without_speculation(
+    url: str, tmp_path: Path
+) -> None:
+    (tmp_path / "job.py").write_text(FROM_A_FUNCTION)
+    (tmp_path / "events").mkdir()
+    history = {"enabled": "true", "dir": tmp_path / "events", "compress": "false"}
+    history["rolling.enabled"] = "false"
+    settings = [f"--conf=spark.eventLog.{name}={value}" for name, value in history.items()]
+    words = f"run job.py range:1 -o out --reducers 0 --runner spark --master {url}"
+    run_command(tmp_path, COMMAND, *words.split(), "--conf=spark.cores.max=1", *settings)
+    asking, mapping = (path.read_text() for path in sorted(tmp_path.glob("events/app-*")))
+    assert '"spark.speculation":"true"' in asking
+    assert '"spark.speculation":"false"' in mapping
+    assert (tmp_path / "out/part-00000").read_text() == "0\t0\n"
 
 
 SUBMITTED = """
@@ -306,7 +353,7 @@ def test_an_interrupted_job_leaves_nothing(tmp_path: Path) -> None:
         (tmp_path / folder).mkdir()
     command = [COMMAND, "run", "faulty.py", "given", "-o", "out", "--named-output", "lines=text",
                "--set", "marks=marks", "--runner", "spark"]  # fmt: skip
-    environment = os.environ | {"TMPDIR": str(tmp_path / "tmp")}
+    environment = os.environ | spark.QUICK_JAVA | {"TMPDIR": str(tmp_path / "tmp")}
     with subprocess.Popen(
         list(map(str, command)), cwd=tmp_path, env=environment, start_new_session=True
     ) as running:
