@@ -10,10 +10,11 @@ import duckdb
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce import Job, Mapper, Reducer
+from tests import lengths
 
 pytestmark = pytest.mark.slow
 
@@ -109,7 +110,6 @@ def assert_same_table(found, wanted):
     assert all(pq.read_schema(part) == by_pyarrow(wanted)[0] for part in found.glob("*.parquet"))
 
 
-@settings(max_examples=100)
 @given(
     table=tables(),
     cuts=st.lists(st.integers(0, 7), max_size=3),
@@ -142,7 +142,7 @@ SPARSE_ROWS = st.fixed_dictionaries(
 )
 
 
-@settings(max_examples=60)
+@lengths.fewer_examples
 @given(rows=st.lists(SPARSE_ROWS, min_size=1, max_size=6), reducers=st.integers(1, 7))
 def test_rows_without_types_become_the_table_that_pyarrow_makes_of_all(rows, reducers):
     rows = [{**row, "id": number} for number, row in enumerate(rows)]

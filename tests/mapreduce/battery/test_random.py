@@ -8,10 +8,11 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as pc
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce import Input, Job, Mapper, Reducer, Step
+from tests import lengths
 from tests.mapreduce.battery import sequential
 from tests.mapreduce.battery.jobs.common import Listed, Sum
 from tests.mapreduce.battery.jobs.keys import PLAIN_KEYS, shown
@@ -136,7 +137,7 @@ LINES = st.lists(
 )
 
 
-@settings(max_examples=40)
+@lengths.fewer_examples
 @given(
     first=FIRST_STEPS,
     second=SECOND_STEPS,
@@ -168,7 +169,7 @@ def test_inline_is_sequential(
 
 
 @pytest.mark.slow
-@settings(max_examples=40)
+@lengths.fewer_examples
 @given(
     content=st.lists(
         st.sampled_from([b"a", b"bb", b"c " * 99, "é".encode(), b"\xff", b"\n", b"\r\n"]),

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce.api import Pair
@@ -19,6 +19,7 @@ from mapreduce.data.merging import Sorted
 from mapreduce.data.ordering import PLAIN
 from mapreduce.data.portable_hash import partition_of
 from mapreduce.errors import JobError
+from tests import lengths
 
 PARTITIONS = 3
 
@@ -63,7 +64,7 @@ KEYS = {
 @pytest.mark.slow
 @pytest.mark.parametrize("descending", [False, True])
 @pytest.mark.parametrize(("output_format", "keys"), KEYS.values(), ids=KEYS.keys())
-@settings(max_examples=15, deadline=None, database=None)
+@lengths.fewer_examples
 @given(data=st.data())
 def test_what_reducers_have_sorted_comes_in_one_order(
     output_format: str, keys: st.SearchStrategy[Any], descending: bool, data: st.DataObject

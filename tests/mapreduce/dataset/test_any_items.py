@@ -194,8 +194,7 @@ class OwnKey:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", [AttrsKey, StructKey, ModelKey, OwnKey])
-@pytest.mark.parametrize("per_task", [1, 99])
+@lengths.each(kind=[AttrsKey, StructKey, ModelKey, OwnKey], per_task=[1, 99])
 def test_keys_need_no_order(kind, per_task):
     names = ["bx", b"x", None, 1, 1.0, (1, "a"), "bx", None]
     keys = Dataset.from_items(names, per_task=per_task).map(lambda name: kind(name=name))

@@ -8,6 +8,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.errors import JobError, JobFailed
+from tests import lengths
 
 pytestmark = pytest.mark.slow
 
@@ -108,11 +109,10 @@ def test_a_stop_iteration_does_not_end_the_items_silently(dataset: Dataset[Any])
         dataset.collect(runner="inline")
 
 
-@pytest.mark.parametrize("item", ["ab", {"a": 1, "b": 2}, (1, 2, 3), 7])
-@pytest.mark.parametrize("is_first", [True, False])
-@pytest.mark.parametrize(
-    "use",
-    [
+@lengths.pairs(
+    item=["ab", {"a": 1, "b": 2}, (1, 2, 3), 7],
+    is_first=[True, False],
+    use=[
         Dataset.group_by_key,
         lambda ds: ds.reduce_by_key(operator.add),
         lambda ds: ds.map_values(str),

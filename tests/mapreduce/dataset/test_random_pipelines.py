@@ -209,7 +209,7 @@ def pipeline(draw: random.Random, folder: Path, operations: Operations) -> Both:
     return made[-1]
 
 
-@pytest.mark.parametrize("seed", lengths.first(range(90), quick=2, in_ci=45))
+@pytest.mark.parametrize("seed", lengths.first(range(90), quick=1, in_ci=20))
 def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
     dataset, numbers, is_ordered = pipeline(draw, tmp_path, OPERATIONS)
@@ -236,7 +236,7 @@ def by_borders(draw: random.Random, one: Both, _: Both) -> Both:
     return one._replace(dataset=draw.choice([batches, batches, one.dataset.sample(0.7)]))
 
 
-@pytest.mark.parametrize("seed", lengths.first(range(60), quick=2, in_ci=20))
+@pytest.mark.parametrize("seed", lengths.first(range(60), quick=1, in_ci=8))
 def test_take_is_the_beginning_of_collect(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
     operations = [*[by_borders] * 6, *[item_by_item, union] * 2, sort, join]

@@ -16,6 +16,7 @@ from fsspec.implementations.memory import MemoryFile
 from mapreduce import Dataset
 from mapreduce.data.formats.parquet import reading
 from mapreduce.errors import BadRecord
+from tests import lengths
 from tests.mapreduce.data.formats.parquet.test_parquet_values import counts
 
 pytestmark = pytest.mark.slow
@@ -108,8 +109,7 @@ def test_a_zip_archive_in_any_order(
     assert 1 <= remote.share() < 1.05
 
 
-@pytest.mark.parametrize("depth", [1, 2])
-@pytest.mark.parametrize("order", ORDERS.values(), ids=ORDERS)
+@lengths.each(depth=[1, 2], order=ORDERS)
 def test_a_stored_zip_archive_in_another(order: Order, depth: int, remote: Remote) -> None:
     files = texts(500, 4000)
     content = zipped(files, order, zipfile.ZIP_DEFLATED)

@@ -15,6 +15,7 @@ from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import JobError
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import Code, JobSpec, Read, StepSpec
+from tests import lengths
 
 
 class Words(Mapper):
@@ -39,8 +40,7 @@ def run(steps, *inputs, **options):
     return list(Job("graph", steps=steps, **options).run(*inputs, runner="inline"))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", lengths.first(range(12), in_ci=6))
 def test_a_random_graph_equals_the_same_operations_on_lists(seed):
     chosen = random.Random(seed)
     pairs = {JOB_INPUTS: [(n, n) for n in range(4)], "range:2": [(0, 0), (1, 1)]}

@@ -10,6 +10,7 @@ import pytest
 
 from mapreduce import Job, Mapper, Reducer, Step
 from mapreduce.job import Runner
+from tests import lengths
 
 pytestmark = pytest.mark.slow
 
@@ -90,8 +91,7 @@ def shuffled(count: int = 20_000) -> Iterator[str]:
     return iter(random.Random(1).sample(list(numbers(count)), count))
 
 
-@pytest.mark.parametrize("make", [numbers, shuffled])
-@pytest.mark.parametrize("reducers", [2, 7, 200])
+@lengths.each(make=[numbers, shuffled], reducers=[2, 7, 200])
 def test_partitions_of_a_file_are_even(
     tmp_path: Path, make: Callable[[], Iterator[str]], reducers: int
 ) -> None:

@@ -23,6 +23,7 @@ from mapreduce.scheduling.scheduler import Scheduler
 from mapreduce.tasks import attempts
 from mapreduce.usercode import awaiting
 from mapreduce.usercode.isolation.per_process import new_scope
+from tests import lengths
 from tests.mapreduce.usercode.service import (
     ANSWERS,
     TEXT,
@@ -43,8 +44,7 @@ def words(tmp_path):
     return tmp_path / "words"
 
 
-@pytest.mark.parametrize("runner", ["inline", "local"])
-@pytest.mark.parametrize("concurrency", [0, 1, 50])
+@lengths.each(runner=["inline", "local"], concurrency=[0, 1, 50])
 def test_170_records_make_170_calls_of_which_some_run_together(runner, concurrency, words):
     with serving(together=concurrency or CONCURRENCY) as service:
         job = Job("ask", mapper=Asks, concurrency=concurrency, params={"url": service.url})

@@ -124,8 +124,7 @@ SIZES = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("split_bytes", [None, 2 * MIB])
-@pytest.mark.parametrize("kind", SIZES)
+@lengths.each(split_bytes=[None, 2 * MIB], kind=list(SIZES))
 def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, split_bytes):
     """Filling one split after the other would change half of them, on average."""
     dice = random.Random(kind)

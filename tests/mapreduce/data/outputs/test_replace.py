@@ -8,6 +8,7 @@ from dynamo.errors import DynamoError
 from dynamo.manifest import SMALL_BYTES
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
+from tests import lengths
 from tests.dynamo.file_systems import collected
 from tests.mapreduce.data.outputs.places import (
     KINDS,
@@ -51,10 +52,9 @@ def is_cut(place, number, forever, method, *arguments):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("then", ["repeat", "recover"])
-@pytest.mark.parametrize("forever", [False, True])
-@pytest.mark.parametrize("merged", EXPECTED)
-@pytest.mark.parametrize("kind", QUICK_KINDS)
+@lengths.pairs(
+    then=["repeat", "recover"], forever=[False, True], merged=list(EXPECTED), kind=QUICK_KINDS
+)
 def test_a_failure_of_any_write_loses_nothing(kind, merged, forever, then, tmp_path):
     place = place_of(kind, tmp_path)
     for number in count():

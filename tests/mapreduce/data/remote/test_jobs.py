@@ -6,6 +6,7 @@ import gzip
 import pytest
 
 from mapreduce import Input, Job
+from tests import lengths
 from tests.mapreduce import logins, s3
 from tests.mapreduce.data.inputs.places import SERVERS, place_of
 
@@ -41,8 +42,7 @@ def write(output, format, **how):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("format", ["jsonlines", "parquet"])
-@pytest.mark.parametrize("kind", [*WRITTEN, *SERVERS])
+@lengths.each(format=["jsonlines", "parquet"], kind=[*WRITTEN, *SERVERS])
 def test_partitions_are_read_as_they_were_written(kind, format, tmp_path):
     with empty_folder(kind, tmp_path) as folder:
         write(folder, format, runner="inline")

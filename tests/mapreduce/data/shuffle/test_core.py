@@ -35,6 +35,7 @@ from mapreduce.data.shuffle.blocks import Packed, unpacked
 from mapreduce.data.shuffle.pairs import core
 from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadPair
+from tests import lengths
 from tests.mapreduce.data.shuffle.paths import compiled_core, on_path
 
 pytestmark = pytest.mark.slow
@@ -314,8 +315,7 @@ def test_the_core_stops_at_the_pair_that_makes_it_much_larger(ordering):
     assert len(taken) == 1
 
 
-@pytest.mark.parametrize("combine", [total, CombineAll(totals), Fold(operator.add)])
-@pytest.mark.parametrize("ones", [0, 70_000])
+@lengths.each(combine=[total, CombineAll(totals), Fold(operator.add)], ones=[0, 70_000])
 def test_sums_of_floats_are_equal_to_the_last_digit_after_spills(combine, ones):
     draw = random.Random(1)
     values = [*[1] * ones, *(draw.random() for _ in range(60_000))]
@@ -374,9 +374,7 @@ def test_another_key_may_come_in_the_middle_of_a_task(other, combine):
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
 
 
-@pytest.mark.parametrize("path", ["bytes", "objects"])
-@pytest.mark.parametrize("memory_bytes", [1, LARGE])
-@pytest.mark.parametrize("sort_values", [False, True])
+@lengths.pairs(path=["bytes", "objects"], memory_bytes=[1, LARGE], sort_values=[False, True])
 def test_a_key_may_have_very_many_values(path, memory_bytes, sort_values, monkeypatch):
     monkeypatch.setattr(runs, "FAN_IN", 2)
     values = [*[5] * 5000, *random.Random(1).sample(range(1 << 30), 25_000)]
@@ -493,18 +491,18 @@ def five_texts(n):
     return tuple(f"{letter}{n}" for letter in "abcde")
 
 
-@pytest.mark.parametrize("key", [*KEY_MAKERS.values(), five_texts], ids=[*KEY_MAKERS, "tuple"])
-@pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
-def test_the_budget_counts_real_bytes(key, combine, repeats, size):
+@lengths.each(key={**KEY_MAKERS, "tuple": five_texts}, shape=SHAPES)
+def test_the_budget_counts_real_bytes(key, shape):
+    combine, repeats, size = shape
     share = used_share("bytes", combine, key, repeats, size)
     # A fold holds one number for each key, so the share that the sort needs later is largest there.
     least = 0.85 if isinstance(combine, Fold) else 0.9
     assert least < share < 1.3  # an array grows by a quarter
 
 
-@pytest.mark.parametrize("key", KEY_MAKERS.values(), ids=KEY_MAKERS)
-@pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
-def test_plain_python_needs_no_more(key, combine, repeats, size):
+@lengths.each(key=KEY_MAKERS, shape=SHAPES)
+def test_plain_python_needs_no_more(key, shape):
+    combine, repeats, size = shape
     assert 0.5 < used_share("objects", combine, key, repeats, size) < 1.3
 
 

@@ -22,6 +22,7 @@ from mapreduce.data.shuffle import Fold, Partitioning, Piece, PieceWriter, piece
 from mapreduce.data.shuffle import blocks as blocks_module
 from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import BadRecord, PieceLost
+from tests import lengths
 
 NOWHERE = PieceWriter(0, 1, lambda *_: None)
 
@@ -121,8 +122,7 @@ def test_values_come_grouped_sorted_and_in_order_of_map_and_emission(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("memory_bytes", [1 << 16, 1 << 30])
-@pytest.mark.parametrize("distinct", [1, 100, 5_000, 9_900, 10_000])
+@lengths.each(memory_bytes=[1 << 16, 1 << 30], distinct=[1, 100, 5_000, 9_900, 10_000])
 def test_no_pair_of_many_is_lost_however_rarely_keys_repeat(
     distinct: int, memory_bytes: int
 ) -> None:

@@ -19,6 +19,7 @@ from mapreduce.errors import InputMissing, JobError, JobFailed, OutputExists
 from mapreduce.job import Runner
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus
+from tests import lengths
 from tests.waiting import DEADLINE_S, wait_until
 
 
@@ -92,10 +93,7 @@ JOBS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("output_format", ["text", "pickle"])
-@pytest.mark.parametrize("reducers", [1, 3])
-@pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS.keys())
-@pytest.mark.parametrize("job", JOBS.values(), ids=JOBS.keys())
+@lengths.pairs(output_format=["text", "pickle"], reducers=[1, 3], text=TEXTS, job=JOBS)
 def test_an_inline_run_gives_what_a_sequential_evaluation_gives(
     job: tuple[Any, Any, Any], text: str, reducers: int, output_format: str, tmp_path: Path
 ) -> None:

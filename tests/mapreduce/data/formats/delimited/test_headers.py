@@ -14,6 +14,7 @@ from mapreduce.data import formats
 from mapreduce.data.formats.ranges import HEAD_BYTES
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
+from tests import lengths
 from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded, read
 
 ROWS = [["name", "city", "price, EUR"], ["ann", "Oslo; East", "3,5"], ["bö", "Rome", "4,0"]]
@@ -40,8 +41,7 @@ def items(text, name="csv:header=yes", **options):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("title", TITLES)
-@pytest.mark.parametrize("delimiter", ",;\t|")
+@lengths.each(title=list(TITLES), delimiter=",;\t|")
 def test_what_the_csv_module_writes_is_read(title, delimiter):
     for end in ("\n", "\r\n", "\r", "\r\r\n"):
         for quoting in (csv.QUOTE_MINIMAL, csv.QUOTE_ALL):
