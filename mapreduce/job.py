@@ -44,7 +44,7 @@ from mapreduce.jobs.specs import (
 )
 from mapreduce.runners import choice
 from mapreduce.runners.result import Progress, RunResult, warn_of_modules
-from mapreduce.usercode import async_mappers, calling, functions, method_checks
+from mapreduce.usercode import async_mappers, calling, functions, method_checks, preloading
 from mapreduce.usercode.executables import streaming
 from mapreduce.usercode.shipping import items, loading, pickling, sidefiles, stored_code
 
@@ -247,6 +247,7 @@ class Job:
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value
         code, data = self._pickle(given, env, imports_all=imports_all)
+        code = msgspec.structs.replace(code, libraries=preloading.of_program())
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._described(code, given, output, *names), given)
         if env:

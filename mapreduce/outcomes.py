@@ -6,6 +6,7 @@ fields are lost. Journals and caches store them by name, so names must stay.
 
 import msgspec
 
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import IsolationCost, TaskResult
 from mapreduce.reuse.prints import Reads, StepPrints
 from mapreduce.scheduling.events import AttemptId, TaskId
@@ -118,7 +119,9 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """True: its process can't run further attempts. If there is neither a result nor an error, the
     attempt has not begun and must run in another process."""
     is_returned: bool = False
-    """True: a process of an earlier local run has turned out to be unfit. That is no failure, but
-    the task needs a new attempt, as this one may have stored pieces."""
+    """True: the process has an outdated result of an earlier local run. That is no failure, but the
+    task needs a new attempt, as this one may have stored pieces."""
     keeps_results: bool = False
     """True: its process has results of `per_process`, which later tasks of the run will need."""
+    advice: tuple[Note, ...] = ()
+    """For a program with local runs: what the next one will load again."""

@@ -47,6 +47,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     session.config.add_cleanup(parents.close)
     if sys.platform == "linux" and not session.config.getoption("spawn"):
         parents.install()
+        parents.choose_for_templates()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -32,6 +32,7 @@ import socket
 import subprocess
 import sys
 import threading
+import warnings
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
@@ -39,12 +40,27 @@ from types import ModuleType, SimpleNamespace
 Modules = tuple[str, ...]
 
 TASKS: Modules = (
-    "mapreduce.executor.child",
+    "mapreduce.executor.templates.template",
     "mapreduce.data.outputs.folder",
     "mapreduce.data.shuffle.pairs.byte_buffer",
     "mapreduce.data.shuffle.pairs.byte_groups",
-    "mapreduce.runners.local.folderstore",
+    "mapreduce.runners.local.packstore",
 )
+PROGRAMS: Modules = (
+    *TASKS,
+    "cloudpickle",
+    "mapreduce.dataset.chains",
+    "mapreduce.dataset.joins",
+    "mapreduce.executor.warm.resting",
+)
+TABLES: Modules = (
+    *PROGRAMS,
+    "mapreduce.data.formats.arrow.tables",
+    "mapreduce.data.formats.parquet.writing",
+    "numpy.random",
+    "pandas",
+)
+"""For a template that imports these libraries anyway. They keep the first one's thread counts."""
 LOCAL_RUNS: Modules = (
     *TASKS,
     "dynamo.cli.mapreduce",
@@ -115,6 +131,7 @@ class Parents:
         self.are_used = True
         """While it is false, all programs are spawned."""
         self._only = only
+        self._for_tasks = TASKS
         self._started: dict[Modules, tuple[subprocess.Popen, socket.socket]] = {}
         self._lock = threading.Lock()
 
@@ -127,6 +144,7 @@ class Parents:
             request = self.are_used and _request(call)
             if not request or _circumstances(request.variables) != usual:
                 return _spawn(popen, *given)
+            request.preloaded = self._for_tasks if request.modules == TASKS else request.modules
             popen.pid, popen._child_created = self._fork(request, call), True
             return popen._close_pipe_fds(
                 call.p2cread,
@@ -138,6 +156,20 @@ class Parents:
             )
 
         subprocess.Popen._execute_child = execute_child
+
+    def choose_for_templates(self) -> None:
+        """Give each template the parent that has most of its imports."""
+        from mapreduce.executor import launching
+
+        def template(fd: int, mark: str, origin: launching.Origin) -> subprocess.Popen:
+            if "cloudpickle" in origin.imports:
+                self._for_tasks = TABLES if "pandas" in origin.imports else PROGRAMS
+            try:
+                return start(fd, mark, origin)
+            finally:
+                self._for_tasks = TASKS
+
+        start, launching.template = launching.template, template
 
     def close(self) -> None:
         self.are_used = False
@@ -169,19 +201,19 @@ class Parents:
             return int(pid)
 
     def _parent(self, request: SimpleNamespace) -> socket.socket:
-        if request.modules not in self._started:
+        if request.preloaded not in self._started:
             control, its_end = _socket_pair()
             with its_end:
                 process = subprocess.Popen(
-                    [sys.executable, "-P", __file__, " " * _TITLE_BYTES, *request.modules],
+                    [sys.executable, "-P", __file__, " " * _TITLE_BYTES, *request.preloaded],
                     env={**request.variables, **_SEED, b"ROOM": b" " * _VARIABLES_BYTES},
                     cwd=Path(__file__).parents[1],
                     stdin=its_end,
                     stdout=subprocess.DEVNULL,
                     process_group=0,  # Ctrl-C is not for it
                 )
-            self._started[request.modules] = process, control
-        return self._started[request.modules][1]
+            self._started[request.preloaded] = process, control
+        return self._started[request.preloaded][1]
 
 
 def _request(call: SimpleNamespace) -> SimpleNamespace | None:
@@ -374,7 +406,8 @@ if __name__ == "__main__":
     gc.disable()
     for module in sys.argv[2:]:
         importlib.import_module(module)
-    assert len(list(Path("/proc/self/task").iterdir())) == 1, "an import has started a thread"
+    assert threading.active_count() == 1, "an import has started a thread"
+    warnings.filterwarnings("ignore", ".* is multi-threaded")  # as in a template
     os.environb.clear()
     _show([sys.executable, __file__], {})
     gc.freeze()

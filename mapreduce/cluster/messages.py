@@ -51,7 +51,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """How many attempts may wait there for a slot: see `mapreduce.executor.prefetch`."""
     progress: tuple[AttemptProgress, ...] = ()
     kept_for: tuple[str, ...] = ()
-    """The runs for which it keeps results of `per_process`, until a reply has them as `ended`."""
+    """The runs for which it has processes, until a reply has them as `ended`."""
     draining: bool = False
     """True if it must get no further tasks, because a master has asked it to drain."""
     goodbye: bool = False

@@ -5,14 +5,11 @@ can't, and neither can a thread beside C code that has the GIL. So the parent me
 intervals, and just before it kills the process.
 """
 
-import contextlib
-import os
-import resource
-import subprocess
 import time
 
 from mapreduce.outcomes import Outcome
 from mapreduce.processes import peak_memory, process_tree
+from mapreduce.processes.launched import Launched
 from mapreduce.scheduling.usage import Usage
 
 FIRST_S = 0.1
@@ -26,7 +23,7 @@ _MOST_PROCESSES = 100
 class UsageWatch:
     """The usage of the current attempt of one process. Any thread may call `measure`."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]") -> None:
+    def __init__(self, process: Launched) -> None:
         self._process = process
         self._cpu_before_s = 0.0
         self._earlier_peak_bytes = 0
@@ -67,21 +64,14 @@ class UsageWatch:
 
     def wait(self) -> int:
         """Wait for the process, which was killed or has crashed. Returns its exit code."""
-        if self._process.returncode is None:
-            with contextlib.suppress(ChildProcessError):  # another thread has just waited for it
-                _, status, used = os.wait4(self._process.pid, 0)
-                self._process.returncode = os.waitstatus_to_exitcode(status)
-                # The kernel's mark also covers earlier attempts, and this process before exec.
-                own_bytes = peak_memory.maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF))
-                peak_bytes = peak_memory.maxrss_bytes(used)
-                is_new = peak_bytes > max(own_bytes, self._earlier_peak_bytes)
-                self._add(used.ru_utime + used.ru_stime, peak_bytes if is_new else 0)
-        return self._process.wait()
+        ending = self._process.wait()
+        is_new = ending.peak_bytes > self._earlier_peak_bytes  # it covers earlier attempts too
+        self._add(ending.cpu_s, ending.peak_bytes if is_new else 0)
+        return ending.code
 
     def _tree(self) -> list[int]:
-        if self._process.returncode is not None:  # another process may have its id by now
-            return []
-        return process_tree.processes_of(self._process.pid)[:_MOST_PROCESSES]
+        pid = self._process.pid
+        return process_tree.processes_of(pid)[:_MOST_PROCESSES] if pid else []
 
     def _add(self, process_cpu_s: float, peak_bytes: int) -> None:
         self._cpu_s = max(self._cpu_s, process_cpu_s - self._cpu_before_s)

@@ -1,7 +1,7 @@
-"""The child process that runs tasks, one at a time, as its parent sends them.
+"""The child process that runs the tasks of one run, one at a time, as its parent sends them.
 
-`mapreduce.executor.executor` starts it in its own session. When the parent exits, the child kills
-itself and every process that user code has started.
+Its parent, the executor, has it spawned or forked in its own session. When the parent exits, the
+child kills itself and every process that user code has started.
 """
 
 import contextlib
@@ -16,9 +16,10 @@ import sys
 import threading
 import traceback
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from multiprocessing.connection import Connection
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -29,9 +30,8 @@ from mapreduce.diagnostics.metering import Meter, process_cpu_s
 from mapreduce.environments import masking
 from mapreduce.errors import InputChanged, OutputChanged, PieceLost, ScratchFailed
 from mapreduce.executor import handlers
-from mapreduce.executor.loaded_code import CodeLoader, Loaded
-from mapreduce.executor.messages import ChildConfig, Message, Ready, Rest, Resume
-from mapreduce.executor.warm.resting import Resting
+from mapreduce.executor.loaded_code import CodeLoader
+from mapreduce.executor.messages import IDLE_EXIT, ChildConfig, Message, Rest, Rested, Resume
 from mapreduce.jobs.specs import MapOutputUpdate, SubjobSpec, Task
 from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.processes import killing, sandbox, task_limits, worker_limits
@@ -41,6 +41,9 @@ from mapreduce.tasks.progress import STATUS_CHARACTERS, AttemptProgress, Progres
 from mapreduce.usercode.isolation import pools
 from mapreduce.usercode.isolation.taskcode import LoadedOnce
 from mapreduce.usercode.shipping.ownership import has_own_thread
+
+if TYPE_CHECKING:
+    from mapreduce.executor.warm.resting import Resting
 
 _PACKAGE = str(Path(__file__).parents[1]) + os.sep, "mapreduce/data/shuffle/"
 """Tracebacks are shown from the first frame outside of this folder. Frames of the compiled core
@@ -100,7 +103,7 @@ def _exit(scratch: str) -> None:
     os.killpg(os.getpgrp(), signal.SIGKILL)
 
 
-def _flush() -> None:
+def flush_streams() -> None:
     """Flush everything that was printed, by C code too."""
     for stream in (sys.stdout, sys.stderr):
         try:  # noqa: SIM105 - `suppress` would take longer than the flush
@@ -117,7 +120,7 @@ def _libc() -> ctypes.CDLL:
 
 
 class Child:
-    """Runs attempts; keeps the store open and the code of the last job loaded."""
+    """Runs attempts; keeps the store open and the job's code loaded."""
 
     def __init__(
         self, config: ChildConfig, connection: "Connection[bytes, bytes]", scratch: str
@@ -130,11 +133,14 @@ class Child:
         self._store: Store | None = None
         self._subjob: SubjobSpec | None = None
         installed = Path(sandbox.REQUIREMENTS) if config.allowance.is_sandboxed else None
-        self._resting = Resting(config.began_ns) if config.began_ns else None
+        self._rested = Rested()
+        self._resting: Resting | None = None
+        if config.may_rest:
+            from mapreduce.executor.warm import resting  # only the runs of programs need it
+
+            self._resting = resting.Resting()
         keep = self._resting.results.result if self._resting else None
-        self._code = CodeLoader(
-            config.files, self._scratch, can_restart=True, installed=installed, keep=keep
-        )
+        self._code = CodeLoader(config.files, self._scratch, installed=installed, keep=keep)
         self._threads = 0
         """The number of threads before user code has started any."""
         self._updates: deque[MapOutputUpdate] = deque()
@@ -149,51 +155,49 @@ class Child:
                         people.act_for(message.spec.owner)
                     case Task():
                         assert self._subjob is not None
-                        meter = Meter(owns_process=True)
-                        outcome = self._attempt(self._subjob, message, meter)
-                        if self._resting and self._resting.is_too_late:
-                            outcome = Outcome(attempt=message.attempt, spent=True, is_returned=True)
-                        if not self._clean_up():
-                            outcome = msgspec.structs.replace(outcome, spent=True)
-                        elif self._code.has_results:
-                            outcome = msgspec.structs.replace(outcome, keeps_results=True)
-                        _flush()
-                        used = {"usage": meter.usage, "process_cpu_seconds": process_cpu_s()}
-                        self._send(msgspec.structs.replace(outcome, **used))
+                        self._send(self._outcome(self._subjob, message))
                         self._updates.clear()
                     case MapOutputUpdate():
                         self._updates.append(message)  # it may arrive before its attempt
                     case Rest():
-                        if not (self._end_run() and self._wait(message)):
+                        if not self._rest():
                             return
+                        if not self._connection.poll(message.idle_s):
+                            os._exit(IDLE_EXIT)  # it has neither a folder nor descendants
                     case Resume():
-                        if not self._begin_run(message.config):
-                            return
+                        assert self._resting is not None
+                        self._config = message.config
+                        self._resting.begin_run()
+                        self._send(self._rested)
 
-    def _end_run(self) -> bool:
+    def _outcome(self, subjob: SubjobSpec, task_spec: Task) -> Outcome:
+        meter = Meter(owns_process=True)
+        attempt = functools.partial(self._attempt, subjob, task_spec, meter)
+        outcome = self._resting.watch(attempt, subjob.spec) if self._resting else attempt()
+        is_spent = not self._clean_up() or outcome.spent
+        flush_streams()
+        return msgspec.structs.replace(
+            outcome,
+            spent=is_spent,
+            keeps_results=not is_spent and self._code.has_results,
+            usage=meter.usage,
+            process_cpu_seconds=process_cpu_s(),
+        )
+
+    def _rest(self) -> bool:
+        """End the run. Returns True if this process has results for another."""
+        assert self._resting is not None
         self._store = self._subjob = None
         self._updates.clear()
-        return self._is_ready(lambda resting: resting.end_run(self._code))
-
-    def _wait(self, rest: Rest) -> bool:
-        """Returns False if no other run has come in time."""
-        assert self._resting is not None
-        return self._connection.poll(rest.keeping_idle_s if self._resting.results else rest.idle_s)
-
-    def _begin_run(self, config: ChildConfig) -> bool:
-        self._config = config
-        return self._is_ready(Resting.begin_run)
-
-    def _is_ready(self, check: Callable[[Resting], bool]) -> bool:
-        assert self._resting is not None
         try:
-            if not check(self._resting) or killing.kill_descendants():
-                return False
+            self._rested = self._resting.end_run(self._code)
         except Exception:  # the objects of users and libraries may raise anything
             return False
-        _flush()
-        self._send(Ready(self._resting.kept_bytes))
-        return True
+        if killing.kill_descendants():
+            return False
+        flush_streams()
+        self._send(self._rested)
+        return bool(self._rested.kept)
 
     def _next_update(self) -> MapOutputUpdate:
         """The next update for the running attempt. No other messages arrive while it runs."""
@@ -204,7 +208,7 @@ class Child:
     def _next(self) -> list[Message]:
         return _messages.decode(self._connection.recv_bytes())
 
-    def _send(self, message: Outcome | AttemptProgress | Ready) -> None:
+    def _send(self, message: Outcome | AttemptProgress | Rested) -> None:
         with self._sending:
             self._connection.send_bytes(msgspec.msgpack.encode(message))
 
@@ -247,7 +251,7 @@ class Child:
             worker_limits.apply_rlimits(self._config.allowance)
             self._threads = self._threads or threading.active_count()
         tell = functools.partial(self._tell_of_installing, task_spec.attempt)
-        load = functools.partial(self._load, subjob, self._store, tell)
+        load = functools.partial(self._code.load, subjob, self._store, tell)
         host = handlers.Host(
             self._store,
             self._config.files,
@@ -259,14 +263,7 @@ class Child:
             self._next_update,
             tell,
         )
-        result = handlers.run(host, subjob, task_spec)
-        if self._resting and (notes := self._resting.take_notes(self._code)):
-            return msgspec.structs.replace(result, notes=result.notes + notes)
-        return result
-
-    def _load(self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None]) -> Loaded:
-        load = functools.partial(self._code.load, subjob, store, tell)
-        return self._resting.admit(load) if self._resting else load()
+        return handlers.run(host, subjob, task_spec)
 
     def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
         """While the job's requirements are installed, that is the attempt's status."""

@@ -1,4 +1,4 @@
-"""Runs tasks in warm child processes that can be killed.
+"""Runs tasks in child processes that can be killed.
 
 Each slot has a thread here and a child process in its own session. These are real threads, not
 greenlets: a program that also runs a gevent hub must pass callbacks to the hub as from any other
@@ -25,7 +25,7 @@ from mapreduce.environments.requirements import InstallTask
 from mapreduce.executor import sandboxed_installing
 from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
-from mapreduce.executor.process import OpenEndpoint
+from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from mapreduce.executor.slots import Setup, Slot, Slots
 from mapreduce.executor.warm.spares import Spares
@@ -50,6 +50,8 @@ class _Attempt:
     """Includes all map output updates so far."""
     slot: Slot | None = None
     """None while it waits for one."""
+    process: TaskProcess | None = None
+    """None until its slot has one for it."""
     began: float = 0.0
     is_installing: bool = False
     """True while its process says that it waits for the job's requirements."""
@@ -59,9 +61,13 @@ class _Attempt:
 
     def limit_time(self) -> None:
         """Start its time limit, which covers neither installing nor waiting for maps."""
-        if self.slot and self.slot.process:
+        if self.process:
             is_free = self.is_installing or self.has_installer or is_early(self.task_spec)
-            self.slot.process.limit_time(0.0 if is_free else self.subjob.spec.time_limit_s)
+            self.process.limit_time(0.0 if is_free else self.subjob.spec.time_limit_s)
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
 
 
 class _Killed(Exception):
@@ -74,14 +80,14 @@ def _clean(limits: WorkerLimits, cache: Path) -> None:
 
 
 class Executor:
-    """Runs attempts in `slots` warm child processes, each in its own session.
+    """Runs `slots` attempts at a time, in child processes that each belong to one run.
 
     `open_store` is pickled and called once in each child. It returns the store with the job's code
     (`store_keys.code(run)`), the pieces and, with `files="store"`, the inputs and outputs.
     `on_done` is called from a thread of the executor, once for each started attempt that was
     neither killed nor returned. `place` names this machine in errors. `allowance` has the limits
     set by the machine's owner. `open_gate` opens a connection to the store for each sandboxed
-    process. With `spares` the processes come from there, and go back there at the end.
+    process. `spares` has the processes with kept results, and gets them at the end.
     """
 
     def __init__(
@@ -99,7 +105,8 @@ class Executor:
         self._spares = spares
         self._open_gate = open_gate
         allowance = msgspec.structs.replace(allowance, slots=slots)
-        self._config = ChildConfig(pickle.dumps(open_store), files, place, allowance=allowance)
+        may_rest = spares is not None
+        self._config = ChildConfig(pickle.dumps(open_store), files, place, allowance, may_rest)
         self._monitor = ResourceMonitor(allowance) if allowance.limited else None
         self._on_done = on_done
         self._lock = RLock()
@@ -147,7 +154,7 @@ class Executor:
                     attempt.installer_output + process.printed, attempt.subjob.spec.env
                 )
                 for id, attempt in self._running.items()
-                if attempt.slot and (process := attempt.slot.process) and not process.spent
+                if (process := attempt.process) and not process.spent
             }
 
     @property
@@ -195,7 +202,7 @@ class Executor:
                 return False
             attempt.task_spec = attempt.task_spec.with_update(update)
             attempt.limit_time()
-            process = attempt.slot.process if attempt.slot else None
+            process = attempt.process
         if process is not None:
             process.update_reduce(update)
         return True
@@ -220,20 +227,21 @@ class Executor:
             self._waiting.pop(attempt, None)
             running = self._running.pop(attempt, None)
             self._progress.pop(attempt, None)
-            if running and running.slot:
-                running.slot.kill()
+            if running:
+                running.kill()
             self._dispatch()
 
     @property
-    def kept_for(self) -> tuple[str, ...]:
-        """The runs whose results of `per_process` are in processes here."""
+    def runs(self) -> tuple[str, ...]:
+        """The runs that have processes here, until they are forgotten."""
         with self._lock:
-            return tuple({run for slot in self._inboxes for run in slot.kept_for})
+            return tuple({run for slot in self._inboxes for run in slot.runs})
 
     def forget(self, runs: Collection[str]) -> None:
-        """Free the results of `per_process` of runs that have ended."""
+        """End the processes of runs that have ended, unless an attempt of theirs is still here."""
         with self._lock:
-            for slot in self._slots.forget(runs):
+            busy = {attempt.subjob.run for attempt in (self._running | self._waiting).values()}
+            for slot in self._slots.forget(set(runs) - busy):
                 self._inboxes[slot].put(None)
 
     def close(self) -> None:
@@ -241,10 +249,10 @@ class Executor:
         with self._lock:
             self._closed = True
             self._waiting.clear()
-            slots = [attempt.slot for attempt in self._running.values() if attempt.slot]
+            attempts = list(self._running.values())
             self._running.clear()
-            for slot in slots:
-                slot.kill()
+            for attempt in attempts:
+                attempt.kill()
             for inbox in self._inboxes.values():
                 inbox.put(None)
         for thread in self._threads:
@@ -268,9 +276,8 @@ class Executor:
             self._inboxes[slot] = SimpleQueue()
         try:
             while not self._closed:
-                if not (self._spares and self._spares.has_any):  # else the task chooses one
-                    with contextlib.suppress(OSError):  # the next attempt will report it
-                        slot.ready_process()
+                with contextlib.suppress(OSError):  # the next attempt will report it
+                    slot.prepare()
                 if task := self._next(slot):
                     outcome = self._outcome(slot, task)
                     if task.installer_output:
@@ -300,7 +307,7 @@ class Executor:
         """Give the waiting attempts to idle slots, the oldest first. None overtakes a large one."""
         while self._waiting:
             id, attempt = next(iter(self._waiting.items()))
-            if (slot := self._slots.take(Setup.of(attempt.subjob))) is None:
+            if (slot := self._slots.take(Setup.of(attempt.subjob), attempt.subjob.run)) is None:
                 return
             self._running[id] = self._waiting.pop(id)
             attempt.slot, attempt.began = slot, time.monotonic()
@@ -348,17 +355,20 @@ class Executor:
 
     def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: Task) -> Outcome:
         """Run a task in the slot's process, or in a new one if that has exited."""
+        process = slot.process_for(subjob)  # without the lock, as it may wait for others to end
         with self._lock:
             running = self._running.get(task_spec.attempt)
             if running is None:
                 raise _Killed
-            process = slot.ready_process(subjob.run)
+            running.process = process
             if is_early(task_spec):
                 task_spec = running.task_spec
             # Under the lock, because the update with the last maps starts the limit again.
             running.is_installing = False
             running.limit_time()
         outcome = process.run(subjob, task_spec, self._save_progress)
+        if self._spares:
+            self._spares.notes += outcome.advice
         has_begun = bool(outcome.result or outcome.error or outcome.is_returned)
         return outcome if has_begun or not outcome.spent else self._attempt(slot, subjob, task_spec)
 

@@ -1,47 +1,113 @@
-"""The command line and the environment of a process that runs tasks."""
+"""The command line and the environment of a process that runs tasks, and of a template."""
 
 import contextlib
+import errno
 import json
 import os
+import secrets
 import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from mapreduce.processes import killing, sandbox, syscalls
+from mapreduce.processes.launched import Spawned
+from mapreduce.processes.surroundings import surroundings
 from mapreduce.processes.worker_limits import WorkerLimits
+from mapreduce.usercode.shipping.ownership import is_own_file
+
+START_METHOD = "MAPREDUCE_START_METHOD"
+"""An environment variable: with "spawn", each process of tasks is a new Python."""
 
 _ROOT = Path(__file__).parents[2]
 _ENVIRONMENT = {"PYTHONHASHSEED": "0"}
 """Makes `hash` of a string, and the order of a set of strings, the same in all children on all
 machines. So user code that depends on them gives the same result whichever attempt wins."""
 _BOOT = (
-    "import gc, json, sys; gc.disable(); sys.path[:], path = json.loads(sys.argv[3]); "
-    "from mapreduce.executor import child; sys.path[:] = path; "
-    "words = sys.argv[:]; del sys.argv[1:]; child.main(int(words[1]), int(words[2]), words[4])"
+    "import gc, json, os, sys; gc.disable(); "
+    "sys.path[:], path, arguments = json.loads(sys.argv.pop()); "
 )
-"""The program of a child. It imports this package with one module path, and user code with another.
-Garbage collection is off meanwhile: imports create no garbage. Its arguments are removed, because
-user code would take them for those of the user's program."""
+"""How both programs begin. They import this package with one module path, and user code with
+another. Garbage collection is off meanwhile: imports create no garbage. The argument is removed,
+because user code would take it for one of the user's program."""
+_CHILD = "from mapreduce.executor import child; sys.path[:] = path; child.main(*arguments)"
+_TEMPLATE = (
+    "null = os.open(os.devnull, os.O_WRONLY); os.dup2(null, 1); os.dup2(null, 2); os.close(null); "
+    "from mapreduce.executor.templates import template; template.main(*arguments, path)"
+)
+"""Nobody reads what a template prints. It starts with pipes all the same, so that Python makes the
+streams that its forks need."""
 
 
-def launched(
-    fds: list[int], mark: str, scratch: str, allowance: WorkerLimits, variables: Mapping[str, str]
-) -> "subprocess.Popen[bytes]":
-    """Start the process. It inherits the file descriptors `fds` and has `mark` and `variables` in
-    its environment. `scratch` is its own folder. Raises OSError."""
+class Origin(NamedTuple):
+    """Processes of equal origins begin alike."""
+
+    surroundings: object
+    """What `here` has returned."""
+    variables: Mapping[str, str]
+    """They are added to the environment."""
+    imports: frozenset[str] = frozenset()
+    """The modules that its template has imported."""
+
+
+def here() -> object:
+    """Differs when a new process would inherit something else, or find other packages."""
+    folders = (folder for folder in map(str, sys.path) if folder)
+    installed = (folder for folder in folders if not is_own_file(f"{folder}/any.py"))
+    return surroundings(), [*map(_changed_ns, installed)]
+
+
+def _changed_ns(folder: str) -> int:
+    """Each installation adds, replaces or removes an entry of the folder."""
+    try:
+        return Path(folder).stat().st_mtime_ns
+    except OSError:
+        return 0
+
+
+def forks(allowance: WorkerLimits, variables: Mapping[str, str]) -> bool:
+    """True if processes are forks of a template. Raises OSError for an unknown start method.
+
+    A sandbox is entered by a command, and limits would count the template's memory. The system
+    libraries of macOS don't survive a fork.
+    """
+    method = variables.get(START_METHOD) or os.environ.get(START_METHOD) or "fork"
+    if method not in ("fork", "spawn"):
+        raise OSError(errno.EINVAL, f"{START_METHOD} must be fork or spawn, not {method!r}")
+    is_free = allowance.sandbox == "none" and not allowance.limited
+    return method == "fork" and is_free and sys.platform == "linux"
+
+
+def spawned(
+    fds: list[int], scratch: str, allowance: WorkerLimits, variables: Mapping[str, str]
+) -> Spawned:
+    """Start a process for tasks. It inherits the file descriptors `fds` and has `variables` in its
+    environment. `scratch` is its own folder. Raises OSError."""
+    mark = secrets.token_hex(8)
     own = {**_ENVIRONMENT, killing.MARK: mark}
-    path = sandbox.module_path(sys.path) if allowance.is_sandboxed else [*map(str, sys.path)]
-    both = json.dumps([_without_current_folder(path), path])
-    own_folder = sandbox.INSIDE if allowance.is_sandboxed else scratch
-    command = [sys.executable, "-P", "-c", _BOOT, *map(str, fds), both, own_folder]
     if allowance.is_sandboxed:
+        command = _command(_CHILD, sandbox.module_path(sys.path), *fds, sandbox.INSIDE)
         with syscalls.opened() as filters, sandbox.only_inside(variables) as setting:
             sandboxed = sandbox.wrapped(command, scratch, allowance, filters, setting)
-            return _popen(sandboxed, sandbox.environment(own), [*fds, *filters, setting])
-    if allowance.sandbox == "limits":
-        own["TMPDIR"] = scratch  # so that disk_mb covers the temporary files of user code
-    return _popen(command, {**os.environ, **variables, **own}, fds)
+            process = _popen(sandboxed, sandbox.environment(own), [*fds, *filters, setting])
+    else:
+        if allowance.sandbox == "limits":
+            own["TMPDIR"] = scratch  # so that disk_mb covers the temporary files of user code
+        command = _command(_CHILD, [*map(str, sys.path)], *fds, scratch)
+        process = _popen(command, {**os.environ, **variables, **own}, fds)
+    return Spawned(process, mark, allowance.is_sandboxed)
+
+
+def template(fd: int, mark: str, origin: Origin) -> "subprocess.Popen[bytes]":
+    """Start a template that gets its requests on the socket `fd`. Raises OSError."""
+    environment = {**os.environ, **origin.variables, **_ENVIRONMENT, killing.MARK: mark}
+    return _popen(_command(_TEMPLATE, [*map(str, sys.path)], fd), environment, [fd])
+
+
+def _command(program: str, path: list[str], *arguments: int | str) -> list[str]:
+    argument = json.dumps([_without_current_folder(path), path, arguments])
+    return [sys.executable, "-P", "-c", _BOOT + program, argument]
 
 
 def _without_current_folder(path: list[str]) -> list[str]:

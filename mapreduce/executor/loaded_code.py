@@ -77,8 +77,7 @@ class CodeLoader:
     """Loads the code of a run at its first task, and unloads it when a task of another run comes.
 
     `files` says whether side files are local or in the store. `scratch` is a folder for them.
-    `can_restart` is True if the caller gets a new process after `LoadedOnce`. `installed` is
-    where a sandbox has the requirements of its job. `keep` is as for `TaskCode`.
+    `installed` is where a sandbox has the requirements of its job. `keep` is as for `TaskCode`.
     """
 
     def __init__(
@@ -86,17 +85,13 @@ class CodeLoader:
         files: Files,
         scratch: Path,
         *,
-        can_restart: bool = False,
         installed: Path | None = None,
         keep: Keep | None = None,
     ) -> None:
         self._keep = keep
         self._has_earlier_runs = False
         """True if it has had runs that `end_run` has forgotten."""
-        self.pickled = b""
-        """The stored form of the loaded code."""
         self._installed = installed
-        self._can_restart = can_restart
         self._has_shadowed = False
         self._has_unloaded = False
         self._files = files
@@ -105,8 +100,6 @@ class CodeLoader:
         self._imports = contextlib.ExitStack()
         self._loaded_before: set[str] = set()
         """The runs whose code was loaded in this process at some time."""
-        self._runs: set[str] = set()
-        """These, and the runs whose code has failed to load."""
 
     def load(
         self, subjob: SubjobSpec, store: Store, tell: Callable[[str], None] | None = None
@@ -128,7 +121,7 @@ class CodeLoader:
             code = stored_code.fetched(spec, code, side_files.find)
             imports.enter_context(with_requirements(spec, side_files, tell, self._installed))
             modules = side_files.modules()
-            self._check_versions(run, modules)
+            self._check_versions(modules)
             imports.enter_context(sidefiles.importable(modules))
             imports.enter_context(pools.code_importable(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
@@ -139,7 +132,6 @@ class CodeLoader:
                     raise LoadedOnce(str(error)) from error
                 raise
             self._loaded_before.add(run)
-            self.pickled = code
             imports.callback(task_code.close)
             self._loaded = Loaded(run, task_code, side_files, comparison_for(spec))
             self._imports = imports.pop_all()
@@ -159,21 +151,18 @@ class CodeLoader:
     def end_run(self) -> None:
         """Unload the code. The next run may have the same name."""
         self.unload()
-        self._has_earlier_runs |= bool(self._runs)
+        self._has_earlier_runs = True
         self._has_unloaded = False
         self._loaded_before.clear()
-        self._runs.clear()
 
     def unload(self) -> None:
         self._has_unloaded |= self._loaded is not None
-        self._loaded, self.pickled = None, b""
+        self._loaded = None
         self._imports.close()
 
-    def _check_versions(self, run: str, modules: list[str]) -> None:
+    def _check_versions(self, modules: list[str]) -> None:
         """Let a run with its own version of an installed package share no process with other runs.
         Other packages keep the version that they have imported, and C code can't be unloaded."""
-        self._runs.add(run)
         self._has_shadowed |= bool(shadowed_by(modules))
-        has_others = len(self._runs) > 1 or self._has_earlier_runs
-        if self._can_restart and self._has_shadowed and has_others:
+        if self._has_shadowed and self._has_earlier_runs:
             raise LoadedOnce("two jobs need different versions of a package")

@@ -4,10 +4,14 @@ import msgspec
 
 from mapreduce.data.inputs import Files
 from mapreduce.environments.requirements import InstallTask
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import MapOutputUpdate, MapTask, ReduceTask, SubjobSpec
 from mapreduce.processes.worker_limits import WorkerLimits
 from mapreduce.reuse.prints import FingerprintTask, LookTask
 from mapreduce.skipping.selection import SelectedTask
+
+IDLE_EXIT = 75
+"""The exit code of a child that has waited in vain for another run."""
 
 
 class ChildConfig(msgspec.Struct, frozen=True):
@@ -18,29 +22,37 @@ class ChildConfig(msgspec.Struct, frozen=True):
     place: str
     """The name of the machine or worker in error messages."""
     allowance: WorkerLimits = WorkerLimits()
-    began_ns: int = 0
-    """For a process that may get `Rest`: when it was started, by the file system's clock."""
+    may_rest: bool = False
+    """True if it may keep results of `per_process` for later runs."""
 
 
 class Rest(msgspec.Struct, frozen=True, tag=True):
-    """The run has ended. The child answers `Ready`, and exits if no `Resume` comes in time."""
+    """The run has ended. The child answers `Rested`, and exits if no `Resume` comes in time."""
 
     idle_s: float
-    keeping_idle_s: float
-    """The same for a child with kept results."""
 
 
 class Resume(msgspec.Struct, frozen=True, tag=True):
-    """Another run begins. The child answers `Ready`."""
+    """Another run begins. The child repeats its `Rested`, to show that it still waits."""
 
     config: ChildConfig
 
 
-class Ready(msgspec.Struct, frozen=True):
-    """The child can serve another run. If it can't, it exits instead."""
+class KeptFunction(msgspec.Struct, frozen=True):
+    """A function with `per_process(keep=True)`."""
 
-    kept_bytes: int
-    """Its memory if it has kept results of `per_process`, else 0."""
+    name: str
+    package: str = ""
+    """The package that has both defined and decorated it, if any."""
+
+
+class Rested(msgspec.Struct, frozen=True):
+    """The child has dropped the code of its run."""
+
+    kept: frozenset[KeptFunction] = frozenset()
+    """The functions whose results it has. Without any it exits."""
+    memory_bytes: int = 0
+    advice: tuple[Note, ...] = ()
 
 
 AnyTask = MapTask | ReduceTask | SelectedTask | InstallTask | FingerprintTask | LookTask

@@ -6,12 +6,9 @@ when the parent exits.
 
 import contextlib
 import os
-import secrets
 import selectors
-import signal
-import subprocess
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from multiprocessing.connection import Connection, Pipe
 from pathlib import Path
 from typing import Protocol
@@ -23,11 +20,14 @@ from mapreduce.diagnostics.usage_watch import UsageWatch
 from mapreduce.environments import masking
 from mapreduce.executor import launching
 from mapreduce.executor.child_channel import ChildChannel
-from mapreduce.executor.messages import ChildConfig, Ready, Rest, Resume
+from mapreduce.executor.launching import Origin
+from mapreduce.executor.messages import ChildConfig, Rest, Rested, Resume
+from mapreduce.executor.templates import stock
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import JobSpec, MapOutputUpdate, SubjobSpec, Task, TaskSpec, slices_of
 from mapreduce.outcomes import Outcome
 from mapreduce.processes import killing, sandbox, scratch, task_limits
+from mapreduce.processes.launched import Launched
 from mapreduce.processes.output_tail import OutputTail
 from mapreduce.processes.worker_limits import BindMount
 from mapreduce.scheduling.events import AttemptId
@@ -42,10 +42,10 @@ _MESSAGE_BYTES = 256 << 20
 _FLUSH_POLL_S = 0.05
 """The interval at which queued messages are offered to a child that does not read."""
 _EXIT_WAIT_S = 0.5
-"""bubblewrap exits a moment after the sandboxed process, with its exit code."""
+"""The end of a process may be known only a moment after its socket has closed."""
 
 _KILL_WAIT_S = 60.0
-_READY_WAIT_S = 10.0
+_REST_WAIT_S = 60.0
 """How long a process may take to end a run, or to begin the next."""
 _SIGNALLED = 128
 """bubblewrap exits with this number plus the signal that killed the sandboxed process."""
@@ -73,21 +73,19 @@ class TaskProcess:
     def __init__(
         self,
         config: ChildConfig,
+        origin: Origin,
         open_gate: OpenEndpoint | None = None,
-        variables: Mapping[str, str] | None = None,
         *,
-        may_rest: bool = False,
+        is_fork: bool = False,
     ) -> None:
-        """Start the process and send it `config`, with its own scratch folder. `variables` are
-        added to its environment. With `may_rest` it can serve later runs too. Raises OSError."""
+        """Start the process and send it `config`, with its own scratch folder. Raises OSError."""
+        self.origin = origin
+        self._is_resting = self._is_resumed = self._has_ended = False
         self._endpoint = open_gate() if open_gate else None
         if self._endpoint is not None:
             config = _with_store_sockets(config, self._endpoint.folder)
         self.scratch, self._scratch_lock = scratch.create(config.allowance.scratch_root)
         """The process's own folder, deleted when the process has ended in any way."""
-        if may_rest:
-            began_ns = os.fstat(self._scratch_lock).st_ctime_ns
-            config = msgspec.structs.replace(config, began_ns=began_ns)
         self._connection: Connection[bytes, bytes]
         self._connection, child_end = Pipe()
         for end in (self._connection, child_end):
@@ -95,19 +93,23 @@ class TaskProcess:
             os.set_blocking(end.fileno(), True)
         closes_with_parent, self._parent_pipe = os.pipe()
         fds = [child_end.fileno(), closes_with_parent]
-        self._mark = secrets.token_hex(8)
         self.allowance = config.allowance
+        self._process: Launched
         try:
-            self._process = launching.launched(
-                fds, self._mark, self.scratch, config.allowance, variables or {}
-            )
+            if is_fork:
+                self._process = stock.fork(origin, fds, self.scratch)
+            else:
+                self._process = launching.spawned(
+                    fds, self.scratch, config.allowance, origin.variables
+                )
         except OSError:
             self._remove_folders()
+            os.close(self._parent_pipe)
             raise
-        child_end.close()
-        os.close(closes_with_parent)
-        assert self._process.stdout is not None
-        self._tail = OutputTail(self._process.stdout.fileno())
+        finally:
+            child_end.close()
+            os.close(closes_with_parent)
+        self._tail = OutputTail(self._process.output)
         self._selector = selectors.DefaultSelector()
         self._selector.register(self._connection, selectors.EVENT_READ)
         self._selector.register(self._tail.fd, selectors.EVENT_READ)
@@ -120,22 +122,24 @@ class TaskProcess:
         """True if the process can't run further attempts."""
         self.has_failed = False
         """True if an attempt has raised an error in it."""
-        self.kept_for = ""
-        """The run whose results of `per_process` it has, if any. It runs no task of another."""
+        self.run_id = ""
+        """The run to which it belongs; "" until its slot has chosen it for one."""
+        self.has_results = False
+        """True if it has results of `per_process`."""
+        self.rested = Rested()
+        """Its answer to the last `rest`."""
         self._fail_reason = ""
         """The reason passed to `fail`, if that has killed the process."""
-        self.kept_bytes = 0
-        """As in its last `Ready`."""
-        self._is_resting = False
-        self._is_resumed = False
-        self._unanswered = 0
-        """How many `Ready` are due."""
         with contextlib.suppress(OSError):  # it has died already; the first attempt reports it
             self._connection.send_bytes(msgspec.msgpack.encode(config))
 
     @property
     def alive(self) -> bool:
         return self._process.poll() is None
+
+    @property
+    def has_failed_to_start(self) -> bool:
+        return self._process.has_failed_to_start
 
     @property
     def pid(self) -> int:
@@ -149,16 +153,8 @@ class TaskProcess:
     def kill(self) -> None:
         """Kill the process and every process that user code has started from it."""
         self.spent = True
-        if self._is_resting:  # it has no descendants, and the search for them is slow
+        if not self._has_ended:
             self._process.kill()
-            return
-        has_exited = self._process.returncode is not None
-        if self.allowance.is_sandboxed and not has_exited:
-            # The kernel kills the whole sandbox with its first process, however fast it forks.
-            killing.send(self._process.pid, signal.SIGKILL)
-            has_exited = True
-        kill = killing.kill_leftovers if has_exited else killing.kill_task
-        kill(self._process.pid, self._mark)
 
     def fail(self, reason: str) -> None:
         """Kill the process, and let its attempt fail with this reason."""
@@ -176,18 +172,18 @@ class TaskProcess:
         """Kill the process and release its resources."""
         self.kill()
         self._process.wait()
+        self._has_ended = True
         self._remove_folders()
+        self._process.close()
         self._close()
 
     def disown(self) -> None:
         """In a fork of the parent: leave a resting process to the parent."""
-        self._process.returncode = 0
+        self._process.disown()
         self._close()
 
     def _close(self) -> None:
         self._selector.close()
-        if self._process.stdout is not None:
-            self._process.stdout.close()
         os.close(self._parent_pipe)
         self._connection.close()
 
@@ -200,52 +196,37 @@ class TaskProcess:
 
     def rest(self, rest: Rest) -> None:
         """Tell the process that its run has ended. Call `has_rested` next."""
-        self._ask(rest)
+        with contextlib.suppress(OSError):  # it has exited, and won't answer
+            self._channel.send([rest])
 
     def has_rested(self) -> bool:
-        """True if it has dropped all of its run, and waits for the next without a scratch folder.
-        One that has had no task may still be starting, and answers later."""
-        if self._subjob is not None and not self._is_ready():
-            return False
-        self._remove_folders()
-        self._is_resting, self._subjob, self.kept_for = True, None, ""
-        return True
+        """True if it has kept results, and waits for the next run without a scratch folder."""
+        self.rested = self._answer()
+        if self.rested.kept:
+            self._remove_folders()
+            self._is_resting, self._subjob = True, None
+        return self._is_resting
 
     def resume(self, config: ChildConfig) -> bool:
-        """Let a resting process begin another run. Returns False if it has no scratch folder. If it
-        can't serve the run, its first attempt does not begin."""
+        """Let a resting process begin another run. Returns False if it can't."""
         try:
             Path(self.scratch).mkdir(0o700)
             self._scratch_lock = scratch.locked(self.scratch)
+            self._is_resting, self._is_resumed = False, True
+            self._channel.send([Resume(config)])
         except OSError:
             return False
-        self._is_resting, self._is_resumed = False, True
-        self._ask(Resume(config))
-        return True
+        return bool(self._answer().kept)
 
-    def _ask(self, message: Rest | Resume) -> None:
-        self._unanswered += 1
-        with contextlib.suppress(OSError):  # it has exited, and won't answer
-            self._channel.send([message])
-
-    def _is_ready(self) -> bool:
-        """Wait for the answers that are due."""
-        try:
-            while self._unanswered and self._connection.poll(_READY_WAIT_S):
-                ready = msgspec.msgpack.decode(self._connection.recv_bytes(), type=Ready)
-                self.kept_bytes = ready.kept_bytes
-                self._unanswered -= 1
-        except (OSError, EOFError, *UNDECODABLE):
-            return False
-        self._tail.read()
-        self._tail.clear()
-        return not self._unanswered
-
-    def may_run(self, run: str) -> bool:
-        """False for a sandbox that has run the code of another run: it must not see what that has
-        left in memory or in the scratch folder. Also False if it is kept for another run."""
-        last = self._subjob.run if self.allowance.is_sandboxed and self._subjob else ""
-        return (last or self.kept_for) in ("", run)
+    def _answer(self) -> Rested:
+        """Without kept results if the process has ended or hangs."""
+        with contextlib.suppress(OSError, EOFError, *UNDECODABLE):
+            if self._connection.poll(_REST_WAIT_S):
+                answer = msgspec.msgpack.decode(self._connection.recv_bytes(), type=Rested)
+                self._tail.read()
+                self._tail.clear()
+                return answer
+        return Rested()
 
     def run(
         self,
@@ -254,9 +235,6 @@ class TaskProcess:
         on_progress: Callable[[AttemptProgress], None],
     ) -> Outcome:
         """Run an attempt, until it ends, the process dies or the time limit is reached."""
-        if self._unanswered and not self._is_ready():
-            self.spent = True
-            return Outcome(attempt=task_spec.attempt, spent=True)
         if self._subjob is not None:
             self._tail.read()  # a thread of an earlier task may have printed something since
             self._tail.clear()
@@ -283,7 +261,7 @@ class TaskProcess:
         # What an earlier run has left may be the cause of an error.
         self.spent |= bool(message.error and self._is_resumed)
         self.has_failed |= bool(message.error)
-        self.kept_for = subjob.run if message.keeps_results else ""
+        self.has_results = message.keeps_results or self._is_resumed
         return msgspec.structs.replace(
             message,
             output=self._tail.text(),
@@ -359,11 +337,11 @@ class TaskProcess:
         return self._failed(task_spec.attempt, reason)
 
     def _died(self, spec: JobSpec, task_spec: Task) -> Outcome:
-        if self.allowance.is_sandboxed:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(_EXIT_WAIT_S)
+        self._process.await_exit(_EXIT_WAIT_S)
         self.kill()
         code = self._watch.wait()
+        if self.has_failed_to_start:
+            return Outcome(attempt=task_spec.attempt, spent=True)
         if self._fail_reason:
             return self._failed(task_spec.attempt, self._fail_reason)
         if self.allowance.is_sandboxed and code > _SIGNALLED:

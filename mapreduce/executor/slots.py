@@ -1,11 +1,11 @@
 """The slots of a worker: which one runs the next attempt, and how its process is started.
 
-Libraries read their threads and devices once, and a process can't forget a secret or unload a
-library. So a warm process serves only tasks with the same `Setup`. While it is idle it still has
-its model in memory and on its GPUs; it is killed when another task needs these.
+A process belongs to one run, and is killed when that has ended. If a slot serves several runs in
+turn, it parks their processes, so that these need not import and load everything again.
 
-A process with results of `per_process` belongs to its run, and is killed when that has ended. If a
-slot serves several runs in turn, such a process is parked, so that its model is not loaded again.
+Libraries read their threads and devices once, so the processes of a slot all have the same `Setup`.
+An idle one still has its model in memory and on its GPUs; it is killed when another task needs
+these.
 """
 
 import os
@@ -15,11 +15,14 @@ from dataclasses import dataclass, field
 import msgspec
 
 from mapreduce.environments.installations import Installation
+from mapreduce.executor import launching
+from mapreduce.executor.launching import Origin
 from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
+from mapreduce.executor.templates import imports
 from mapreduce.executor.warm.spares import Spares
-from mapreduce.jobs.specs import SubjobSpec
+from mapreduce.jobs.specs import JobSpec, SubjobSpec
 from mapreduce.processes import sandbox
 from mapreduce.processes.machine import VISIBLE_DEVICES
 from mapreduce.processes.worker_limits import BindMount, WorkerLimits
@@ -87,9 +90,11 @@ class Slot:
         self._config = config
         self._monitor = monitor
         self._open_gate = open_gate
-        self.process: TaskProcess | None = None
-        self._parked: list[TaskProcess] = []
-        """The one that was used last comes first."""
+        self._processes: list[TaskProcess] = []
+        """The one that was used last comes first; the others are parked. Other threads read this
+        list, so it is replaced and never changed."""
+        self._must_spawn = False
+        """True after a template has failed to fork."""
         self.setup = PLAIN
         self.claim = ONE_SLOT
         self.devices: tuple[str, ...] = ()
@@ -99,8 +104,7 @@ class Slot:
 
     def change(self, setup: Setup, claim: Claim = ONE_SLOT, devices: tuple[str, ...] = ()) -> None:
         """Kill the process. The next one is started for `setup`."""
-        for process in self._processes():
-            process.spent = True
+        for process in self._processes:
             process.kill()
         self._release_libraries()
         self.setup, self.claim, self.devices = setup, claim, devices
@@ -117,50 +121,62 @@ class Slot:
             self.libraries = None
 
     @property
-    def kept_for(self) -> set[str]:
-        """The runs whose results of `per_process` it has."""
-        return {one.kept_for for one in self._processes() if one.kept_for and not one.spent}
+    def process(self) -> TaskProcess | None:
+        """The one that was used last."""
+        return next(iter(self._processes), None)
+
+    @property
+    def runs(self) -> set[str]:
+        """The runs that have a process here."""
+        return {one.run_id for one in self._processes if one.run_id and not one.spent}
 
     def forget(self, runs: Collection[str]) -> None:
-        """Kill the processes that are kept for these runs."""
-        for process in self._processes():
-            if process.kept_for in runs:
-                process.spent = True
+        """Kill the processes of these runs."""
+        for process in self._processes:
+            if process.run_id in runs:
                 process.kill()
 
-    def _processes(self) -> list[TaskProcess]:
-        return [one for one in (self.process, *self._parked) if one is not None]
+    def prepare(self) -> None:
+        """If it has no process, start one for the next run, whichever that is. A local run would
+        gain nothing from an early fork. Raises OSError."""
+        self._end_spent()
+        if not self._processes and (self._config.files == "store" or not self._forks()):
+            self._processes = [self._started(self._origin(None))]
 
-    def ready_process(self, run: str = "") -> TaskProcess:
-        """A live process that may load the code of `run`; a new one if needed. Raises OSError if
-        none can be started."""
-        for process in self._processes():
-            if process.spent or not process.alive:
-                self._end(process)
-        if run:
-            self._switch_to(run)
-        elif self.process is None and self._parked:
-            self.process = self._parked.pop(0)
-        if self.process is None:
-            config = msgspec.structs.replace(self._config, allowance=self._limits())
-            if self._spares is None:
-                self.process = TaskProcess(config, self._open_gate, self._variables())
-            else:
-                self.process = self._spares.take(config, self._variables())
-            if self._monitor is not None:
-                self._monitor.add(self.process)
-        return self.process
-
-    def _switch_to(self, run: str) -> None:
-        """Choose the best process for `run`, if there is one, and park the others."""
-        processes = self._processes()
-        usable = (one for one in processes if one.may_run(run))
-        self.process = max(usable, key=lambda one: one.kept_for == run, default=None)
-        self._parked = [one for one in processes if one is not self.process]
+    def process_for(self, subjob: SubjobSpec) -> TaskProcess:
+        """The live process of a run; a new one if needed. Raises OSError if none can be started."""
+        self._end_spent()
+        process = next((one for one in self._processes if one.run_id == subjob.run), None)
+        if process is None:
+            origin = self._origin(subjob.spec)
+            self._end(one for one in self._processes if not one.run_id and one.origin != origin)
+            unused = next((one for one in self._processes if not one.run_id), None)
+            process = unused or self._started(origin)
+            process.run_id = subjob.run
+        parked = [one for one in self._processes if one is not process]
+        self._processes = [process, *parked]
         # A parked process would take memory or GPUs that the scheduler has given to this task.
         is_counted = self._monitor is not None or self.claim.memory_bytes or self.claim.gpus
-        for process in self._parked[PARKED if self.kept_for and not is_counted else 0 :]:
-            self._end(process)
+        parked.sort(key=lambda one: not one.has_results)
+        self._end(parked[0 if is_counted else PARKED :])
+        return process
+
+    def _forks(self) -> bool:
+        return launching.forks(self._config.allowance, self.setup.env)
+
+    def _origin(self, spec: JobSpec | None) -> Origin:
+        modules = imports.for_job(self._config.files, spec) if self._forks() else frozenset()
+        return Origin(launching.here(), self._variables(), modules)
+
+    def _started(self, origin: Origin) -> TaskProcess:
+        config = msgspec.structs.replace(self._config, allowance=self._limits())
+        if self._spares and (process := self._spares.take(config, origin)):
+            return process
+        is_fork, self._must_spawn = self._forks() and not self._must_spawn, False
+        process = TaskProcess(config, origin, self._open_gate, is_fork=is_fork)
+        if self._monitor is not None:
+            self._monitor.add(process)
+        return process
 
     def _limits(self) -> WorkerLimits:
         limits = self._config.allowance
@@ -180,26 +196,25 @@ class Slot:
         devices = {VISIBLE_DEVICES: ",".join(self.devices)} if self.devices else {}
         return {**env, **counts, **devices}
 
-    def kill(self) -> None:
-        if self.process is not None:
-            self.process.kill()
-
     def end(self) -> None:
-        if self._spares and (last := self.process) and not (last.spent or last.has_failed):
+        last = self.process
+        if self._spares and last and last.has_results and not (last.spent or last.has_failed):
+            self._processes = self._processes[1:]
             self._spares.put_back(last)
-            self.process = None
-        for process in self._processes():
-            self._end(process)
+        self._end(self._processes)
         self._release_libraries()
 
-    def _end(self, process: TaskProcess) -> None:
-        if self._monitor is not None:
-            self._monitor.remove(process)
-        process.end()
-        if process is self.process:
-            self.process = None
-        else:
-            self._parked.remove(process)
+    def _end_spent(self) -> None:
+        spent = [process for process in self._processes if process.spent or not process.alive]
+        self._must_spawn |= any(process.has_failed_to_start for process in spent)
+        self._end(spent)
+
+    def _end(self, processes: Iterable[TaskProcess]) -> None:
+        for process in list(processes):
+            self._processes = [one for one in self._processes if one is not process]
+            if self._monitor is not None:
+                self._monitor.remove(process)
+            process.end()
 
 
 class Slots:
@@ -224,11 +239,13 @@ class Slots:
         worker runs alone: it was assigned before the worker started again with less."""
         return not self._busy or self._claim(setup).fits(self._free)
 
-    def take(self, setup: Setup) -> Slot | None:
-        """A slot that is set up for a task; None if the task has to wait."""
+    def take(self, setup: Setup, run: str) -> Slot | None:
+        """A slot that is set up for a task of `run`; None if the task has to wait."""
         if not self._idle or not self.has_room(setup):
             return None
-        slot = _last(self._idle, setup) or _last(self._idle, PLAIN) or self._idle[0]
+        with_process = [slot for slot in self._idle if run in slot.runs]
+        slot = _last(with_process, setup) or _last(self._idle, setup) or _last(self._idle, PLAIN)
+        slot = slot or self._idle[0]
         self._idle.remove(slot)
         if slot.setup != setup:
             claim = self._claim(setup)
@@ -246,9 +263,9 @@ class Slots:
         self._idle.append(slot)
 
     def forget(self, runs: Collection[str]) -> list[Slot]:
-        """Kill the processes that are kept for these runs. Returns the idle slots that had one:
+        """Kill the processes of these runs. Returns the idle slots that had one:
         they get no task until they have a new process and are released."""
-        idle = [slot for slot in self._idle if not slot.kept_for.isdisjoint(runs)]
+        idle = [slot for slot in self._idle if not slot.runs.isdisjoint(runs)]
         for slot in (*self._idle, *self._busy):
             slot.forget(runs)
         self._idle = [slot for slot in self._idle if slot not in idle]

@@ -56,6 +56,8 @@ class Code(msgspec.Struct, frozen=True, kw_only=True):
     """The arguments of `Dataset.to_job`. With the same ones, tasks get the same steps."""
     mappers: tuple[str, ...] = ()
     """The mappers of single inputs. `InputSpec.mapper` is an index into them, from 1."""
+    libraries: tuple[str, ...] = ()
+    """The modules that its processes may find imported: see `mapreduce.usercode.preloading`."""
     compared: Compared = Compared()
     log_levels: dict[str, int] = {}
     """Those of the program's loggers: see `mapreduce.usercode.shipping.log_levels`."""

@@ -16,13 +16,14 @@ import os
 import signal
 import sys
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from pathlib import Path
 
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
 MARK = "MAPREDUCE_TASK_PROCESS"
-"""An environment variable with a value that is unique to each task's process."""
+"""An environment variable with a value that is unique to each spawned process of tasks, and to each
+template with its forks."""
 
 _LISTS_CHILDREN = Path(f"/proc/self/task/{os.getpid()}/children").exists()
 SCANS = 3
@@ -61,6 +62,10 @@ def kill_task(leader: int, mark: str) -> None:
 def kill_leftovers(leader: int, mark: str) -> None:
     """Kill what is left of a task after its session leader has exited and was waited for."""
     kill_marked(mark)
+    kill_group(leader)
+
+
+def kill_group(leader: int) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(leader, signal.SIGKILL)
 
@@ -90,6 +95,16 @@ def kill_descendants() -> bool:
     return True
 
 
+def kill_children(spared: Container[int]) -> None:
+    """Kill the children of this process, except the `spared` ones, with their descendants."""
+
+    def find() -> set[int]:
+        others = [child for child in _lister()(os.getpid()) if child not in spared]
+        return set(others).union(*map(descendants, others))
+
+    _kill_all(find)
+
+
 def _kill_all(find: Callable[[], set[int]]) -> None:
     """Kill the processes that `find` returns. They are stopped first, so that they can't fork."""
     for process in stop_all(find, SCANS):
@@ -114,12 +129,17 @@ def descendants(ancestor: int) -> set[int]:
     """The ids of a process's children, their children, and so on."""
     result: set[int] = set()
     waiting = [ancestor]
-    children = _children if _LISTS_CHILDREN else _all_children().__getitem__
+    children = _lister()
     while waiting:
         new = children(waiting.pop())
         result.update(new)
         waiting += new
     return result
+
+
+def _lister() -> Callable[[int], list[int]]:
+    """A function that lists the children of a process."""
+    return _children if _LISTS_CHILDREN else _all_children().__getitem__
 
 
 def _children(process: int) -> list[int]:

@@ -13,6 +13,7 @@ import math
 import os
 import signal
 import stat
+from pathlib import Path
 
 from mapreduce.processes import killing
 
@@ -96,6 +97,16 @@ def _folder_bytes(folder: str) -> float:
             if error.errno in _UNREADABLE:
                 return math.inf
     return total
+
+
+def open_files(process: int) -> set[str]:
+    """The paths of its open files and devices. Empty if it has ended, and outside of Linux."""
+    paths = set()
+    with contextlib.suppress(OSError):
+        for link in Path(_PROC, str(process), "fd").iterdir():
+            with contextlib.suppress(OSError):  # it was closed meanwhile
+                paths.add(str(link.readlink()))
+    return paths
 
 
 def _unnamed(processes: list[int]) -> dict[tuple[int, int], int]:

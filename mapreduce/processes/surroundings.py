@@ -4,6 +4,7 @@ import os
 import resource
 import signal
 import sys
+import tempfile
 from pathlib import Path
 
 _LIMITS = [number for name, number in vars(resource).items() if name.startswith("RLIMIT_")]
@@ -14,6 +15,14 @@ def surroundings() -> dict[str, object]:
     return {
         "python": (sys.executable, [*map(str, sys.path)]),
         "variables": dict(os.environb),
+        "temporary folder": tempfile.gettempdir(),
+        **settings(),
+    }
+
+
+def settings() -> dict[str, object]:
+    """The part of the surroundings that the kernel keeps."""
+    return {
         "folder": _current_folder(),
         "umask": _umask(),
         "limits": [*map(resource.getrlimit, _LIMITS)],

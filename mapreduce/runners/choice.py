@@ -36,5 +36,4 @@ def run(
             return spark.run(spec, code, master=master, settings=settings, progress=tell)
         from mapreduce.runners.local import runner as local
 
-        shares = spec.code.kind == "pickle"  # a command runs only one job
-        return local.run(spec, code, processes=processes, progress=tell, shares=shares)
+        return local.run(spec, code, processes=processes, progress=tell, program=program)

@@ -6,7 +6,7 @@ import sys
 import time
 import uuid
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -20,7 +20,7 @@ from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import store_keys
-from mapreduce.jobs.notes import Note
+from mapreduce.jobs.notes import Note, distinct
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
 from mapreduce.outcomes import FullResult
 from mapreduce.report.reporter import FullReporter
@@ -161,12 +161,16 @@ class Driver:
         if self._progress and (status := self.run.status()):
             self._progress(status)
 
-    def result(self) -> RunResult:
-        """The result of the job, which has ended. Raises `JobFailed` if it has not succeeded."""
+    def result(self, late_notes: Sequence[Note] = ()) -> RunResult:
+        """The result of the job, which has ended, with further notes in its summary. Raises
+        `JobFailed` if it has not succeeded."""
         run, spec = self.run, self.spec
         assert run.end
         if run.end.state is not JobState.SUCCEEDED:
             raise JobFailed(spec.name, run.end.state.value, run.end.error)
+        if late_notes:
+            late = msgspec.to_builtins(distinct(late_notes))
+            self._summary["notes"] = [*self._summary.get("notes", ()), *late]
         return RunResult(
             spec.output,
             spec.output_format,

@@ -53,12 +53,12 @@ class Bench:
         return self.done.get(timeout=DEADLINE_S)
 
     def others(self) -> list[int]:
-        """Living processes that come from this bench and are no children of this process."""
+        """Living processes that come from this bench except templates and their forks."""
         mark = f"MAPREDUCE_BENCH={self.folder}\0".encode()
         marked = [
             int(p.parent.name) for p in Path("/proc").glob("[0-9]*/environ") if mark in read(p)
         ]
-        return [pid for pid in marked if alive(pid) and not is_child(pid)]
+        return [pid for pid in marked if alive(pid) and not (is_child(pid) or is_fork(pid))]
 
     def told(self, name: str) -> str:
         """What user code has written into a file, once it is there."""
@@ -92,3 +92,10 @@ def alive(pid: int) -> bool:
 def is_child(pid: int) -> bool:
     """True for children of this process."""
     return stat(pid)[1:2] == [str(os.getpid()).encode()]
+
+
+def is_fork(pid: int) -> bool:
+    """True for a process of tasks that a template of this process has forked."""
+    _, parent, _, session, *_ = stat(pid) or [b"0"] * 4
+    command = read(Path(f"/proc/{int(parent)}/cmdline"))
+    return int(session) == pid and is_child(int(parent)) and b"template.main" in command

@@ -10,7 +10,7 @@ which it has answered need not be that in the ring, so a tunnel will do.
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from random import Random
+from random import SystemRandom
 
 import gevent
 import gevent.event
@@ -36,8 +36,8 @@ REACH_S = 0.25
 adds to it."""
 REQUEST_ID = 0
 """The id of these requests; ids of the client's operations begin with 1."""
-_random = Random()
-"""An own generator: programs may rely on the numbers of Python's global one."""
+_random = SystemRandom()
+"""Programs may rely on Python's global generator, and forks must not share their numbers."""
 
 
 class RingRefresh:

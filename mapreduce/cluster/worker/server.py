@@ -365,7 +365,7 @@ class TaskServer:
             unanswered=tuple(self._unanswered),
             prefetch=0 if goodbye else self._executor.prefetch,
             progress=() if goodbye else self._executor.progress,
-            kept_for=() if goodbye else self._executor.kept_for,
+            kept_for=() if goodbye else self._executor.runs,
             draining=self._draining,
             goodbye=goodbye,
             has_joined=self._has_joined,

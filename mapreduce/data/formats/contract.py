@@ -274,10 +274,16 @@ def fitting_pairs(added: int, size_bytes: int) -> int:
     return max(1, min(fitting, added * 8, BLOCK_PAIRS))
 
 
+is_pyarrow_needed = False
+"""True once this program has chosen a format that needs pyarrow."""
+
+
 def check_pyarrow(what: str) -> None:
     """Raise JobError if `what` can't be used because pyarrow, which is optional, is missing."""
+    global is_pyarrow_needed
     if importlib.util.find_spec("pyarrow") is None:
         raise JobError(f"{what} needs pyarrow, which is not installed here: pip install pyarrow")
+    is_pyarrow_needed = True
 
 
 # Pairs -------------------------------------------------------------------------------------------

@@ -5,8 +5,8 @@ and its files are unchanged. Only the user can tell whether that is enough: any 
 clock, a server or `os.urandom`. Each run loads the user's classes anew, so the objects in a result
 then become instances of the new classes.
 
-A function may also change a library, as `jieba.load_userdict` does. Its result then *ties* the
-process, which serves only runs that call this function, and ends when the result is dropped.
+A function may also change a library, as `jieba.load_userdict` does, and nothing can undo that. So
+an outdated result is made again in a new process.
 """
 
 import contextlib
@@ -16,12 +16,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from types import CodeType, FunctionType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from types import FunctionType
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
+from mapreduce.executor.messages import KeptFunction
 from mapreduce.executor.warm import own_objects
-from mapreduce.executor.warm.libraries import Libraries
-from mapreduce.executor.warm.name_use import with_inner
 from mapreduce.executor.warm.reloads import Load, Reloads
 from mapreduce.executor.warm.sources import Sources
 from mapreduce.jobs.specs import JobSpec
@@ -31,7 +30,6 @@ from mapreduce.usercode.isolation import processstate, randomness
 from mapreduce.usercode.isolation.per_process import current_scope
 from mapreduce.usercode.isolation.processstate import Changes, ProcessState
 from mapreduce.usercode.isolation.taskcode import LoadedOnce
-from mapreduce.usercode.shipping.loading import Program
 
 if TYPE_CHECKING:
     from mapreduce.reuse.code.reach import Reach
@@ -48,12 +46,11 @@ _HAS_SOURCES = "files that it has used change while it runs, or are too many to 
 
 @dataclass(eq=False)
 class _Kept:
+    function: KeptFunction
     load: Load
     value: Any
     bases: list["_Kept"]
     """The results that its function has used. It is dropped with any of them."""
-    code: frozenset[CodeType]
-    """The user's code that its function reaches."""
     classes: list[type]
     """The user's classes that its function reaches."""
     markers: list[object]
@@ -92,16 +89,14 @@ class _New(NamedTuple):
 class KeptResults:
     """`is_large` says whether this process has too much memory to keep unused results."""
 
-    def __init__(self, libraries: Libraries, is_large: Callable[[], bool]) -> None:
+    def __init__(self, is_large: Callable[[], bool]) -> None:
         self.reloads = Reloads()
-        self.is_too_late = False
-        """True if this run needs a new process, because of a tie."""
-        self._libraries = libraries
+        self.is_outdated = False
+        """True if the run needs a new process, as a result here has turned out to be outdated."""
+        self.were_asked_for = False
+        """True once code has called a function whose result it wants kept, or wants no note on."""
         self._is_large = is_large
         self._kept: dict[object, _Kept] = {}
-        self._ties: set[_Kept] = set()
-        self._earlier_ties: set[_Kept] = set()
-        """Those from before the current run."""
         self._lock = threading.Lock()
         self._has_loop = False
         self._passing: set[int] = set()
@@ -111,39 +106,9 @@ class KeptResults:
         self._sources = Sources()
         """Of the results of this run. One may have been made from another."""
 
-    def __bool__(self) -> bool:
-        return bool(self._kept)
-
-    @property
-    def code_in_use(self) -> set[CodeType]:
-        """The user's code behind the results that the current run has got."""
-        return {code for kept in self._in_use() for code in kept.code}
-
-    def _in_use(self) -> set[_Kept]:
-        return {kept for kept in list(self._kept.values()) if kept.is_in_use}
-
-    def tie(self) -> bool:
-        """Tie the process to the results that the current run has got. False if there are none."""
-        self._ties |= (in_use := self._in_use())
-        return bool(in_use)
-
     def begin_run(self) -> None:
-        self._earlier_ties = self._ties.copy()
         for kept in self._kept.values():
             kept.is_in_use = False
-
-    def admit(self, program: Program) -> None:
-        """Raises `LoadedOnce` unless the program has the functions that tie this process."""
-        if self._earlier_ties:
-            from mapreduce.reuse.code.steps import reach_of  # slow to import
-
-            code = _code_of(reach_of(program))
-            if not all(tie.code and tie.code <= code for tie in self._earlier_ties):
-                self._refuse()
-
-    def _refuse(self) -> None:
-        self.is_too_late = True  # the user's code may catch the error
-        raise LoadedOnce("a per_process function of an earlier action has changed a library")
 
     def result(
         self,
@@ -155,6 +120,7 @@ class KeptResults:
     ) -> Any:
         """The result of an earlier run, or else that of `make`. `keep` is as for `per_process`."""
         self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
+        self.were_asked_for |= keep is not None
         call = _Call(function, arguments, make, keep)
         if self._has_loop or inspect.iscoroutinefunction(function):
             return self._pass(self._new(call), _HAS_LOOP if keep else "")
@@ -162,20 +128,24 @@ class KeptResults:
             return self._pass(self._new(call), _NOT_ASKED if keep is None else "")
         reach = _reach(call)
         key, named = _key(reach), _named(spec, reach)
-        outdated = ""
-        if not reach.never and key in self._kept:
-            if not (outdated := _adopt(self._kept[key], reach.classes, named)):
-                return self._used_again(self._kept[key])
-            self._drop({self._kept[key]}.__contains__)
+        if not reach.never and (kept := self._kept.get(key)):
+            if kept.is_in_use:
+                self.reloads.lost(kept.load, "the job's code is loaded again for each task")
+                self._drop({kept}.__contains__)
+            elif reason := _adopt(kept, reach.classes, named):
+                self.reloads.lost(kept.load, reason)
+                self._refuse()
+            else:
+                return self._used_again(kept)
         self._make_room(call)
-        return self._make_and_keep(call, reach, named, outdated)
+        return self._make_and_keep(call, reach, named)
 
-    def _make_and_keep(
-        self, call: _Call, reach: "Reach", named: dict[str, str], outdated: str
-    ) -> Any:
-        """`outdated` says why an earlier result could not be used."""
+    def _refuse(self) -> NoReturn:
+        self.is_outdated = True  # the user's code may catch the error
+        raise LoadedOnce("this process has an outdated result of per_process")
+
+    def _make_and_keep(self, call: _Call, reach: "Reach", named: dict[str, str]) -> Any:
         before, seeds, context_calls = ProcessState(), randomness.states(), current.calls
-        was_changed = self._libraries.change()
         with self._sources.noted():
             new = self._new(call)
         if reach.never:
@@ -189,11 +159,11 @@ class KeptResults:
 
         bases = [one for one in list(self._kept.values()) if id(one.value) in new.used]
         has_drawn = seeds != randomness.states() or any(base.seeds for base in bases)
-        kept = self._kept[_key(reach)] = _Kept(
+        self._kept[_key(reach)] = _Kept(
+            function=_described(call),
             load=new.load,
             value=new.value,
             bases=bases,
-            code=_code_of(reach),
             classes=reach.classes,
             markers=_markers(reach),
             sources=self._sources.copy(),
@@ -201,11 +171,6 @@ class KeptResults:
             seeds=seeds if has_drawn else {},
             settings=before.changes(),
         )
-        self.reloads.kept(new.load)
-        self.reloads.lost(new.load, outdated)
-        if not was_changed and self._libraries.change():
-            self._libraries.accept_changes()
-            self._ties.add(kept)
         return new.value
 
     def _used_again(self, kept: _Kept) -> Any:
@@ -214,11 +179,11 @@ class KeptResults:
         return kept.value
 
     def _make_room(self, call: _Call) -> None:
-        """Drop the earlier result of this call, and in a large process all unused ones."""
-        if not self._earlier_ties <= self._in_use():
-            self._refuse()  # the new result may replace one whose changes can't be undone
-        is_large = self._is_large()
-        if self._drop(lambda one: not one.is_in_use and (is_large or one.load.call == call.name)):
+        """In a large process, drop the results that this run has not used."""
+        earlier = (one for one in list(self._kept.values()) if not one.is_in_use)
+        if (_described(call), call.name) in ((one.function, one.load.call) for one in earlier):
+            self._refuse()  # the function or one of its values has changed
+        if self._is_large() and self._drop(lambda one: not one.is_in_use):
             gc.collect()
 
     def _new(self, call: _Call) -> _New:
@@ -245,18 +210,18 @@ class KeptResults:
                     dropped.add(self._kept.pop(key))
         return bool(dropped)
 
-    def end_run(self) -> bool:
-        """Drop what no later run can use. Call it while the run's code is loaded. Returns False if
-        a dropped result has tied the process."""
+    def end_run(self) -> frozenset[KeptFunction]:
+        """Drop what no later run can use, and return the functions of the rest. Call it while the
+        run's code is loaded."""
         unfit = set()
-        for kept in self._in_use():
+        for kept in [one for one in self._kept.values() if one.is_in_use]:
             if reason := self._unfitness(kept):
                 self.reloads.lost(kept.load, reason)
                 unfit.add(kept)
             kept.markers = []
         self._drop(unfit.__contains__)
         self._has_loop, self._sources, self._passing = False, Sources(), set()
-        return self._ties.issubset(self._kept.values())
+        return frozenset(kept.function for kept in self._kept.values())
 
     def _unfitness(self, kept: _Kept) -> str:
         if self._has_loop:
@@ -297,9 +262,10 @@ def _key(reach: "Reach") -> object:
     return frozenset(reach.ingredients.items())
 
 
-def _code_of(reach: "Reach") -> frozenset[CodeType]:
-    """Code objects are equal to their twins in a later run."""
-    return frozenset(code for one in reach.functions for code in with_inner(one.__code__))
+def _described(call: _Call) -> KeptFunction:
+    from mapreduce.executor.warm.uses import described  # slow to import
+
+    return described(call.function)
 
 
 def _markers(reach: "Reach") -> list[object]:
@@ -323,8 +289,6 @@ def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
 
 def _adopt(kept: _Kept, classes: list[type], named: dict[str, str]) -> str:
     """Make a result one of this run. Returns the reason if it has to be made again."""
-    if kept.is_in_use:
-        return "the job's code is loaded again for each task"
     changed = {path for path, _ in named.items() ^ kept.named.items()}
     changed = {path for path in changed if files.absolute(path) not in kept.sources.written}
     if changed or not kept.sources.is_current():

@@ -1,12 +1,12 @@
-"""Tells the user why a slow `per_process` function is called again by each run."""
+"""Tells the user what each run loads again: slow `per_process` functions, and slow imports."""
 
-from collections.abc import Callable
 from typing import NamedTuple
 
 from mapreduce.jobs.notes import Note
+from mapreduce.usercode.preloading import LIBRARIES
 
 SLOW_S = 0.5
-"""Nothing is said about faster functions."""
+"""Nothing is said about faster ones."""
 
 
 class Load(NamedTuple):
@@ -23,29 +23,31 @@ class Load(NamedTuple):
 
 class Reloads:
     def __init__(self) -> None:
-        self._newly_kept: list[Load] = []
         self._notes: list[Note] = []
-
-    def kept(self, load: Load) -> None:
-        if load.took_s >= SLOW_S:
-            self._newly_kept.append(load)
 
     def lost(self, load: Load, reason: str) -> None:
         if reason and load.took_s >= SLOW_S:
-            self._notes.append(_note(load, reason))
+            text = (
+                f"{load.title}() took {load.took_s:.1f} s, and is called again by later actions: "
+                f"{reason}."
+            )
+            subject = f"{load.title} keep={load.keep}"
+            self._notes.append(Note(topic="reload", subject=subject, text=text))
 
-    def take_notes(self, objection: Callable[[], str]) -> tuple[Note, ...]:
-        """The notes since the last call. `objection` says why the process will end with this run,
-        if it will."""
-        if self._newly_kept and (reason := objection()):
-            reason += ", which ends the process. Make that change in the per_process function"
-            self._notes += (_note(load, reason) for load in self._newly_kept)
-        notes, self._notes, self._newly_kept = self._notes, [], []
+    def imported(self, library: str, took_s: float, is_preloadable: bool) -> None:
+        """`is_preloadable` is False for a job whose template has no libraries."""
+        if took_s < SLOW_S:
+            return
+        remedy = "let the tasks call a function with @mapreduce.per_process(keep=True)"
+        if is_preloadable and library in LIBRARIES:
+            remedy = "import the same modules in your program too"
+        text = (
+            f"importing {library} took {took_s:.1f} s, and each action does that again in its new "
+            f"processes: to import it once, {remedy}."
+        )
+        self._notes.append(Note(topic="reload", subject=f"import {library}", text=text))
+
+    def take_notes(self) -> tuple[Note, ...]:
+        """The notes since the last call."""
+        notes, self._notes = self._notes, []
         return tuple(notes)
-
-
-def _note(load: Load, reason: str) -> Note:
-    text = (
-        f"{load.title}() took {load.took_s:.1f} s, and is called again by later actions: {reason}."
-    )
-    return Note(topic="reload", subject=f"{load.title} keep={load.keep}", text=text)

@@ -1,4 +1,7 @@
-"""What a child does between two runs of a program."""
+"""What a child does during a run of a program, and between two of them.
+
+It drops the user's code, and leaves the libraries as they are.
+"""
 
 import contextlib
 import ctypes
@@ -12,100 +15,70 @@ import warnings
 from collections.abc import Callable
 from pathlib import Path
 
-from mapreduce.executor.loaded_code import CodeLoader, Loaded
-from mapreduce.executor.warm.imported import Imported
+from msgspec.structs import replace
+
+from mapreduce.executor.loaded_code import CodeLoader
+from mapreduce.executor.messages import Rested
 from mapreduce.executor.warm.kept_results import KeptResults
-from mapreduce.executor.warm.libraries import Libraries
-from mapreduce.jobs.notes import Note
-from mapreduce.processes.surroundings import surroundings
+from mapreduce.executor.warm.slow_imports import SlowImports
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.outcomes import Outcome
+from mapreduce.processes.surroundings import settings
 from mapreduce.usercode.shipping.ownership import is_own
 
 LARGE_BYTES = 512 << 20
-"""A larger process waits only for the sake of its results of `per_process`."""
+"""A larger process drops the results that a run has not used before it keeps another."""
 GROWTH_BYTES = 32 << 20
 """A process that has grown by this much looks at all its objects for garbage, which is slow."""
-_STATEFUL = {
-    "duckdb": "a default database",
-    "fsspec.implementations.memory": "files",
-    "mapreduce.data.remote": "logins and listings",
-    "matplotlib.pyplot": "a figure",
-}
-"""What the ordinary use of a module leaves in the process."""
+_REMOTE = "mapreduce.data.remote"
+"""This module remembers logins and listings, which must not outlast their run."""
 
 
 class Resting:
-    """Create it before any code of the user runs. `began_ns` is as for `Imported`."""
+    """Create it before any code of the user runs."""
 
-    def __init__(self, began_ns: int) -> None:
-        self._libraries = Libraries()
-        self.results = KeptResults(self._libraries, lambda: _memory_bytes() > LARGE_BYTES)
-        self._imported = Imported(began_ns)
-        self._surroundings = surroundings()
-        self._modules = set(sys.modules)
-        self._collected_bytes = _memory_bytes()
-        self._is_admitted = False
+    def __init__(self) -> None:
+        self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES)
+        self._imports = SlowImports()
+        self._settings = settings()
+        self._modules = sys.modules.copy().keys()
+        self._collected_bytes = 0
 
-    @property
-    def is_too_late(self) -> bool:
-        """True if the current run has turned out to need a new process."""
-        return self._libraries.inputs.is_too_late or self.results.is_too_late
+    def watch(self, attempt: Callable[[], Outcome], spec: JobSpec) -> Outcome:
+        """Run an attempt, and add to its outcome what the program has to know."""
+        with self._imports.measuring():
+            outcome = attempt()
+        if self.results.is_outdated:
+            outcome = Outcome(attempt=outcome.attempt, spent=True, is_returned=True)
+        imports, self._imports.cpu_s = self._imports.cpu_s, {}
+        if not self.results.were_asked_for:  # else the note about the result has the advice
+            for library, cpu_s in imports.items():
+                self.results.reloads.imported(library, cpu_s, not spec.modules)
+        advice = self.results.reloads.take_notes()
+        return replace(outcome, advice=advice) if advice else outcome
 
-    @property
-    def kept_bytes(self) -> int:
-        return _memory_bytes() if self.results else 0
+    def end_run(self, code: CodeLoader) -> Rested:
+        """Drop all of the run that has ended, except its kept results."""
+        kept = self.results.end_run() if code.is_harmless else frozenset()
+        advice = self.results.reloads.take_notes()
+        if not (kept and self._unload(code)):
+            return Rested(advice=advice)
+        return Rested(kept, _memory_bytes(), advice)
 
-    def admit(self, load: Callable[[], Loaded]) -> Loaded:
-        """The result of `load`. Raises `LoadedOnce` if that code needs a new process."""
-        if self._is_admitted:
-            return load()
-        with self._libraries.effects.loading():
-            loaded = load()
-        self.results.admit(loaded.code.program)
-        self._is_admitted = True
-        return loaded
-
-    def take_notes(self, code: CodeLoader) -> tuple[Note, ...]:
-        """The advice for the user since the last call."""
-        return self.results.reloads.take_notes(
-            lambda: self._suspicion_of_tasks(code) or self._libraries.change()
-        )
-
-    def _suspicion_of_tasks(self, code: CodeLoader) -> str:
-        return self._libraries.suspicion(code.pickled, exempt=self.results.code_in_use)
-
-    def end_run(self, code: CodeLoader) -> bool:
-        """Drop all of the run that has ended. Returns True if this process may serve another."""
-        if not code.is_harmless:
-            return False
-        is_suspect = self._libraries.suspicion(code.pickled)
-        if is_suspect and (self._suspicion_of_tasks(code) or not self.results.tie()):
-            return False
-        if not self.results.end_run():
-            return False
+    def _unload(self, code: CodeLoader) -> bool:
+        """Returns False if something of the run is left."""
         code.end_run()
         _forget_code()
-        self._libraries.end_run()
-        if self._libraries.change() or not (self._libraries.are_comparable or self.results.tie()):
-            return False
         self._free_memory()
-        new, self._modules = sys.modules.keys() - self._modules, set(sys.modules)
+        new, self._modules = sys.modules.keys() - self._modules, sys.modules.copy().keys()
         # The user's compiled modules can't be unloaded.
-        if any(name in _STATEFUL or (sys.modules[name] and is_own(name)) for name in new):
+        if _REMOTE in new or any(sys.modules[name] and is_own(name) for name in new):
             return False
-        if not self.results and (_memory_bytes() > LARGE_BYTES or self._libraries.has_open_files()):
-            return False
-        return surroundings() == self._surroundings
+        return settings() == self._settings
 
-    def begin_run(self) -> bool:
-        """Returns True if a new process would find the same modules as this one."""
+    def begin_run(self) -> None:
         importlib.invalidate_caches()
-        self._is_admitted = False
         self.results.begin_run()
-        if not self._libraries.inputs.begin_run():
-            return False
-        if self._libraries.inputs.variables:
-            self._surroundings = surroundings()
-        return self._imported.is_current()
 
     def _free_memory(self) -> None:
         gc.collect(1)

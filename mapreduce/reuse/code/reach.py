@@ -44,6 +44,10 @@ class Reach:
         self.texts: set[str] = set()
         self.functions: list[FunctionType] = []
         """The user's functions that it reaches."""
+        self.all_functions: list[FunctionType] = []
+        """These, and the wrappers that libraries have made."""
+        self.imports: set[str] = set()
+        """The modules that its code may import."""
         self.names_in_functions: set[str] = set()
         """The names in the functions that the stage's values lead to."""
         self.looks_up = False
@@ -61,7 +65,6 @@ class Reach:
         """The classes that count by their parts, in an order that follows from the ingredients."""
         self._known = modules
         self._with_sources = False
-        self._imports: set[str] = set()
         self._in_texts: set[str] = set()
         self._tried: set[str] = set()
         self._statements: set[tuple[int, int]] = set()
@@ -108,7 +111,7 @@ class Reach:
             self.mention(statement.mentions)
 
     def mention(self, found: Mentions) -> None:
-        self._imports.update(one for name in found.imports for one in with_packages(name))
+        self.imports.update(one for name in found.imports for one in with_packages(name))
         self.words |= found.names
         self.texts |= found.texts
         self._add_words(found.texts)
@@ -131,7 +134,7 @@ class Reach:
                 self._follow_names(module)
 
     def _size(self) -> int:
-        texts = sum(map(len, (self.words, self._in_texts, self._imports)))
+        texts = sum(map(len, (self.words, self._in_texts, self.imports)))
         return len(self.counted) + len(self._statements) + texts + self.looks_up
 
     def follow_sources(self) -> None:
@@ -256,6 +259,7 @@ class Reach:
     def _function(self, function: FunctionType) -> object:
         """Of a library's function, such as the wrapper that a decorator returns, only the closure
         can lead to the user's code."""
+        self.all_functions.append(function)
         if origins.is_users(function.__globals__):
             self.functions.append(function)
             self._follow_code(function)
@@ -297,7 +301,7 @@ class Reach:
 
     def _follow_imports(self) -> None:
         """Nothing is imported here: a library may take seconds, and a guess may be a script."""
-        while wanted := sorted(self._imports - self._tried):
+        while wanted := sorted(self.imports - self._tried):
             self._tried.update(wanted)
             for name in wanted:
                 location = self._known.location(name)

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import os
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from queue import Empty, SimpleQueue
 
@@ -13,6 +14,7 @@ from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.checks import check_requests
 from mapreduce.executor.executor import Executor
+from mapreduce.executor.templates.stock import end_templates
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.outcomes import Outcome
@@ -27,6 +29,7 @@ from mapreduce.runs.run import Run
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.scheduling.usage import in_words
+from mapreduce.usercode.shipping.loading import Program
 
 _TICK_S = 0.2
 
@@ -37,20 +40,23 @@ def run(
     *,
     processes: int | None = None,
     progress: Progress | None = None,
-    shares: bool = False,
+    program: Program | None = None,
 ) -> RunResult:
     """Run a job over local files in `processes` processes, by default one for each usable CPU.
 
     What tasks print appears on stderr. Failed tasks are retried. Raises `JobFailed` with the
-    traceback of user code. With `shares` the processes are those of the program's other runs.
+    traceback of user code. `program` is what `code` was pickled from. With it, processes that have
+    results of `per_process(keep=True)` are shared with the program's other runs.
     """
     here = machine.whole(processes or 0)
     check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
-    # Libraries can't be unloaded, and a task's own children are killed when it ends.
-    shares = shares and not spec.requirements and killing.MARK not in os.environ
+    is_in_task = killing.MARK in os.environ  # whose children are killed when it ends
+    # Libraries can't be unloaded, so the next run would find this one's requirements.
+    spares = Spares(program) if program and not (spec.requirements or is_in_task) else None
     with (
         OneLineInterrupt(),
-        Spares(most=here.cpus + 1) if shares else contextlib.nullcontext() as spares,
+        _templates_ended() if is_in_task else contextlib.nullcontext(),
+        spares or contextlib.nullcontext(),
         tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder,
     ):
         pieces = Path(folder, "pieces")
@@ -68,7 +74,18 @@ def run(
             ):
                 worker = events.WorkerReported(WORKER, "", slots, capacity=here.capacity)
                 _run_tasks(driver, executor, done, worker)
-        return driver.result()
+        if spares is None:
+            return driver.result()
+        spares.keep(most=here.cpus + 1)
+        return driver.result(spares.notes)
+
+
+@contextlib.contextmanager
+def _templates_ended() -> Iterator[None]:
+    try:
+        yield
+    finally:
+        end_templates()
 
 
 def preview(spec: JobSpec, code: bytes, *, reuses_tasks: bool = True) -> list[str]:

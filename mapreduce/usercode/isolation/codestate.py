@@ -20,6 +20,7 @@ from typing import Any, BinaryIO, cast
 
 from mapreduce.api import Step
 from mapreduce.usercode.isolation import per_process
+from mapreduce.usercode.isolation.installed import Installed
 from mapreduce.usercode.isolation.namespaces import Names, Parts, names_in
 from mapreduce.usercode.isolation.randomness import generators_in, is_generator
 from mapreduce.usercode.isolation.sharing import (
@@ -208,8 +209,8 @@ class CodeState:
         return issubclass(kind, _SHARED_IF_NAMED) or self._is_shared(value)
 
     @functools.cached_property
-    def _installed(self) -> "_Installed":
-        return _Installed()
+    def _installed(self) -> Installed:
+        return Installed()
 
     def _is_foreign(self, value: Any) -> bool:
         """True if the object is no part of the job's data, whoever refers to it."""
@@ -275,26 +276,6 @@ class CodeState:
                 done.add(id(space))
                 self._save(space, None if "globals" in names else names)
                 spaces += _modules(space, names)
-
-
-class _Installed:
-    """The objects in installed modules, such as settings and registries. There are tens of
-    thousands, and `id` calls the audit hooks: so only those of a type in question get one."""
-
-    def __init__(self) -> None:
-        self._values: list[Any] = []
-        for name, module in list(sys.modules.items()):
-            if isinstance(module, ModuleType) and not is_own(name):
-                self._values += vars(module).values()
-        self._kinds = set(map(type, self._values))
-        self._ids: dict[type, set[int]] = {}
-
-    def __contains__(self, value: object) -> bool:
-        if (kind := type(value)) not in self._kinds:
-            return False
-        if kind not in self._ids:
-            self._ids[kind] = {id(one) for one in self._values if type(one) is kind}
-        return id(value) in self._ids[kind]
 
 
 def _modules(space: Mapping[str, Any], names: Set[str]) -> Iterator[dict[str, Any]]:

@@ -65,6 +65,16 @@ def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
     return functools.update_wrapper(wrapper, function, updated=())
 
 
+def kept_function_in(wrapper: FunctionType) -> Callable[..., Any] | None:
+    """The function that `per_process(keep=True)` has wrapped, if it has returned `wrapper`."""
+    code = wrapper.__code__
+    if code.co_qualname != "per_process.<locals>.call":
+        return None
+    cells = dict(zip(code.co_freevars, wrapper.__closure__ or ()))
+    function: Callable[..., Any] = cells["function"].cell_contents
+    return function if cells["keep"].cell_contents else None
+
+
 def _check(function: Callable[..., Any]) -> None:
     if not callable(function):
         raise JobError(

@@ -1,10 +1,10 @@
-"""A process with results of `per_process` is kept for its run, and ended with it."""
+"""A worker keeps a process for its run, gives it to no other, and ends it with the run."""
 
 import pytest
 
 from mapreduce.executor.slots import PARKED
 from tests.mapreduce.bench import Bench, alive
-from tests.waiting import wait_until
+from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -29,11 +29,11 @@ def test_runs_that_take_turns_in_a_slot_keep_their_processes_until_they_end(benc
     first = one, two, plain = round_of_tasks()
     assert round_of_tasks() == first
     assert len({process for process, _ in first}) == 3
-    first_run, second_run = sorted(bench.executor.kept_for)
+    first_run, plain_run, second_run = sorted(bench.executor.runs)
 
     bench.executor.forget([first_run])
     wait_until(lambda: not alive(one[0]), "the end of the first run's process")
-    assert bench.executor.kept_for == (second_run,)
+    assert sorted(bench.executor.runs) == [plain_run, second_run]
     assert used(bench, "two") == two
 
     bench.executor.forget([second_run])
@@ -44,3 +44,21 @@ def test_runs_that_take_turns_in_a_slot_keep_their_processes_until_they_end(benc
 def test_a_slot_keeps_only_the_latest_processes(bench: Bench) -> None:
     processes = [used(bench, f"job{number}")[0] for number in range(PARKED + 2)]
     assert [alive(process) for process in processes] == [False] + [True] * (PARKED + 1)
+
+
+def test_processes_without_results_make_room_first(bench: Bench) -> None:
+    with_model = used(bench, "model")
+    others = {used(bench, f"job{number}", PLAIN) for number in range(PARKED + 2)}
+    assert len(others) == PARKED + 2
+    assert used(bench, "model") == with_model
+
+
+def test_a_run_is_not_forgotten_while_it_has_an_attempt(bench: Bench) -> None:
+    """The master knows nothing of the run of a preview, and reports it as ended."""
+    gate = bench.folder / "gate"
+    wait = f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)"
+    bench.executor.start(*bench.order(f"{bench.tell('begun', '1')}\n{wait}"))
+    bench.told("begun")
+    bench.executor.forget(bench.executor.runs)
+    gate.touch()
+    assert bench.done.get(timeout=DEADLINE_S).error == ""

@@ -132,17 +132,18 @@ def test_a_crash_takes_its_daemons_along(bench: Bench) -> None:
 DIES_AT_ONCE = """
 import os, signal, sys, tempfile
 from mapreduce.executor.messages import ChildConfig
-from mapreduce.executor import launching
-from mapreduce.executor.process import TaskProcess
+from mapreduce.executor import launching, process
 
 tempfile.tempdir = sys.argv[1]
-launched = launching.launched
-launching.launched = lambda *how: (launched(*how), os.kill(os.getpid(), signal.SIGKILL))
-TaskProcess(ChildConfig(b"", "local", "here"))
+die = lambda *_: os.kill(os.getpid(), signal.SIGKILL)
+process.OutputTail = die  # the first thing after the start
+origin = launching.Origin(launching.here(), {})
+process.TaskProcess(ChildConfig(b"", "local", "here"), origin, is_fork=sys.argv[2] == "fork")
 """
 
 
-def test_a_child_whose_parent_died_before_its_first_message_leaves_no_folder(tmp_path) -> None:
-    died = subprocess.run([sys.executable, "-c", DIES_AT_ONCE, tmp_path], check=False)
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_a_child_whose_parent_died_before_its_first_message_leaves_no_folder(tmp_path, method):
+    died = subprocess.run([sys.executable, "-c", DIES_AT_ONCE, tmp_path, method], check=False)
     assert died.returncode == -signal.SIGKILL
     wait_until(lambda: not list(tmp_path.iterdir()), "the scratch folder to go")

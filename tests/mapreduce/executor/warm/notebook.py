@@ -11,10 +11,6 @@ import pytest
 from mapreduce import Job
 from mapreduce.runners.local import runner as local
 
-SELF_CONTAINED = """
-import mapreduce.executor.warm.known_libraries as _known; _known._SELF_CONTAINED.add(__name__)
-"""
-
 
 class Notebook:
     """Its cells run as `__main__`, in the folder `home`. What is in `site` counts as installed."""
@@ -26,12 +22,9 @@ class Notebook:
         self._runs = 0
         self.names: dict[str, Any] = {"__name__": "__main__"}
         for one in (self.home, self.site):
-            one.mkdir()
+            (one / "__pycache__").mkdir(parents=True)
             patch.syspath_prepend(one)
         patch.chdir(self.home)
-        # Python itself would overlook an edit that keeps the size and the second.
-        patch.setenv("PYTHONDONTWRITEBYTECODE", "1")
-        patch.setattr(sys, "dont_write_bytecode", True)
         self.cell("import os, sys; from mapreduce import context, per_process")
 
     def cell(self, text: str) -> None:
@@ -41,22 +34,27 @@ class Notebook:
         """A file that exists keeps its time."""
         before = path.stat() if path.exists() else None
         path.write_text(textwrap.dedent(text))
+        # Python itself would overlook an edit that keeps the size and the second.
+        for compiled in path.parent.glob(f"__pycache__/{path.stem}.*"):
+            compiled.unlink()
         if before:
             os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
     def install(self, name: str, text: str) -> None:
-        """Write a library that counts as self-contained, so that its import alone ends no process
-        and can't hide the failure of another check."""
-        self.write(self.site / f"{name}.py", SELF_CONTAINED + textwrap.dedent(text))
+        """Put a new file in the place of a library, as pip does."""
+        (file := self.site / f"{name}.py").unlink(missing_ok=True)
+        self.write(file, text)
 
     def run(self, expression: str, *, is_warm: bool = True, **options: Any) -> tuple[int, Any]:
-        """The process of a job with one task, and the value of the expression there."""
+        """The process of a job with one task, and the value of the expression there. Without
+        `is_warm` it gets no process with kept results."""
         self.cell(f"def mapper(key, value): yield os.getpid(), ({expression})")
         self._runs += 1
         job = Job("cell", mapper=self.names["mapper"], max_attempts=1, **options)
         output = str(self._outputs / str(self._runs))
         spec, code = job.pickled("range:1", output=output, as_objects=True, same_machine=True)
-        ((process, value),) = local.run(spec, code, processes=1, shares=is_warm)
+        program = job._program(job._inputs(["range:1"])) if is_warm else None
+        ((process, value),) = local.run(spec, code, processes=1, program=program)
         return process, value
 
     def close(self) -> None:

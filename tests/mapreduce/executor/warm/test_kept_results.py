@@ -34,11 +34,11 @@ def define(notebook: Notebook, value: str, keep: bool | None = True) -> None:
 
 
 @pytest.mark.parametrize("keep", [None, False])
-def test_without_keep_each_action_makes_its_own_result_in_the_same_process(notebook, keep):
+def test_without_keep_each_action_makes_its_own_result(notebook, keep):
     notebook.cell("import email.utils, tempfile, time, uuid")
     define(notebook, "uuid.uuid4(), tempfile.mkdtemp(dir='.'), email.utils.localtime()", keep)
     processes, values = zip(*(notebook.run("load()[1]") for _ in range(3)))
-    assert len(set(processes)) == 1
+    assert len(set(processes)) == 3
     assert [len(set(part)) for part in zip(*values)] == [3, 3, 3]
 
 
@@ -64,7 +64,6 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
     ]:
         define(notebook, value)
         runs = [notebook.run(f"load()[0], {check}, {n}") for n in range(3)]
-        assert len({process for process, _ in runs}) == 1, value
         assert all(is_right for _, (_, is_right, _) in runs), value
         assert len({made for _, (made, _, _) in runs}) == (1 if is_kept else 3), value
 
@@ -155,8 +154,8 @@ def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Noteboo
     notebook.run("'another action'")
     assert notebook.run("models.ask()") == first
     notebook.write(notebook.home / "models.py", text.format(2))
-    process, (made, *rest) = notebook.run("models.ask()")
-    assert (process, rest) == (first[0], [2, True])
+    _, (made, *rest) = notebook.run("models.ask()")
+    assert rest == [2, True]
     assert made != first[1][0]
 
 
@@ -201,7 +200,7 @@ def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None
     first = notebook.run("load('a.db')")
     assert notebook.run("load('a.db')") == first
     notebook.cell("db.execute('insert into t values (1)'); db.close()")
-    assert notebook.run("load('a.db')[1]") == (first[0], 1)
+    assert notebook.run("load('a.db')[1]")[1] == 1
 
 
 @pytest.mark.slow

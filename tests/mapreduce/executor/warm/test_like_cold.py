@@ -1,4 +1,5 @@
-"""Whatever happens between two actions, the second gives what it gives in a new process."""
+"""Whatever happens between two actions, the second gives what it gives in a new process, although
+both use a kept result."""
 
 import contextlib
 import os
@@ -17,20 +18,9 @@ from tests.mapreduce.executor.warm.notebook import Notebook
 SEED = int(os.environ.get("FUZZ_SEED", "1"))
 LIBRARY = """
     VERSION = {}
-    LEVEL = 0
-    SEEN = []
-    try:
-        import optional
-    except ImportError:
-        optional = None
-    def choose(level):
-        global LEVEL
-        LEVEL = level
-    def learn(word):
-        (lambda: SEEN.append(word))()
 """
 OBSERVER = """
-    import configparser, csv, hashlib, logging, random, resource
+    import configparser, hashlib, logging, random, resource
     class Model:
         def __init__(self):
             self.weights = open(TABLE).read(), FACTOR, random.random()
@@ -45,8 +35,7 @@ OBSERVER = """
         os.umask(umask := os.umask(0))
         return (
             (helper.VALUE, helper.CALLS, own(), hasattr(Model, "extra")),
-            (library.VERSION, library.LEVEL, bool(library.optional), logging.getLogger("a").level),
-            eval("library.SEEN, csv.field_size_limit()", {"library": library, "csv": csv}),
+            (library.VERSION, logging.root.level),
             (model().weights, type(model()) is Model, random.random()),
             (model().has_mark, settings().sections(), checksum().digest()),
             (os.getcwd(), os.listdir(), os.environ.get("COLOUR"), sys.path[:2], umask),
@@ -58,7 +47,7 @@ Change = Callable[[Notebook, int], object]
 
 def in_a_task(statement: str) -> Change:
     def change(notebook: Notebook, n: int) -> None:
-        notebook.cell(f"def act(n={n}):\n import helper, library\n {statement}")
+        notebook.cell(f"def act(n={n}):\n import helper, library\n model()\n {statement}")
         with contextlib.suppress(JobFailed):
             notebook.run("act()")
 
@@ -97,20 +86,11 @@ CHANGES: dict[str, Change] = {
     "the umask": lambda one, n: os.umask(0o027),
     "a limit": limit_files,
     "an upgrade": lambda one, n: one.install("library", LIBRARY.format(n)),
-    "a missing module": lambda one, n: one.write(one.home / "optional.py", ""),
-    "a killed process": lambda one, n: os.kill(one.run("0")[0], signal.SIGKILL),
+    "a killed process": lambda one, n: os.kill(one.run("bool(model())")[0], signal.SIGKILL),
     "state in a module": in_a_task("helper.CALLS.append(n)"),
-    "an attribute of a library": in_a_task("library.LEVEL = n"),
-    "a list of a library": in_a_task("library.SEEN.append(n)"),
-    "a function of a library": in_a_task("library.choose(n)"),
-    "a change deep in a library": in_a_task("library.learn(n)"),
-    "a library that a kept result changes": in_a_task(
-        "per_process(lambda: library.learn(n), keep=True)()"
-    ),
-    "the level of a logger": in_a_task("logging.getLogger('a').setLevel(n)"),
-    "a setting in C": in_a_task("csv.field_size_limit(n)"),
+    "the level of logs": in_a_task("logging.root.setLevel(n)"),
     "a task's surroundings": in_a_task("os.environ['COLOUR'] = 'red'; os.chdir('/')"),
-    "a failure": in_a_task("exec('library.LEVEL = n'); 1 / 0"),
+    "a failure": in_a_task("exec('library.VERSION = n'); 1 / 0"),
     "a crash": in_a_task("os._exit(1)"),
 }
 

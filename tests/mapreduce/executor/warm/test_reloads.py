@@ -1,4 +1,4 @@
-"""The user learns why each action calls a slow function again."""
+"""The user learns why each action calls a slow function, or makes a slow import, again."""
 
 import sys
 from collections import Counter
@@ -6,6 +6,7 @@ from collections import Counter
 import pytest
 
 from mapreduce.executor.warm.reloads import SLOW_S
+from mapreduce.executor.warm.slow_imports import SAMPLE_S
 from mapreduce.runners import result
 from tests.mapreduce.executor.warm.notebook import Notebook
 
@@ -18,16 +19,15 @@ def notes(notebook: Notebook, capsys):
     """Runs actions, and returns what each has said."""
     notebook.patch.setattr(result, "_reloads", Counter())
     notebook.write(notebook.site / "words.py", "known = []; learn = known.append")
-    notebook.write(notebook.site / "plugin.py", "")
     notebook.cell("import collections, mapreduce, time, words")
     notebook.cell("Row = collections.namedtuple('Row', 'a')")
 
-    def run(keep: bool | None, value: str, task: str = "0") -> list[str]:
+    def run(keep: bool | None, value: str) -> list[str]:
         notebook.cell(f"@per_process({keep=})\ndef load(): return time.sleep({SLOW_S}), {value}")
         said = []
         for number in range(3):
             notebook.write(notebook.home / "table", str(number))
-            notebook.cell(f"mapreduce.Dataset.range(1).map(lambda _: (load(), {task})).count()")
+            notebook.cell("mapreduce.Dataset.range(1).map(lambda _: [load()] and 0).count()")
             said.append(" ".join(capsys.readouterr().err.split()))
         return said
 
@@ -35,22 +35,18 @@ def notes(notebook: Notebook, capsys):
 
 
 @pytest.mark.parametrize(
-    ("keep", "value", "task", "reason"),
+    ("keep", "value", "reason"),
     [
-        (None, "0", "0", "@mapreduce.per_process(keep=True)"),
-        (None, "words.learn(1)", "0", "@mapreduce.per_process(keep=True)"),
-        (True, "context().params", "0", "it calls mapreduce.context()"),
-        (True, "lambda: 0", "0", "its result holds a function"),
-        pytest.param(True, "Row(1)", "0", "its result holds a Row", marks=ONLY_OLD_PYTHON),
-        (True, "open('table').read()", "0", "table, which it names or has read, has changed"),
-        (True, "per_process(list)()", "0", "whose result is not kept"),
-        (True, "0", "words.learn(1)", "the global state of words has changed"),
-        (True, "0", "words.known.append(1)", "the job's code may change words.known"),
-        (True, "0", "__import__('plugin') and 0", "a task is the first to import plugin"),
+        (None, "0", "@mapreduce.per_process(keep=True)"),
+        (True, "context().params", "it calls mapreduce.context()"),
+        (True, "lambda: 0", "its result holds a function"),
+        pytest.param(True, "Row(1)", "its result holds a Row", marks=ONLY_OLD_PYTHON),
+        (True, "open('table').read()", "table, which it names or has read, has changed"),
+        (True, "per_process(list)()", "whose result is not kept"),
     ],
 )
-def test_the_reason_is_told_once_and_not_by_the_first_action(notes, keep, value, task, reason):
-    first, *later = notes(keep, value, task)
+def test_the_reason_is_told_once_and_not_by_the_first_action(notes, keep, value, reason):
+    first, *later = notes(keep, value)
     assert first == ""
     (said,) = filter(None, later)
     assert said.startswith("reload: load() took")
@@ -65,3 +61,17 @@ def test_who_follows_the_advice_hears_of_the_next_obstacle(notes):
 @pytest.mark.parametrize(("keep", "value"), [(False, "0"), (True, "0"), (True, "words.learn(1)")])
 def test_nothing_is_said_if_the_user_gets_what_was_asked_for(notes, keep, value):
     assert notes(keep, value) == ["", "", ""]
+
+
+@pytest.mark.parametrize("task", ["0", "per_process(list, keep=True)()"])
+def test_a_slow_import_is_named_once_unless_a_kept_result_keeps_it(notebook, capsys, task):
+    notebook.patch.setattr(result, "_reloads", Counter())
+    end = f"end = time.process_time() + {SLOW_S + 4 * SAMPLE_S}"
+    notebook.install("inner", f"import time\n{end}\nwhile time.process_time() < end: pass")
+    notebook.install("heavy", "import inner")
+    notebook.cell(f"import mapreduce\ndef work(_):\n import heavy\n {task}")
+    said = []
+    for _ in range(3):
+        notebook.cell("mapreduce.Dataset.range(1).map(work).count()")
+        said.append(capsys.readouterr().err.partition(" took")[0])
+    assert said == ["", "reload: importing heavy" if task == "0" else "", ""]

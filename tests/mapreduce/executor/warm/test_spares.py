@@ -1,4 +1,4 @@
-"""The life of the processes that a program's actions share."""
+"""The life of the processes that wait with kept results."""
 
 import contextlib
 import os
@@ -13,17 +13,19 @@ from pathlib import Path
 import psutil
 import pytest
 
-from mapreduce import Dataset, end_processes
-from mapreduce.executor.warm import resting, spares
+from mapreduce import Dataset, end_processes, per_process
+from mapreduce.executor.warm import spares
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.waiting import wait_until
 
 PROGRAM = """
-import multiprocessing, os, signal, sys, threading
-from mapreduce import Dataset
+import multiprocessing, os, psutil, signal, sys, threading
+from mapreduce import Dataset, per_process
+
+made_in = per_process(lambda: os.getpid(), keep=True)
 
 def process():
-    return Dataset.range(1).map(lambda _: os.getpid()).collect()[0]
+    return Dataset.range(1).map(lambda _: made_in()).collect()[0]
 
 first = process()
 assert not multiprocessing.active_children()
@@ -31,7 +33,7 @@ if not (fork := os.fork()):
     sys.exit(process() == first)
 assert os.waitpid(fork, 0)[1] == 0
 assert process() == first
-print(first, flush=True)
+print(first, psutil.Process(first).ppid(), flush=True)
 if sys.argv[1] == "killed":
     os.kill(os.getpid(), signal.SIGKILL)
 """
@@ -45,6 +47,7 @@ def match(_):
 
 Dataset.range(1).map(match).collect()
 """
+LOAD = "load = per_process(lambda: os.urandom(9), keep=True)"
 
 
 def has_ended(process: int) -> bool:
@@ -66,7 +69,8 @@ def test_they_end_with_the_program_and_a_fork_has_its_own(
         check=False,
     )
     assert (done.returncode, done.stderr) == (code, "")
-    wait_until(lambda: has_ended(int(done.stdout)), what="the end of the process")
+    process, template = map(int, done.stdout.split())
+    wait_until(lambda: has_ended(process) and has_ended(template), what="the end of both")
     assert not list(tmp_path.iterdir())
 
 
@@ -88,25 +92,25 @@ def test_a_task_in_a_slow_regular_expression_ends_with_its_program(tmp_path: Pat
             task.kill()
 
 
-def test_they_end_at_a_call_and_when_idle(
-    notebook: Notebook, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    first, _ = notebook.run("0")
+def test_they_end_at_a_call_and_when_idle(notebook: Notebook) -> None:
+    notebook.cell(LOAD)
+    first, template = notebook.run("load() and os.getppid()")
     end_processes()
     assert not psutil.pid_exists(first)
-    monkeypatch.setattr(spares, "IDLE_S", 0.01)
-    second, _ = notebook.run("0")
+    assert not psutil.pid_exists(template)
+    notebook.patch.setattr(spares, "IDLE_S", 0.01)
+    second, _ = notebook.run("load()")
     wait_until(lambda: has_ended(second), what="the end of the idle process")
-    assert notebook.run("0")[0] != second
+    assert notebook.run("load()")[0] != second
 
 
-def test_one_with_a_kept_result_waits_longer(notebook: Notebook, monkeypatch) -> None:
-    monkeypatch.setattr(spares, "IDLE_S", 0.01)
-    notebook.cell("load = per_process(lambda: os.urandom(9), keep=True)")
-    first = notebook.run("load()")
-    other, _ = notebook.run("0", env={"TOKEN": "a long secret"})
-    wait_until(lambda: has_ended(other), what="the end of the process without a result")
-    assert notebook.run("load()") == first
+def test_a_kept_result_ends_with_its_template(notebook: Notebook) -> None:
+    notebook.cell(LOAD)
+    first, template = notebook.run("load() and os.getppid()")
+    os.kill(template, signal.SIGKILL)
+    wait_until(lambda: has_ended(template), what="the end of the template")
+    assert notebook.run("load()")[0] != first
+    wait_until(lambda: has_ended(first), what="the end of the process")
 
 
 @pytest.mark.parametrize(
@@ -117,8 +121,7 @@ def test_it_yields_to_a_new_process_only_for_memory_or_a_gpu(notebook, setting, 
     notebook.patch.setattr(spares, setting, value)
     notebook.cell("load = per_process(lambda: (os.urandom(9), open('/dev/zero')), keep=True)")
     first = notebook.run("load()[0]")
-    for number in range(3):  # more than may wait
-        notebook.run("0", env={"TOKEN": f"long secret {number}"})
+    notebook.run("0")
     assert (notebook.run("load()[0]") == first) is is_kept
 
 
@@ -127,27 +130,21 @@ def test_between_actions_there_is_no_file_and_no_thread(
 ) -> None:
     temporary = notebook.home.with_name("temporary")
     monkeypatch.setattr(tempfile, "tempdir", str(temporary))
+    notebook.cell(LOAD)
     threads, processes = threading.active_count(), set()
     for _ in range(2):
         temporary.mkdir()
-        processes.add(notebook.run("0")[0])
+        processes.add(notebook.run("load()")[0])
         wait_until(lambda: threading.active_count() <= threads, what="the end of the threads")
         temporary.rmdir()
     assert len(processes) == 1
 
 
-def test_a_process_that_still_has_a_file_open_or_is_large_ends(notebook: Notebook) -> None:
-    notebook.cell("def keep(value): exec('import string; string.kept = value')")
-    first, _ = notebook.run(f"keep(0), len(b'x' * {resting.LARGE_BYTES})")
-    assert notebook.run("keep(open('log', 'w'))")[0] == first
-    assert not psutil.pid_exists(first)
-    assert not psutil.pid_exists(notebook.run(f"keep(b'x' * {resting.LARGE_BYTES})")[0])
-
-
 @pytest.mark.parametrize("text", ["sys.path = sys.path[:]", "LOG = open('log', 'w')"])
 def test_what_the_imports_of_nltk_and_onnxruntime_do_keeps_the_process(notebook: Notebook, text):
     notebook.install("library", f"import sys; {text}")
-    assert notebook.run("bool(__import__('library'))") == notebook.run("True")
+    notebook.cell(LOAD)
+    assert notebook.run("__import__('library') and load()") == notebook.run("load()")
 
 
 def test_an_interrupted_action_keeps_no_process(tmp_path: Path) -> None:
@@ -157,10 +154,13 @@ def test_an_interrupted_action_keeps_no_process(tmp_path: Path) -> None:
         if begun.exists():
             raise KeyboardInterrupt
 
-    (first,) = Dataset.range(1).map(lambda _: os.getpid()).collect()
+    made_in = per_process(lambda: os.getpid(), keep=True)
+    processes = Dataset.range(1).map(lambda _: made_in())
+    first = processes.collect()
+    assert processes.collect() == first
     with pytest.raises(KeyboardInterrupt):
-        Dataset.range(1).map(lambda _: begun.touch() or signal.pause()).collect(progress=interrupt)
-    assert Dataset.range(1).map(lambda _: os.getpid()).collect() != [first]
+        processes.map(lambda _: begun.touch() or signal.pause()).collect(progress=interrupt)
+    assert processes.collect() != first
 
 
 def test_threads_run_actions_at_the_same_time() -> None:
@@ -173,7 +173,8 @@ def test_threads_run_actions_at_the_same_time() -> None:
 
 
 def test_a_job_gets_no_process_with_the_variables_of_another(notebook: Notebook) -> None:
-    ask = "os.environ.get('TOKEN')"
+    notebook.cell(LOAD)
+    ask = "load() and os.environ.get('TOKEN')"
     first = notebook.run(ask, env={"TOKEN": "a long secret"})
     assert notebook.run(ask, env={"TOKEN": "a long secret"}) == first
     assert notebook.run(ask)[1] is None

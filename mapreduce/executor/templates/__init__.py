@@ -1,0 +1,11 @@
+"""Starts the processes of tasks as forks of a template: a process that has imported the engine and
+the large libraries, and never runs the code of a user.
+
+A fork is as clean as a new Python, and takes milliseconds where these imports take seconds.
+
+template  the template's own program
+fork      the executor's side of one fork
+stock     the executor's side of its templates: which one serves a job, and when it ends
+imports   what a template imports for a job
+messages  what the two sides send
+"""

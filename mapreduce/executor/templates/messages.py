@@ -1,0 +1,21 @@
+"""The messages between an executor and a template, each one packet on a Unix socket.
+
+executor -> template    `Request`, with four file descriptors: the fork's socket for tasks, its
+                        pipe from the executor, its pipe for output, and a status socket
+fork     -> executor    its process id, on the status socket
+template -> executor    its `Ending`, on the status socket, when its descendants are killed too
+"""
+
+import msgspec
+
+DESCRIPTORS = 4
+PACKET_BYTES = 128 << 10
+"""No message is larger."""
+
+
+class Request(msgspec.Struct, frozen=True):
+    """Import these modules, then fork."""
+
+    imports: frozenset[str]
+    scratch: str
+    """The fork's own folder."""

@@ -1,0 +1,153 @@
+"""The templates of this program or worker.
+
+No thread looks after them, so a program can fork as before. A template ends by itself when it has
+been idle for long, or when the program has ended.
+"""
+
+import _socket  # gevent can't patch it: its sockets belong to one thread
+import array
+import atexit
+import contextlib
+import os
+import secrets
+import signal
+import socket
+import threading
+from collections.abc import Sequence
+
+import msgspec
+
+from mapreduce.executor import launching
+from mapreduce.executor.launching import Origin
+from mapreduce.executor.templates.fork import Fork
+from mapreduce.executor.templates.messages import Request
+from mapreduce.processes import killing
+from mapreduce.processes.launched import Ending
+
+MOST = 4
+"""More templates end, the one that was unused for longest first."""
+
+
+class _Template:
+    """The executor's side of one template."""
+
+    def __init__(self, origin: Origin) -> None:
+        self.origin = origin
+        """Its `imports` grow."""
+        self._forks: set[Fork] = set()
+        self._is_retired = False
+        self._mark = secrets.token_hex(8)
+        """Its forks have it too."""
+        self._requests, theirs = _socket_pair()
+        with contextlib.ExitStack() as unless_started, contextlib.closing(theirs):
+            unless_started.callback(self._requests.close)
+            self._process = launching.template(theirs.fileno(), self._mark, origin)
+            unless_started.pop_all()
+
+    @property
+    def is_alive(self) -> bool:
+        return self._process.poll() is None
+
+    def can_serve(self, origin: Origin) -> bool:
+        """True if its forks would be the same as those of a new template."""
+        is_alike = self.origin._replace(imports=origin.imports) == origin
+        return is_alike and self.origin.imports <= origin.imports
+
+    def fork(self, origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
+        self.origin = origin
+        self.resume()
+        with contextlib.ExitStack() as unless_sent, contextlib.ExitStack() as sent:
+            status, their_status = _socket_pair()
+            unless_sent.callback(status.close)
+            sent.callback(their_status.close)
+            output, their_output = os.pipe()
+            unless_sent.callback(os.close, output)
+            sent.callback(os.close, their_output)
+            request = msgspec.msgpack.encode(Request(origin.imports, scratch))
+            rights = array.array("i", [*fds, their_output, their_status.fileno()])
+            ancillary = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, rights)]
+            self._requests.sendmsg([request], ancillary, socket.MSG_NOSIGNAL)
+            unless_sent.pop_all()
+        self._forks.add(fork := Fork(self, status, output))
+        return fork
+
+    def resume(self) -> None:
+        self._process.send_signal(signal.SIGCONT)
+
+    def clean_up(self) -> Ending:
+        killing.kill_marked(self._mark)
+        return Ending(self._process.wait())
+
+    def release(self, fork: Fork) -> None:
+        with _lock:
+            self._forks.discard(fork)
+            if self._is_retired:
+                self.retire()
+
+    def retire(self) -> None:
+        """End it now, or after its last fork."""
+        self._is_retired = True
+        if not self._forks:
+            self._process.kill()
+            self._process.wait()
+            self._close()
+
+    def disown(self) -> None:
+        """In a fork of the program: leave the template to the program."""
+        self._process.returncode = 0
+        self._close()
+
+    def _close(self) -> None:
+        self._requests.close()
+        assert self._process.stdout is not None
+        self._process.stdout.close()
+
+
+def _socket_pair() -> tuple[_socket.socket, _socket.socket]:
+    """Our end never blocks, the other does."""
+    ours, theirs = _socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    ours.setblocking(False)
+    theirs.setblocking(True)
+    return ours, theirs
+
+
+_lock = threading.RLock()
+_templates: list[_Template] = []
+"""The one that was used last comes first."""
+
+
+def fork(origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
+    """Request a process that inherits `fds`, with its own folder `scratch`. Raises OSError."""
+    with _lock:
+        for template in _templates.copy():
+            if not template.is_alive or template.origin.surroundings != origin.surroundings:
+                _retire(template)
+        able = (template for template in _templates if template.can_serve(origin))
+        best = max(able, key=lambda one: len(one.origin.imports), default=None) or _Template(origin)
+        _templates[:] = [best, *(template for template in _templates if template is not best)]
+        for template in _templates[MOST:]:
+            _retire(template)
+        return best.fork(origin, fds, scratch)
+
+
+def _retire(template: _Template) -> None:
+    _templates.remove(template)
+    template.retire()
+
+
+@atexit.register
+def end_templates() -> None:
+    """One that has forks ends after the last of them."""
+    with _lock:
+        while _templates:
+            _retire(_templates[0])
+
+
+def _disown() -> None:
+    global _lock
+    _lock = threading.RLock()
+    while _templates:
+        _templates.pop().disown()
+
+
+os.register_at_fork(after_in_child=_disown)

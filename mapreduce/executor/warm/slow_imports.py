@@ -1,0 +1,52 @@
+"""Measures how long the user's code takes to import libraries.
+
+Python has no event for the end of an import, and a wrapper would show in tracebacks and warnings.
+So a thread looks at the stack of the main thread, as a sampling profiler does.
+"""
+
+import contextlib
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Iterator
+
+from mapreduce.usercode.shipping.ownership import is_own_file
+
+SAMPLE_S = 0.1
+
+
+class SlowImports:
+    def __init__(self) -> None:
+        self.cpu_s: dict[str, float] = {}
+        """The processor time for each library, with all that it imports."""
+        self._is_measuring = threading.Event()
+        self._last_cpu_s = 0.0
+        self._thread = threading.get_ident()
+        threading.Thread(target=self._sample, daemon=True).start()
+
+    @contextlib.contextmanager
+    def measuring(self) -> Iterator[None]:
+        self._last_cpu_s = time.process_time()
+        self._is_measuring.set()
+        try:
+            yield
+        finally:
+            self._is_measuring.clear()
+
+    def _sample(self) -> None:
+        never = threading.Event()
+        while self._is_measuring.wait() and not never.wait(SAMPLE_S):
+            before_s, self._last_cpu_s = self._last_cpu_s, time.process_time()
+            if library := self._being_imported():
+                self.cpu_s[library] = self.cpu_s.get(library, 0.0) + self._last_cpu_s - before_s
+
+    def _being_imported(self) -> str:
+        """The outermost library whose top level is running, or ""."""
+        stack = [frame for frame, _ in traceback.walk_stack(sys._current_frames()[self._thread])]
+        for frame in reversed(stack):
+            if frame.f_code.co_name == "<module>" and not is_own_file(frame.f_code.co_filename):
+                package = str(frame.f_globals.get("__name__", "")).partition(".")[0]
+                if package not in ("__main__", "mapreduce", "dynamo"):
+                    return package
+        return ""

@@ -1,0 +1,300 @@
+"""Each action gets new processes, which are forks of a template."""
+
+import os
+import resource
+import signal
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import msgspec
+import psutil
+import pytest
+
+from mapreduce.errors import JobFailed
+from mapreduce.executor import launching
+from mapreduce.executor.templates import imports, stock
+from mapreduce.jobs.specs import Code, JobSpec, SideFile
+from mapreduce.usercode import preloading
+from tests.mapreduce.bench import Bench, alive
+from tests.mapreduce.executor.warm.notebook import Notebook
+from tests.waiting import DEADLINE_S, wait_until
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply: only Linux forks")
+
+TEMPLATE = "os.getppid()"
+
+
+def program(folder: Path, text: str, **variables: str) -> str:
+    """What a program prints that has imported nothing else."""
+    head = "import os, sys\nfrom mapreduce import Dataset, Job\n"
+    head += "def in_task(f, **how): return Dataset.range(1).map(lambda _: f()).collect(**how)[0]\n"
+    (folder / "program.py").write_text(head + textwrap.dedent(text))
+    command = [sys.executable, "program.py"]
+    done = subprocess.run(
+        command, cwd=folder, env=os.environ | variables, text=True, capture_output=True
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def test_an_action_has_its_own_process_and_finds_nothing_of_the_last(notebook: Notebook) -> None:
+    notebook.cell("import csv")
+    first, (template, limit) = notebook.run(f"{TEMPLATE}, csv.field_size_limit(7)")
+    assert not psutil.pid_exists(first)
+    assert notebook.run(f"{TEMPLATE}, csv.field_size_limit()")[1] == (template, limit)
+    assert psutil.Process(template).ppid() == os.getpid()
+
+
+def lower_a_limit(notebook: Notebook) -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_MSGQUEUE)
+    resource.setrlimit(resource.RLIMIT_MSGQUEUE, (soft - 1, hard))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda notebook: notebook.patch.setenv("COLOUR", "red"),
+        lambda notebook: notebook.patch.chdir(notebook.site),
+        lambda notebook: notebook.patch.syspath_prepend(notebook.home / "more"),
+        lower_a_limit,
+        lambda notebook: notebook.install("library", ""),
+    ],
+    ids=["environment", "folder", "path", "limit", "package"],
+)
+def test_a_template_is_replaced_after_a_change(notebook: Notebook, change) -> None:
+    _, old = notebook.run(TEMPLATE)
+    change(notebook)
+    assert notebook.run(TEMPLATE)[1] != old
+    assert not psutil.pid_exists(old)
+
+
+def test_but_not_for_a_new_module_of_the_user(notebook: Notebook) -> None:
+    _, template = notebook.run(TEMPLATE)
+    notebook.write(notebook.home / "fresh.py", "VALUE = 7")
+    assert notebook.run(f"{TEMPLATE}, __import__('fresh').VALUE")[1] == (template, 7)
+
+
+def test_only_the_latest_templates_stay(notebook: Notebook) -> None:
+    notebook.patch.setattr(stock, "MOST", 2)
+    one, two, again, three = (
+        notebook.run(TEMPLATE, env={"TOKEN": f"a long secret {n}"})[1] for n in (1, 2, 1, 3)
+    )
+    assert again == one
+    assert [psutil.pid_exists(pid) for pid in (one, two, three)] == [True, False, True]
+
+
+def test_an_idle_template_ends_and_the_next_action_gets_another(notebook: Notebook) -> None:
+    shorten = "template.IDLE_S = 0.2; template.main("
+    notebook.patch.setattr(
+        launching, "_TEMPLATE", launching._TEMPLATE.replace("template.main(", shorten)
+    )
+    _, template = notebook.run(TEMPLATE)
+    wait_until(lambda: not alive(template), "the end of the template")
+    assert notebook.run(TEMPLATE)[1] != template
+
+
+def test_a_fork_inherits_no_file_and_no_handler_of_its_template(bench: Bench) -> None:
+    show = (
+        "links = [os.path.realpath(f'/proc/self/fd/{fd}') for fd in os.listdir('/proc/self/fd')]\n"
+        "print(sum('socket' in link for link in links), sum('pipe' in link for link in links))\n"
+        "print(signal.getsignal(signal.SIGCHLD), signal.set_wakeup_fd(-1), sys.argv, sys.path[:-1])"
+    )
+    bench.run("pass", job="parked")
+    forked = bench.run(show, job="forked").output
+    spawned = bench.run(show, job="spawned", env={launching.START_METHOD: "spawn"}).output
+    assert forked == spawned != ""
+
+
+def test_the_start_method_is_a_setting(notebook: Notebook) -> None:
+    notebook.patch.setenv(launching.START_METHOD, "spawn")
+    assert notebook.run(TEMPLATE)[1] == os.getpid()
+    notebook.cell("load = per_process(lambda: os.urandom(9), keep=True)")
+    assert notebook.run("load()") == notebook.run("load()")
+    notebook.patch.setenv(launching.START_METHOD, "spoon")
+    with pytest.raises(JobFailed, match="START_METHOD must be fork or spawn, not 'spoon'"):
+        notebook.run("0")
+
+
+# Faults ------------------------------------------------------------------------------------------
+
+
+def test_a_template_that_is_killed_takes_its_forks_along_and_the_slot_goes_on(bench: Bench) -> None:
+    tell = bench.tell("pids", "f'{os.getppid()} {os.getpid()} {child.pid}'")
+    start = "child = subprocess.Popen(['sleep', '600'], start_new_session=True)"
+    bench.executor.start(*bench.order(f"{start}\n{tell}\ntime.sleep(600)"))
+    template, *others = map(int, bench.told("pids").split())
+    os.kill(template, signal.SIGTERM)
+    assert "killed by SIGTERM" in bench.done.get(timeout=DEADLINE_S).error
+    wait_until(lambda: not any(map(alive, others)), "the end of the fork and its child")
+    assert bench.run("print('next')", number=2).output == "next\n"
+
+
+def test_a_template_that_is_stopped_holds_up_nothing(bench: Bench) -> None:
+    stop = "os.kill(os.getppid(), signal.SIGSTOP)"
+    assert "exit code 3" in bench.run(f"{stop}\nos._exit(3)").error
+    assert bench.run(stop, job="two").error == ""
+    assert bench.run("print('next')", job="three").output == "next\n"
+
+
+def with_import(notebook: Notebook, text: str) -> None:
+    """Let templates import a library with this text."""
+    notebook.install("library", f"import os, time\n{text}")
+    notebook.patch.setattr(imports, "_FOR_LOCAL_RUNS", frozenset({"library"}))
+
+
+@pytest.mark.parametrize("text", ["os.abort()", "raise SystemExit", "raise ImportError"])
+def test_a_library_that_breaks_the_template_fails_no_job(notebook: Notebook, text: str) -> None:
+    with_import(notebook, text)
+    assert [notebook.run("7")[1] for _ in range(2)] == [7, 7]
+
+
+def test_what_an_import_prints_reaches_no_task(notebook: Notebook, capsys) -> None:
+    with_import(notebook, "print('noise' * 100_000, end='')\nprint('noise', end='')")
+    assert notebook.run("print('own'), 'library' in sys.modules")[1] == (None, True)
+    assert "noise" not in capsys.readouterr().err
+
+
+def test_an_attempt_ends_while_its_template_still_imports(notebook: Notebook) -> None:
+    gate = notebook.home / "gate"
+    with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")
+    with pytest.raises(JobFailed, match="time limit"):
+        notebook.run("open('ran', 'w')", time_limit_s=0.05)
+    gate.touch()
+    assert notebook.run("7")[1] == 7
+    assert not (notebook.home / "ran").exists()
+
+
+def test_a_crash_tells_what_the_fork_had_used(bench: Bench) -> None:
+    outcome = bench.run("data = b'x' * (300 << 20)\nos.abort()")
+    assert "SIGABRT" in outcome.error
+    assert outcome.usage.peak_memory_bytes > 300 << 20
+
+
+# Libraries ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("fields", "kind", "has_numpy"),
+    [
+        ({}, "pickle", True),
+        ({}, "source", False),
+        ({"requirements": "numpy==2.0"}, "pickle", False),
+        ({"modules": (SideFile(name="own.py", path="own.py"),)}, "pickle", False),
+    ],
+)
+def test_which_jobs_get_libraries(fields, kind, has_numpy) -> None:
+    code = Code(kind=kind, libraries=("numpy", "numpy.f2py.__main__", "antigravity"))
+    spec = JobSpec(name="job", inputs=(), output="", code=code, **fields)
+    added = imports.for_job("store", spec) - imports.for_job("store", None)
+    assert added == ({"numpy"} if has_numpy else set())
+
+
+@pytest.mark.slow
+def test_a_job_finds_no_library_that_only_another_job_has_asked_for(bench: Bench) -> None:
+    def has_numpy(job: str, libraries: tuple[str, ...]) -> bool:
+        subjob, task = bench.order("print('numpy' in sys.modules)", job=job)
+        code = Code(kind="pickle", libraries=libraries)
+        asked = imports.for_job("local", msgspec.structs.replace(subjob.spec, code=code))
+        with pytest.MonkeyPatch.context() as patch:  # the bench's jobs are files
+            patch.setattr(imports, "for_job", lambda *_: asked)
+            bench.executor.start(subjob, task)
+            return bench.done.get(timeout=DEADLINE_S).output == "True\n"
+
+    assert [has_numpy("a", ()), has_numpy("b", ("numpy",)), has_numpy("c", ())] == [
+        False,
+        True,
+        False,
+    ]
+
+
+@pytest.mark.slow
+def test_the_template_has_what_the_program_has_imported_or_its_formats_need(tmp_path: Path) -> None:
+    printed = program(
+        tmp_path,
+        f"""
+        def show():
+            print(*in_task(lambda: [one for one in {preloading.LIBRARIES} if one in sys.modules]))
+        show()
+        import numpy
+        show()
+        Dataset.range(1).map_batches(lambda table: table, format="arrow")
+        show()
+        """,
+    )
+    assert printed.splitlines() == ["", "numpy", "numpy pandas pyarrow"]
+
+
+@pytest.mark.slow
+def test_variables_and_thread_counts_apply_before_a_library_is_imported(tmp_path: Path) -> None:
+    pytest.importorskip("threadpoolctl")
+    printed = program(
+        tmp_path,
+        """
+        import numpy
+        def threads(key, value):
+            assert "numpy" in sys.modules
+            import threadpoolctl
+            yield threadpoolctl.threadpool_info()[0]["num_threads"], 0
+        for options in ({"env": {"OPENBLAS_NUM_THREADS": "1"}}, {"cpus": 1}, {}):
+            print(Job("threads", mapper=threads, **options).run("range:1")[0][0])
+        """,
+    )
+    assert printed.split()[:2] == ["1", "1"]
+    assert int(printed.split()[2]) > 1 or len(os.sched_getaffinity(0)) == 1
+
+
+@pytest.mark.slow
+def test_each_library_computes_in_forks_and_draws_its_own_numbers(tmp_path: Path) -> None:
+    pytest.importorskip("sklearn")
+    printed = program(
+        tmp_path,
+        """
+        import numpy, pandas, pyarrow, pyarrow.compute, scipy.linalg, scipy.stats, sklearn.cluster
+
+        def computed():
+            points = numpy.random.default_rng(1).random((3000, 40))
+            table = pyarrow.table({"key": numpy.arange(300_000) % 3})
+            return (
+                float(scipy.linalg.svdvals(points.T @ points)[0].round()),
+                int(sklearn.cluster.KMeans(2, random_state=1).fit(points).inertia_),
+                table.group_by("key").aggregate([("key", "count")])["key_count"].to_pylist(),
+                int(table.to_pandas()["key"].sum()),
+            )
+
+        def drawn():
+            return (
+                numpy.random.random(),
+                numpy.random.default_rng().random(),
+                scipy.stats.norm.rvs(),
+                pandas.Series(range(10**6)).sample(2).sum(),
+                pyarrow.compute.random(1)[0].as_py(),
+                sklearn.utils.shuffle(numpy.arange(10**6))[:2].sum(),
+            )
+
+        print([in_task(computed), in_task(computed)] == [computed()] * 2)
+        mapper = lambda key, value: [(0, drawn())]
+        numbers = [Job("a", mapper=mapper, params={"n": n}).run("range:1")[0][1] for n in (1, 2)]
+        print(*(one != other for one, other in zip(*numbers)))
+        """,
+    )
+    assert printed.split() == ["True"] * 7
+
+
+@pytest.mark.slow
+def test_a_word_count_imports_nothing_of_the_engine_in_its_fork(tmp_path: Path) -> None:
+    """Each process of each action would pay for it."""
+    (tmp_path / "book.txt").write_text("to be or not to be\n")
+    printed = program(
+        tmp_path,
+        """
+        def late(_):
+            from mapreduce.usercode.isolation.installed import _noted_modules as of_template
+            return [name for name in sys.modules.keys() - of_template if name.startswith(ENGINE)]
+        ENGINE = "mapreduce.", "dynamo."
+        counts = Dataset.read("book.txt").flat_map(str.split).count_by(str.lower)
+        print(sorted({name for names in counts.map(late).collect(processes=1) for name in names}))
+        """,
+    )
+    assert printed == "[]\n"
