@@ -25,6 +25,7 @@ BENCHMARKS = {
     "dashboard": "its pages with 100 nodes and 100,000 tasks, and what they cost the master",
     "tiny": "a tiny job on a warm cluster, beside PySpark, Dask and Ray",
     "actions": "a trivial local action after the first, beside inline and Dask",
+    "processes": "the processor time of a cold command, and of actions with libraries",
     "jobs": "word count and sort on a cluster of three nodes, beside the local runner",
     "deaths": "a word count in whose middle a worker, a node or the leading master is killed",
     "promises": "the time until another master leads, and until a killed job is gone",

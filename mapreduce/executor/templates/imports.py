@@ -28,7 +28,13 @@ _FOR_WORKERS = _FOR_ALL | _FOR_PROGRAMS | {"dynamo.net.client.client"}
 def for_job(files: Files, spec: JobSpec | None) -> frozenset[str]:
     """`files` is as for `Executor`; `spec` is None if the job is not known yet."""
     engine = _FOR_WORKERS if files == "store" else _FOR_LOCAL_RUNS
-    if spec is None or spec.code.kind != "pickle":
+    if spec is None:
+        return engine
+    if spec.reuses:
+        engine |= {"mapreduce.reuse.code.task"}
+    if spec.code.compared.checksums:
+        engine |= {"mapreduce.own_modules.comparison"}
+    if spec.code.kind != "pickle":
         return engine
     # These jobs may bring their own version of a library, or a module that configures it.
     libraries = () if spec.requirements or spec.modules else spec.code.libraries
