@@ -43,9 +43,13 @@ def dynamo(
 
 @pytest.fixture(scope="package")
 def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """A cluster that runs, with a file at /texts/hamlet."""
-    folder = tmp_path_factory.mktemp("cluster")
-    config = write_config(folder, workers=2, slots=1)
+    """A cluster that runs, with a file at /texts/hamlet. It has one node, which halves the cost
+    of a job."""
+    yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=1)
+
+
+def with_hamlet(folder: Path, nodes: int) -> Iterator[ClusterConfig]:
+    config = write_config(folder, nodes=nodes, workers=2, slots=1, settings="fsync = no")
     with running(config):
         (folder / "hamlet").write_text(TEXT)
         arguments = ["put", str(folder / "hamlet"), "/texts/", "--config", str(config.path)]

@@ -39,6 +39,8 @@ pytestmark = pytest.mark.slow
 
 OBJECTS = [(number, PurePosixPath(f"/{number}")) for number in range(200)]
 """Harmless, but not plain data."""
+NUMBERS = "range:4"
+"""The input of which `paths_mapper` makes them. Each number is a task."""
 CONTROLS = "\x1b]2;x\x07\x9b\x08"
 ESCAPED = r"\x1b]2;x\x07\x9b\x08"
 
@@ -81,14 +83,14 @@ def ann_types(cluster, *words):
 def paths_mapper():
     class Paths(Mapper):
         def map(self, key, value):
-            yield value, PurePosixPath(f"/{value}")
+            return [(number, PurePosixPath(f"/{number}")) for number in range(value, 200, 4)]
 
     return Paths
 
 
 def objects_of(person, name, output_format="pickle", **options):
     job = Job(name, mapper=paths_mapper(), reducer=Reducer, output_format=output_format, **options)
-    return person.submit(job, "range:200", name=name, output=f"/out/{name}").results()
+    return person.submit(job, NUMBERS, name=name, output=f"/out/{name}").results()
 
 
 def read_in_a_job(person, path, input_format="pickle"):
@@ -174,7 +176,7 @@ def test_data_between_steps_is_what_the_job_wrote(ann, eve, tmp_path, change):
 
     first = Step(mapper=paths_mapper(), reducer=Reducer, reducers=1)
     job = Job("steps", steps=[first, Step(mapper=Held), Step(mapper=Mapper)], max_attempts=1)
-    handle = ann.submit(job, "range:200")
+    handle = ann.submit(job, NUMBERS)
     wait_until((tmp_path / "waits").exists, "the second step")
     folder = f"/_runs/{handle.record()['run']}"
     if change == "added":
@@ -206,7 +208,7 @@ def test_each_input_of_a_join_has_its_own_rules(ann, eve, tmp_path, change, says
     put(eve, path, encoded("pickle", OBJECTS if change == "file" else [(200, "plain")]))
     first, second = Step(mapper=paths_mapper(), reducer=Reducer), Step(mapper=Held)
     join = Step(inputs=[second, first, Input(path, "pickle")])
-    handle = ann.submit(Job("join", steps=[first, second, join], max_attempts=1), "range:200")
+    handle = ann.submit(Job("join", steps=[first, second, join], max_attempts=1), NUMBERS)
     wait_until((tmp_path / "waits").exists, "the second step to have read the first")
     if change == "first step":
         change_in_place(eve.store, f"/_runs/{handle.record()['run']}/step-1/part-00000")
@@ -238,7 +240,7 @@ def test_sandboxed_tasks_follow_the_same_rules(tmp_path):
         job = Job(
             "steps", steps=[Step(mapper=paths_mapper(), reducer=Reducer), Step(mapper=Mapper)]
         )
-        result = ann.submit(job, "range:200").results()
+        result = ann.submit(job, NUMBERS).results()
         assert sorted(result) == read_in_a_job(ann, result.output) == OBJECTS
         with pytest.raises(JobFailed, match="only as plain data"):
             read_in_a_job(eve, result.output)
@@ -318,7 +320,7 @@ def test_every_runner_checks_its_result(eve, runner, merged):
         "steps", steps=[Step(mapper=paths_mapper()), last], output_format="pickle", merged=merged
     )
     folder = f"/out/{runner}-{merged}"
-    result = job.run("range:200", output=f"dynamo://{folder}", runner=runner)
+    result = job.run(NUMBERS, output=f"dynamo://{folder}", runner=runner)
     assert list(result) == OBJECTS
     put(eve, f"{folder}/{result.parts[-1]}", encoded("pickle", [(1, "forged")]))
     with pytest.raises(OutputChanged):
@@ -387,7 +389,7 @@ def test_a_terminal_gets_escaped_keys_and_a_pipe_exact_ones(cluster, ann, eve):
 def test_each_person_has_a_cache_that_others_can_neither_use_nor_change(cluster, ann, eve):
     def reused(person):
         job = Job("cached", mapper=paths_mapper(), reducer=Reducer, reuse=True)
-        return person.run(job, "range:200").summary["steps"][0]["map"]["reused"] > 0
+        return person.run(job, NUMBERS).summary["steps"][0]["map"]["reused"] > 0
 
     assert [reused(person) for person in (ann, ann, eve, eve)] == [False, True, False, True]
     entry = next(eve.store.list("piece:cache:entry:ann:"))

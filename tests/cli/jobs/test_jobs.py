@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,7 @@ from dynamo.errors import DynamoError
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from tests.cli.conftest import TEXT, Call, done, failed
+from tests.cli.conftest import TEXT, Call, done, failed, with_hamlet
 from tests.waiting import DEADLINE_S, wait_until
 
 WORDCOUNT = Path(__file__).parents[3] / "examples" / "wordcount.py"
@@ -47,6 +48,11 @@ class MyMapper(Mapper):
 
 class MyReducer(Reducer): ...
 """
+
+
+@pytest.fixture(scope="module")
+def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
+    yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=3)
 
 
 def new_job(mapreduce: Call, name: str, source: Path = WORDCOUNT, *more: str) -> Result:

@@ -16,11 +16,22 @@ from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
 from mapreduce.reuse.cluster.entries import ENTRIES, CacheEntry
+from tests import lengths
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
 from tests.mapreduce.cluster.test_cache import with_the_same_crc
 from tests.mapreduce.reuse.here import read
-from tests.mapreduce.reuse.rows import ALL, CLASSES, FILES, NONE, Failed, Project, Ran, Rows
+from tests.mapreduce.reuse.rows import (
+    ALL,
+    CLASSES,
+    FILES,
+    NONE,
+    SOURCES,
+    Failed,
+    Project,
+    Ran,
+    Rows,
+)
 from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
@@ -49,7 +60,21 @@ def place(mapreduce: Call) -> Iterator[OnTheCluster]:
 
 
 class TestRows(Rows):
-    pass
+    def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
+        """A cluster runs the steps of a pipeline as it runs classes: one such row will do in CI."""
+        if "project" in metafunc.fixturenames:
+            in_ci = (
+                2
+                if metafunc.function is Rows.test_an_edited_reducer_runs_with_what_follows_it
+                else 1
+            )
+            metafunc.parametrize("project", lengths.first(SOURCES, in_ci=in_ci), indirect=True)
+
+    @pytest.fixture
+    def project(
+        self, request: pytest.FixtureRequest, tmp_path: Path, place: OnTheCluster
+    ) -> Project:
+        return Project(tmp_path, place, SOURCES[request.param])
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from click.testing import CliRunner
 from dynamo.cli.dynamo import main as dynamo_main
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
-from tests.cli.conftest import Call, done, failed
+from tests.cli.conftest import Call, done, failed, with_hamlet
 from tests.cli.pages import blocks, commands, prints
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -29,6 +29,11 @@ PAGE = "\n".join((ROOT / "docs" / name).read_text("utf-8") for name in PAGES)
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
 
 PATIENT = re.search(r"# patient\.py\n.*?(?=```)", PAGE, re.DOTALL)[0]
+
+
+@pytest.fixture(scope="module")
+def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
+    yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=3)
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def ini(tmp_path_factory):
     folder = tmp_path_factory.mktemp("cluster")
-    loaded = write_config(folder, workers=1, slots=1)
+    loaded = write_config(folder, nodes=1, workers=1, slots=1)
     with running(loaded):
         with Client(list(config.load(folder / "cluster.ini").node_addresses.values())) as store:
             files.write(store, "/words", io.BytesIO(TEXT.encode()))
