@@ -1,6 +1,7 @@
 """The package runs without the checkout, however it is installed: wheel, sdist or git.
 
-It also runs with the lowest versions that pyproject.toml allows, and on the newest Python.
+It also runs with the lowest versions that pyproject.toml allows, on the newest Python, and without
+a C compiler.
 """
 
 import os
@@ -77,7 +78,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def packages(repository: Path) -> Path:
-    """A folder with the sdist and the wheel, built by the backend that pyproject.toml names."""
+    """A folder with the sdist, and the wheel built from it, by the backend in pyproject.toml."""
     folder = repository.parent / "packages"
     python = new_python(repository.parent / "builder")
     settings = PYPROJECT["build-system"]
@@ -85,10 +86,16 @@ def packages(repository: Path) -> Path:
         run(repository, python, "-m", "pip", "install", *settings["requires"])
     except AssertionError as error:
         pytest.skip(f"pip can't install {settings['requires']}, perhaps without an index: {error}")
-    for kind in ("sdist", "wheel"):
-        program = f"import {settings['build-backend']} as it; it.build_{kind}({str(folder)!r})"
-        run(repository, python, "-c", program)
+    build = f"import sys, {settings['build-backend']} as it; getattr(it, sys.argv[1])(sys.argv[2])"
+    run(repository, python, "-c", build, "build_sdist", folder)
+    run(unpacked_sdist(folder, repository.parent), python, "-c", build, "build_wheel", folder)
     return folder
+
+
+def unpacked_sdist(packages: Path, folder: Path) -> Path:
+    run(folder, "tar", "-xf", next(packages.glob("*.tar.gz")))
+    [source] = folder.glob("dynamo_mapreduce-*")
+    return source
 
 
 def test_packages_have_files_in_place_of_links(packages: Path) -> None:
@@ -116,41 +123,49 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
     assert {name for name in folders if ".dist-info" not in name} == {"dynamo", "mapreduce"}
 
 
-# The last three tests install the sdist too.
-@pytest.mark.parametrize("source", lengths.first(["*.whl", "git", "*.tar.gz"], in_ci=2))
+# CI has each source, Python, set of versions and core once.
+IN_CI = [
+    ("wheel", "this", "pinned", "compiled"),
+    ("git", "newest", "pinned", "compiled"),
+    ("sdist", "oldest", "lowest", "python"),
+]
+OTHERS = [
+    ("git", "this", "pinned", "compiled"),
+    ("sdist", "oldest", "lowest", "compiled"),
+    ("sdist", "newest", "pinned", "compiled"),
+    ("sdist", "this", "pinned", "python"),
+]
+
+
+@pytest.mark.parametrize("row", lengths.first(IN_CI + OTHERS, in_ci=len(IN_CI)), ids="-".join)
 def test_an_installed_package_runs_jobs(
-    source: str, repository: Path, packages: Path, tmp_path: Path
+    row: tuple[str, str, str, str],
+    repository: Path,
+    packages: Path,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    python = new_python(tmp_path / "environment")
-    package = f"git+file://{repository}" if source == "git" else next(packages.glob(source))
-    check_first_commands(tmp_path, python, package, CONSTRAINTS)
+    source, age, versions, core = row
+    version = {"oldest": PYTHONS[0], "newest": PYTHONS[-1]}.get(age)
+    python = new_python(tmp_path / "venv", find_python(version) if version else sys.executable)
+    package = {
+        "wheel": next(packages.glob("*.whl")),
+        "sdist": next(packages.glob("*.tar.gz")),
+        "git": f"git+file://{repository}",
+    }[source]
+    if core == "python":
+        monkeypatch.setitem(ENVIRONMENT, "CC", str(tmp_path / "no-compiler"))
+        package = unpacked_sdist(packages, tmp_path)  # pip may have a wheel of it in its cache
+    constraints = CONSTRAINTS
+    if versions == "lowest":
+        constraints = tmp_path / "lowest.txt"
+        constraints.write_text("\n".join(map(lowest, PYPROJECT["project"]["dependencies"])))
+
+    check_first_commands(tmp_path, python, package, constraints, core)
 
     assert run(tmp_path, python.with_name("dynamo"), "--version").startswith("dynamo, version")
     run(tmp_path, python.with_name("mapreduce"), "run", "wc.py", "book.txt", "-o", "out")
     assert (tmp_path / "out/part-00000").read_text() == COUNTS
-
-
-def test_without_a_compiler_it_installs_and_runs_jobs(
-    packages: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setitem(ENVIRONMENT, "CC", str(tmp_path / "no-compiler"))
-    python = new_python(tmp_path / "environment")
-    # A folder, because pip may have a wheel of the sdist in its cache.
-    run(tmp_path, "tar", "-xf", next(packages.glob("*.tar.gz")))
-    [source] = tmp_path.glob("dynamo_mapreduce-*")
-    check_first_commands(tmp_path, python, source, CONSTRAINTS, core="python")
-
-
-def test_the_lowest_allowed_versions_run_a_cluster(packages: Path, tmp_path: Path) -> None:
-    python = new_python(tmp_path / "environment", find_python(PYTHONS[0]))
-    constraints = tmp_path / "lowest.txt"
-    constraints.write_text("\n".join(map(lowest, PYPROJECT["project"]["dependencies"])))
-    check_first_commands(tmp_path, python, next(packages.glob("*.tar.gz")), constraints)
-
-
-def test_the_newest_python_runs_a_cluster(packages: Path, tmp_path: Path) -> None:
-    python = new_python(tmp_path / "environment", find_python(PYTHONS[-1]))
-    check_first_commands(tmp_path, python, next(packages.glob("*.tar.gz")), CONSTRAINTS)
 
 
 def lowest(dependency: str) -> str:
@@ -171,7 +186,7 @@ def find_python(version: str) -> Path:
 
 
 def check_first_commands(
-    folder: Path, python: Path, package: str | Path, constraints: Path, core: str = "compiled"
+    folder: Path, python: Path, package: str | Path, constraints: Path, core: str
 ) -> None:
     """The README's four commands install the package and count words on a cluster."""
     install, *others = first_commands((ROOT / "README.md").read_text())
