@@ -130,7 +130,7 @@ fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSani
 	cd build/fuzz && LD_PRELOAD="$$(gcc -print-file-name=libasan.so)" \
 		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
 		$(abspath $(BIN))/python $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
-		tests/mapreduce/data/shuffle/test_core.py -k 'not other_sources'
+		tests/mapreduce/data/shuffle/test_core.py -k 'not other_sources' $(if $(SHORT),-m 'hypothesis and not long')
 
 soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --seed $(SEED)
