@@ -162,8 +162,8 @@ class Parents:
         from mapreduce.executor import launching
 
         def template(fd: int, mark: str, origin: launching.Origin) -> subprocess.Popen:
-            if "cloudpickle" in origin.imports:
-                self._for_tasks = TABLES if "pandas" in origin.imports else PROGRAMS
+            if "cloudpickle" in origin.engine:
+                self._for_tasks = TABLES if "pandas" in origin.libraries else PROGRAMS
             try:
                 return start(fd, mark, origin)
             finally:

@@ -8,8 +8,8 @@ import secrets
 import subprocess
 import sys
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
 
 from mapreduce.processes import killing, sandbox, syscalls
 from mapreduce.processes.launched import Spawned
@@ -40,15 +40,18 @@ _TEMPLATE = (
 streams that its forks need."""
 
 
-class Origin(NamedTuple):
+@dataclass(frozen=True)
+class Origin:
     """Processes of equal origins begin alike."""
 
     surroundings: object
     """What `here` has returned."""
-    variables: Mapping[str, str]
+    variables: Mapping[str, str] = field(repr=False)
     """They are added to the environment."""
-    imports: frozenset[str] = frozenset()
-    """The modules that its template has imported."""
+    libraries: frozenset[str] = frozenset()
+    """The modules of libraries that its template has imported."""
+    engine: frozenset[str] = field(default=frozenset(), compare=False)
+    """The same for this package. They make no difference to a job but time."""
 
 
 def here() -> object:

@@ -115,7 +115,10 @@ class TaskProcess:
         self._selector.register(self._tail.fd, selectors.EVENT_READ)
         self._channel = ChildChannel(self._connection)
         self._watch = UsageWatch(self._process)
+        self._limit_s = 0.0
         self._deadline: float | None = None
+        self._is_starting = is_fork
+        """True while its template may still import, which is not the time of an attempt."""
         self._subjob: SubjobSpec | None = None
         """The last subjob that was sent to the child."""
         self.spent = False
@@ -290,6 +293,7 @@ class TaskProcess:
 
     def limit_time(self, limit_s: float) -> None:
         """Start the time limit of an attempt; 0 is none."""
+        self._limit_s = limit_s
         self._deadline = time.monotonic() + limit_s if limit_s else None
 
     def _receive(self) -> Outcome | AttemptProgress | None:
@@ -299,6 +303,9 @@ class TaskProcess:
             self._channel.flush()
             if self._channel.has_queued:
                 wait_s = min(wait_s, _FLUSH_POLL_S)
+            if self._is_starting:
+                self._is_starting = not self.pid
+                self.limit_time(self._limit_s)
             if self._deadline is not None:
                 wait_s = min(wait_s, self._deadline - time.monotonic())
                 if wait_s <= 0:

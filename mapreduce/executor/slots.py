@@ -165,8 +165,9 @@ class Slot:
         return launching.forks(self._config.allowance, self.setup.env)
 
     def _origin(self, spec: JobSpec | None) -> Origin:
-        modules = imports.for_job(self._config.files, spec) if self._forks() else frozenset()
-        return Origin(launching.here(), self._variables(), modules)
+        libraries = imports.of_libraries(spec if self._forks() else None)
+        engine = imports.of_engine(self._config.files, spec)
+        return Origin(launching.here(), self._variables(), libraries, engine)
 
     def _started(self, origin: Origin) -> TaskProcess:
         config = msgspec.structs.replace(self._config, allowance=self._limits())

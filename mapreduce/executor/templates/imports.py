@@ -25,17 +25,21 @@ _FOR_LOCAL_RUNS = _FOR_ALL | {"mapreduce.data.outputs.folder", "mapreduce.runner
 _FOR_WORKERS = _FOR_ALL | _FOR_PROGRAMS | {"dynamo.net.client.client"}
 
 
-def for_job(files: Files, spec: JobSpec | None) -> frozenset[str]:
+def of_engine(files: Files, spec: JobSpec | None) -> frozenset[str]:
     """`files` is as for `Executor`; `spec` is None if the job is not known yet."""
-    engine = _FOR_WORKERS if files == "store" else _FOR_LOCAL_RUNS
-    if spec is None:
-        return engine
-    if spec.reuses:
-        engine |= {"mapreduce.reuse.code.task"}
-    if spec.code.compared.checksums:
-        engine |= {"mapreduce.own_modules.comparison"}
-    if spec.code.kind != "pickle":
-        return engine
-    # These jobs may bring their own version of a library, or a module that configures it.
-    libraries = () if spec.requirements or spec.modules else spec.code.libraries
-    return engine.union(_FOR_PROGRAMS, filter(preloading.is_allowed, libraries))
+    modules = _FOR_WORKERS if files == "store" else _FOR_LOCAL_RUNS
+    if spec and spec.code.kind == "pickle":
+        modules |= _FOR_PROGRAMS
+    if spec and spec.code.compared.checksums:
+        modules |= {"mapreduce.own_modules.comparison"}
+    if spec and spec.reuses:
+        modules |= {"mapreduce.reuse.code.task"}
+    return modules
+
+
+def of_libraries(spec: JobSpec | None) -> frozenset[str]:
+    """None for a job that may bring its own version of a library, or a module that configures it.
+    The names come from a user, so a worker takes only those that it knows to be harmless."""
+    if spec is None or spec.code.kind != "pickle" or spec.requirements or spec.modules:
+        return frozenset()
+    return frozenset(filter(preloading.is_allowed, spec.code.libraries))

@@ -8,6 +8,7 @@ import _socket  # gevent can't patch it: its sockets belong to one thread
 import array
 import atexit
 import contextlib
+import dataclasses
 import os
 import secrets
 import signal
@@ -33,7 +34,7 @@ class _Template:
 
     def __init__(self, origin: Origin) -> None:
         self.origin = origin
-        """Its `imports` grow."""
+        """Its `libraries` grow."""
         self._forks: set[Fork] = set()
         self._is_retired = False
         self._mark = secrets.token_hex(8)
@@ -50,8 +51,8 @@ class _Template:
 
     def can_serve(self, origin: Origin) -> bool:
         """True if its forks would be the same as those of a new template."""
-        is_alike = self.origin._replace(imports=origin.imports) == origin
-        return is_alike and self.origin.imports <= origin.imports
+        is_alike = dataclasses.replace(self.origin, libraries=origin.libraries) == origin
+        return is_alike and self.origin.libraries <= origin.libraries
 
     def fork(self, origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
         self.origin = origin
@@ -63,7 +64,7 @@ class _Template:
             output, their_output = os.pipe()
             unless_sent.callback(os.close, output)
             sent.callback(os.close, their_output)
-            request = msgspec.msgpack.encode(Request(origin.imports, scratch))
+            request = msgspec.msgpack.encode(Request(origin.engine | origin.libraries, scratch))
             rights = array.array("i", [*fds, their_output, their_status.fileno()])
             ancillary = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, rights)]
             self._requests.sendmsg([request], ancillary, socket.MSG_NOSIGNAL)
@@ -123,7 +124,8 @@ def fork(origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
             if not template.is_alive or template.origin.surroundings != origin.surroundings:
                 _retire(template)
         able = (template for template in _templates if template.can_serve(origin))
-        best = max(able, key=lambda one: len(one.origin.imports), default=None) or _Template(origin)
+        best = max(able, key=lambda one: len(one.origin.libraries), default=None)
+        best = best or _Template(origin)
         _templates[:] = [best, *(template for template in _templates if template is not best)]
         for template in _templates[MOST:]:
             _retire(template)

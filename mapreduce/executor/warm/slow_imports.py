@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from mapreduce.usercode.shipping.ownership import is_own_file
 
 SAMPLE_S = 0.1
+_NO_LIBRARIES = ("__main__", "dynamo", "mapreduce")
 
 
 class SlowImports:
@@ -36,17 +37,20 @@ class SlowImports:
 
     def _sample(self) -> None:
         never = threading.Event()
+        modules, library = len(sys.modules), ""
         while self._is_measuring.wait() and not never.wait(SAMPLE_S):
             before_s, self._last_cpu_s = self._last_cpu_s, time.process_time()
-            if library := self._being_imported():
+            if library or modules != len(sys.modules):  # else no import has begun
+                modules, library = len(sys.modules), self._being_imported()
+            if library:
                 self.cpu_s[library] = self.cpu_s.get(library, 0.0) + self._last_cpu_s - before_s
 
     def _being_imported(self) -> str:
         """The outermost library whose top level is running, or ""."""
-        stack = [frame for frame, _ in traceback.walk_stack(sys._current_frames()[self._thread])]
-        for frame in reversed(stack):
-            if frame.f_code.co_name == "<module>" and not is_own_file(frame.f_code.co_filename):
-                package = str(frame.f_globals.get("__name__", "")).partition(".")[0]
-                if package not in ("__main__", "mapreduce", "dynamo"):
-                    return package
-        return ""
+        top_levels = [
+            (frame.f_code.co_filename, str(frame.f_globals.get("__name__")).partition(".")[0])
+            for frame, _ in traceback.walk_stack(sys._current_frames()[self._thread])
+            if frame.f_code.co_name == "<module>"
+        ]
+        libraries = (name for file, name in reversed(top_levels) if not is_own_file(file))
+        return next((name for name in libraries if name not in _NO_LIBRARIES), "")

@@ -7,11 +7,12 @@ import subprocess
 import sys
 import textwrap
 from pathlib import Path
+from queue import Empty
 
-import msgspec
 import psutil
 import pytest
 
+from mapreduce import Dataset
 from mapreduce.errors import JobFailed
 from mapreduce.executor import launching
 from mapreduce.executor.templates import imports, stock
@@ -156,14 +157,30 @@ def test_what_an_import_prints_reaches_no_task(notebook: Notebook, capsys) -> No
     assert "noise" not in capsys.readouterr().err
 
 
-def test_an_attempt_ends_while_its_template_still_imports(notebook: Notebook) -> None:
+def test_an_action_ends_while_its_template_still_imports(notebook: Notebook) -> None:
+    begun, gate = notebook.home / "begun", notebook.home / "gate"
+    wait = f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)"
+    with_import(notebook, f"open({str(begun)!r}, 'w').close()\n{wait}")
+
+    def interrupt(status: object) -> None:
+        if begun.exists():
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        Dataset.range(1).map(lambda _: Path("ran").touch()).collect(progress=interrupt)
+    gate.touch()
+    assert Dataset.range(1).map(lambda _: 7).collect() == [7]
+    assert not (notebook.home / "ran").exists()
+
+
+def test_the_time_limit_of_a_task_does_not_cover_the_imports_of_its_template(notebook, bench):
     gate = notebook.home / "gate"
     with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")
-    with pytest.raises(JobFailed, match="time limit"):
-        notebook.run("open('ran', 'w')", time_limit_s=0.05)
+    bench.executor.start(*bench.order("signal.pause()", time_limit_s=0.01))
+    with pytest.raises(Empty):
+        bench.done.get(timeout=0.3)
     gate.touch()
-    assert notebook.run("7")[1] == 7
-    assert not (notebook.home / "ran").exists()
+    assert "time limit" in bench.done.get(timeout=DEADLINE_S).error
 
 
 def test_a_crash_tells_what_the_fork_had_used(bench: Bench) -> None:
@@ -187,26 +204,16 @@ def test_a_crash_tells_what_the_fork_had_used(bench: Bench) -> None:
 def test_which_jobs_get_libraries(fields, kind, has_numpy) -> None:
     code = Code(kind=kind, libraries=("numpy", "numpy.f2py.__main__", "antigravity"))
     spec = JobSpec(name="job", inputs=(), output="", code=code, **fields)
-    added = imports.for_job("store", spec) - imports.for_job("store", None)
-    assert added == ({"numpy"} if has_numpy else set())
+    assert imports.of_libraries(spec) == ({"numpy"} if has_numpy else set())
 
 
 @pytest.mark.slow
-def test_a_job_finds_no_library_that_only_another_job_has_asked_for(bench: Bench) -> None:
-    def has_numpy(job: str, libraries: tuple[str, ...]) -> bool:
-        subjob, task = bench.order("print('numpy' in sys.modules)", job=job)
-        code = Code(kind="pickle", libraries=libraries)
-        asked = imports.for_job("local", msgspec.structs.replace(subjob.spec, code=code))
-        with pytest.MonkeyPatch.context() as patch:  # the bench's jobs are files
-            patch.setattr(imports, "for_job", lambda *_: asked)
-            bench.executor.start(subjob, task)
-            return bench.done.get(timeout=DEADLINE_S).output == "True\n"
+def test_a_job_finds_no_library_that_only_another_job_has_asked_for(bench, monkeypatch):
+    def has_numpy(job: str, *libraries: str) -> bool:
+        monkeypatch.setattr(imports, "of_libraries", lambda _: frozenset(libraries))
+        return bench.run("print('numpy' in sys.modules)", job=job).output == "True\n"
 
-    assert [has_numpy("a", ()), has_numpy("b", ("numpy",)), has_numpy("c", ())] == [
-        False,
-        True,
-        False,
-    ]
+    assert [has_numpy("a"), has_numpy("b", "numpy"), has_numpy("c")] == [False, True, False]
 
 
 @pytest.mark.slow
