@@ -22,7 +22,11 @@ _FOR_PROGRAMS = frozenset(
     }
 )
 _FOR_LOCAL_RUNS = _FOR_ALL | {"mapreduce.data.outputs.folder", "mapreduce.runners.local.packstore"}
-_FOR_WORKERS = _FOR_ALL | _FOR_PROGRAMS | {"dynamo.net.client.client"}
+_FOR_WORKERS = (_FOR_ALL | _FOR_PROGRAMS) | {
+    "dynamo.net.client.client",
+    "mapreduce.data.inputs.store",
+    "mapreduce.data.outputs.store",
+}
 
 
 def of_engine(files: Files, spec: JobSpec | None) -> frozenset[str]:

@@ -1,8 +1,10 @@
 """Repeated actions on a real cluster: their connections, their requests and their records."""
 
+import csv
 import gc
 import io
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -21,6 +23,7 @@ from mapreduce import Cluster, Dataset
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobFailed
 from mapreduce.runners.cluster import connections
+from tests.mapreduce.bench import alive
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -56,6 +59,16 @@ def test_threads_share_the_connections(ini):
     with ThreadPoolExecutor(3) as threads:
         assert list(threads.map(times, range(3))) == [[""], ["word"], ["wordword"]]
     assert connections.kept(ini) is first
+
+
+def test_each_job_has_its_own_process_which_ends_with_it(cluster):
+    def change(_):
+        return os.getpid(), os.getppid(), csv.field_size_limit(1000)
+
+    (one, *first), (two, *second) = (WORDS.map(change).collect(cluster=cluster)[0] for _ in "12")
+    assert first == second, "the same template, and the setting as it was"
+    assert one != two
+    wait_until(lambda: not (alive(one) or alive(two)), "the end of the processes")
 
 
 def test_a_quiet_action_needs_five_requests(ini, monkeypatch):
