@@ -185,6 +185,9 @@ def _is_wrapped(referent: Any) -> bool:
 
 def _name_in_library(value: Any) -> str | None:
     """The name of an object that belongs to a library, such as `sys.stderr` or `os.environ`."""
+    for stream in ("stdin", "stdout", "stderr"):  # programs replace these
+        if getattr(sys, stream) is value:
+            return f"sys.{stream}"
     names = (_objects_in(module).get(id(value)) for module in ("sys", type(value).__module__))
     return next((name for name, one in filter(None, names) if one is value), None)
 

@@ -7,8 +7,9 @@ import sys
 import pytest
 from click.testing import CliRunner
 
+import mapreduce
 from dynamo.cli.mapreduce import main
-from mapreduce import Dataset, Job, LocalCluster
+from mapreduce import Dataset, Job
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 FILES = {
@@ -73,7 +74,7 @@ BY_IMPORT = [
 
 @pytest.fixture(scope="module")
 def cluster():
-    with LocalCluster(nodes=1, workers=1) as started:
+    with mapreduce.LocalCluster(nodes=1, workers=1) as started:
         yield started
 
 

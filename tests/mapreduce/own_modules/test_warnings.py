@@ -9,7 +9,7 @@ from mapreduce.own_modules import checksums
 
 SETTINGS = """
     import argparse, collections, dataclasses, datetime, enum, functools, logging, os, pathlib
-    import random, re, sqlite3, threading
+    import random, re, threading
     from mapreduce import per_process
     LIMIT, UNUSED, TOKEN, FOLDER = 1, 1, None, pathlib.Path("a")
     STOP, WEIGHTS, LARGE = {"a", "b", "c"}, {"a": 1, "b": 2}, list(range(100_001))
@@ -17,7 +17,7 @@ SETTINGS = """
     WORD, ZONE, EMPTY = re.compile("a"), datetime.UTC, set()
     DATA = pathlib.Path(__file__).parent / "data"
     PATHS = {"up": os.path.dirname(DATA.parent), "url": f"sqlite:///{DATA.resolve()}/a.db"}
-    db, log, chance = sqlite3.connect(":memory:"), logging.getLogger(__name__), random.Random()
+    db, log, chance = (row for row in ()), logging.getLogger(__name__), random.Random()
     SERVICE = {"db": db, "tries": 1}
     KEYS = [lambda: 1, lambda: 2]
     key = KEYS[0]

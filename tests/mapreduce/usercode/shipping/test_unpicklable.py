@@ -9,9 +9,9 @@ from mapreduce.errors import JobError
 from tests.mapreduce.executor.warm.notebook import Notebook
 
 RATES = """
-    import sqlite3
-    LIMIT, db = 1, sqlite3.connect(":memory:")
-    def rate(n): return db.execute("select 1")
+    import threading
+    LIMIT, db = 1, threading.Lock()
+    def rate(n): return db.locked()
     class Client:
         def __init__(self): self.size, self.links = 1, [db]
         def ask(self, n): return self.links
