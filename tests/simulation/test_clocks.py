@@ -23,7 +23,8 @@ def racing(seed, skew_s=0.0):
 
 
 def expect(rule, plans, monkeypatch):
-    """Some plan breaks `rule`, and breaks no rule once the patches are undone."""
+    """Some plan breaks `rule`, and breaks no rule once the patches are undone. Callers begin
+    with a plan that is known to do so."""
     for plan in plans:
         if any(violation.rule == rule for violation in simulate(plan).violations):
             monkeypatch.undo()
@@ -46,7 +47,7 @@ def replace_verdict(monkeypatch, right, wrong):
 @pytest.mark.parametrize("rule", ["read again", "written twice"])
 def test_a_later_time_for_a_put_that_was_replaced_is_detected(rule, monkeypatch):
     replace_verdict(monkeypatch, Verdict.DONE, Verdict.REWRITE)
-    expect(rule, range(1, 201), monkeypatch)
+    expect(rule, range(7, 207), monkeypatch)
 
 
 def test_a_repeated_put_that_passes_for_a_first_try_is_detected(monkeypatch):
@@ -63,7 +64,7 @@ def test_a_write_that_a_slow_clock_loses_silently_is_detected(verdict, monkeypat
 def test_a_margin_for_writes_that_came_just_before_a_put_is_detected(monkeypatch):
     age_s = Acknowledgements.age_s
     monkeypatch.setattr(Acknowledgements, "age_s", lambda *asked: max(0.0, age_s(*asked) - 0.05))
-    expect("resurrected", (racing(seed, skew_s=0.05) for seed in range(1, 201)), monkeypatch)
+    expect("resurrected", (racing(seed, skew_s=0.05) for seed in range(50, 250)), monkeypatch)
 
 
 def test_members_that_trust_the_clock_of_the_reaper_are_detected(monkeypatch):
@@ -73,7 +74,7 @@ def test_members_that_trust_the_clock_of_the_reaper_are_detected(monkeypatch):
         return reapable(reaper, msgspec.structs.replace(request, expire_at={}))
 
     monkeypatch.setattr(Reaper, "_reapable", trusting)
-    expect("lost write", range(REAPING_EVERY, 2001, REAPING_EVERY), monkeypatch)
+    expect("lost write", range(4 * REAPING_EVERY, 2001, REAPING_EVERY), monkeypatch)
 
 
 @lengths.seeds(in_ci=2, long=5)

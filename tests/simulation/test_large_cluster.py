@@ -18,7 +18,7 @@ def is_balanced(ring_state: RingState) -> bool:
     return all(shares[member] in (least, least + 1) for member in ring_state.members)
 
 
-@pytest.mark.parametrize("nodes", lengths.first([200, 1000], in_ci=1))
+@pytest.mark.parametrize("nodes", lengths.first([250, 1000], in_ci=1))
 def test_hundreds_of_new_nodes_agree_and_share_the_partitions_evenly(nodes: int) -> None:
     cluster = LargeCluster(nodes, partitions=nodes * 2048 // 1000)
     cluster.until(cluster.has_settled)
