@@ -56,11 +56,21 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
     return (yield)
 
 
+def _is_quick(config: pytest.Config) -> bool:
+    return "not slow" in config.option.markexpr.split(" and ")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """`make test` need not import a module whose tests are all slow."""
+    if _is_quick(config) and collection_path.match("test_*.py"):
+        return b"\npytestmark = pytest.mark.slow\n" in collection_path.read_bytes() or None
+    return None
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """`make test` leaves out slow tests, and most examples of the others."""
     config.addinivalue_line("markers", "spawns: its processes start afresh, not as forks")
-    is_short = "not slow" in config.option.markexpr
-    default = "short" if is_short else "repeatable"
+    default = "short" if _is_quick(config) else "repeatable"
     settings.load_profile(config.getoption("--hypothesis-profile") or default)
     if examples := os.environ.get("FUZZ_EXAMPLES"):  # `make fuzz`
         settings.register_profile(

@@ -7,7 +7,6 @@ from functools import cache
 from typing import Any
 
 import fsspec
-from moto.moto_server.threaded_moto_server import ThreadedMotoServer
 
 
 def new_folder() -> str:
@@ -26,6 +25,8 @@ def client() -> Any:
 def _bucket() -> str:
     """The bucket of a server that runs as long as this process. How to get there says the
     environment, as for anybody's S3."""
+    from moto.moto_server.threaded_moto_server import ThreadedMotoServer  # takes a second
+
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
     server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)
     server.start()
