@@ -132,6 +132,7 @@ def test_servers_that_were_being_started_are_stopped(tmp_path: Path, start) -> N
     assert cluster.running() == {}
 
 
+@pytest.mark.slow
 def test_a_server_whose_terminal_closes_ends_as_by_sigterm(tmp_path: Path, start) -> None:
     write_config(tmp_path, nodes=1, masters=0, workers=0)
     server = start("dynamo.cli.dynamo", "serve", "n1")

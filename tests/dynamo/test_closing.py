@@ -105,6 +105,7 @@ DISCARDING = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", PUBLISHING + DISCARDING)
 @pytest.mark.parametrize(("mode", "new"), [("wb", b"new"), ("wt", "new")])
 @pytest.mark.parametrize("compression", [None, "gzip", "bz2", "xz", "zip"])

@@ -34,6 +34,7 @@ def write_json(path: Path, rows: list[Row]) -> Path:
 # Average and variance ----------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("far", [0, 1e9])
 def test_average_and_variance(tmp_path: Path, far: float) -> None:
     """Far from zero too, where a sum of squares would have no digits left."""
@@ -63,6 +64,7 @@ def test_average_and_variance(tmp_path: Path, far: float) -> None:
 # Join --------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_join(tmp_path: Path, runner: str) -> None:
     chance = random.Random(5)

@@ -77,6 +77,7 @@ def test_grep_in_what_is_no_text(tmp_path: Path) -> None:
     assert ran.lines == [f"{path}:0\tfine", f"{path}:5\tnot \ufffd fine"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("runner", "descending"), [("inline", "no"), ("inline", "yes"), ("local", "no")]
 )

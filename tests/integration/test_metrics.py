@@ -130,6 +130,7 @@ def test_names_and_units_follow_the_conventions(cluster: ClusterConfig) -> None:
         promtool("check", "metrics", stdin=read(address))
 
 
+@pytest.mark.slow
 def test_the_example_rules_are_valid_and_fire() -> None:
     promtool("check", "rules", "alerts.yml")
     promtool("test", "rules", "alerts_test.yml")

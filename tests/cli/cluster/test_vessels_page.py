@@ -17,6 +17,7 @@ PAGE = (ROOT / "docs/origins/vessels.md").read_text("utf-8")
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
 
 
+@pytest.mark.slow
 def test_the_page_is_true(
     config: ClusterConfig, mapreduce: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -79,6 +79,7 @@ def test_only_a_mapper_only_a_reducer_or_tasks_that_sort(here: Path) -> None:
         Path("out").rename(f"out-{len(list(Path().iterdir()))}")
 
 
+@pytest.mark.slow
 def test_options_say_how_lines_are_made(here: Path) -> None:
     Path("book.txt").write_text("b.2.x\na.1.y\nb.1.z\na.2.v\n")
     fields = ("--field-separator", ".", "--key-fields", "2", "--partition-fields", "1")
@@ -94,6 +95,7 @@ def test_options_say_how_lines_are_made(here: Path) -> None:
     assert Path("out/part-00000").read_text() == "b\t2.x\na\t1.y\nb\t1.z\na\t2.v\n"
 
 
+@pytest.mark.slow
 def test_a_map_task_can_have_one_file(here: Path) -> None:
     for lines in range(3):
         Path("stop", f"{lines}.txt").write_text("x\n" * lines)
@@ -118,6 +120,7 @@ def test_what_comes_first_is_source_or_an_input() -> None:
         is_source("wc.py", {"mapper": "Words", "reducer": "./sum.awk"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

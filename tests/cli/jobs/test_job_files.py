@@ -32,6 +32,7 @@ def run(folder: Path, source: bytes) -> Result:
     return CliRunner().invoke(main, command)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", AS_SAVED.values(), ids=AS_SAVED.keys())
 def test_a_job_file_runs_as_editors_save_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: bytes

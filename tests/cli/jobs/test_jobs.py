@@ -221,6 +221,7 @@ def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) 
     done(mapreduce("rm", "redone", "--output"))
 
 
+@pytest.mark.slow
 def test_a_job_of_a_program_has_no_files_to_update(mapreduce: Call, config: ClusterConfig) -> None:
     with Cluster(config.path) as cluster:
         cluster.run(Job("inside", mapper=Mapper, reducers=0), "/texts", output="/out/inside")
@@ -230,6 +231,7 @@ def test_a_job_of_a_program_has_no_files_to_update(mapreduce: Call, config: Clus
     done(mapreduce("rm", name, "--output"))
 
 
+@pytest.mark.slow
 def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
     source = tmp_path / "slow.py"
     source.write_text(SLOW)
@@ -344,6 +346,7 @@ def test_without_a_worker_a_job_does_not_start(
 # Mistakes ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_job_that_cannot_run_is_refused_before_anything_changes(
     mapreduce: Call, tmp_path: Path
 ) -> None:

@@ -20,6 +20,7 @@ def test_help_has_an_example(command: str) -> None:
     assert f"mapreduce json {command or 'master'} 6000" in result.stdout
 
 
+@pytest.mark.slow
 def test_what_they_import_is_light() -> None:
     program = (
         "import sys, dynamo.cli.mapreduce, dynamo.cli.jobs.json_commands; "

@@ -11,6 +11,7 @@ from mapreduce.errors import JobError
 from tests.cli.conftest import done, failed
 
 
+@pytest.mark.slow
 def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
     def names(*labels):
         options = [word for label in labels for word in ("--label", label)]
@@ -38,6 +39,7 @@ def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
         done(mapreduce("rm", "labelled", action, "--output", "--yes"))
 
 
+@pytest.mark.slow
 def test_other_labels_do_not_keep_tasks_from_being_reused(tmp_path):
     (tmp_path / "in").write_text("to be\n")
     for day in numpy.array(["monday", "tuesday"]):

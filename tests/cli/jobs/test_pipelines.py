@@ -93,6 +93,7 @@ def test_formats_follow_the_endings_or_the_options() -> None:
     assert list(map(json.loads, lines_in("out"))) == [['"to', 1], ['be"', 1]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "csv:header=word"])
 def test_a_function_returns_a_pipeline_for_its_parameters(format: str) -> None:
     options = f"--set least=3 --output-format {format} --partition-by size"
@@ -121,6 +122,7 @@ def reduce_tasks(folder: str) -> list[int]:
     return [(step.get("reduce") or {}).get("tasks", 0) for step in steps]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("inputs", "expected"), [("names", [0, 0]), ("names others", [1])])
 def test_inputs_of_the_command_are_a_small_side_by_their_size(
     inputs: str, expected: list[int], monkeypatch: pytest.MonkeyPatch
@@ -168,6 +170,7 @@ def test_a_small_side_in_the_store_is_broadcast(mapreduce: Call, config: Cluster
     assert reduce_tasks("got") == [0, 0]
 
 
+@pytest.mark.slow
 def test_wrong_uses_of_a_pipeline_are_explained() -> None:
     assert "needs an input" in run("words.py -o out", 2)
     assert "sets --reducers itself" in run("words.py hamlet -o out --reducers 2", 2)

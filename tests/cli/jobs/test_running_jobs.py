@@ -88,6 +88,7 @@ def patient(folder: Path, mapreduce: Call) -> Iterator[str]:
     done(mapreduce("rm", "hangs"))
 
 
+@pytest.mark.slow
 def test_jobs_are_listed_by_state_name_and_number(patient: str, mapreduce: Call) -> None:
     arguments = ("examples/wordcount.py", "--input", "/patient", "--output")
     for name in ("one", "two"):
@@ -100,6 +101,7 @@ def test_jobs_are_listed_by_state_name_and_number(patient: str, mapreduce: Call)
     done(mapreduce("rm", "one", "two", "--yes"))
 
 
+@pytest.mark.slow
 def test_removing_several_jobs_is_asked_about(patient: str, mapreduce: Call) -> None:
     done(mapreduce("run_job", patient))
     for answer, exit_code in (("n\n", 1), ("y\n", 2)):
@@ -111,6 +113,7 @@ def test_removing_several_jobs_is_asked_about(patient: str, mapreduce: Call) -> 
     assert "no job has a name like that" in done(mapreduce("rm", "x*")).stderr
 
 
+@pytest.mark.slow
 def test_two_jobs_by_name_are_asked_about_too_and_one_is_not(patient: str, mapreduce: Call) -> None:
     arguments = ("examples/wordcount.py", "--input", "/patient", "--output")
     for name in ("one", "two"):

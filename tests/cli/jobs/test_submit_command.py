@@ -139,6 +139,7 @@ def test_an_invalid_submission_changes_nothing(
     assert done(mapreduce("output", "first")).stdout == "be\t1\n"
 
 
+@pytest.mark.slow
 def test_a_job_whose_input_is_deleted_while_it_starts_fails(
     folder: Path, mapreduce: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -240,6 +241,7 @@ def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.Mo
     assert input_copies.find(store, ["x/a", "x/b"]).paths != found.paths[:2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "given",
     [

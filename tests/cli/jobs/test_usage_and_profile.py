@@ -29,6 +29,7 @@ def source(tmp_path: Path) -> Path:
     return tmp_path / "job.py"
 
 
+@pytest.mark.slow
 def test_run_prints_the_usage_and_the_hottest_line(mapreduce: Call, source: Path) -> None:
     source.with_name("in").write_text(TEXT)
     paths = source, source.with_name("in"), "-o", source.with_name("o")

@@ -12,6 +12,7 @@ Dynamo = Callable[..., Result]
 PEM = "-----BEGIN PUBLIC KEY-----\nMFkw\n-----END PUBLIC KEY-----\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "value",
     ["-7", "-.25", "-1e-3", "-inf", "-3 °C", "-$5", "->", "--", "---\ntitle: x\n", "- milk\n", PEM],

@@ -21,6 +21,7 @@ def tree(store):
     write_many(store, TREE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "expected"),
     [
@@ -42,6 +43,7 @@ def test_moves_and_copies_write_no_chunk(dynamo, store, command, expected):
     assert contents(collected(store)) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "complaint"),
     [

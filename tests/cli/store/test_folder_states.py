@@ -20,6 +20,7 @@ def runs(request, store):
     return [run_job(store, run, parts) for run, parts in zip(("old", "new"), request.param)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [1, 2])
 def test_a_deleted_output_is_that_of_one_run(dynamo, store, runs, version):
     done(dynamo("delete", "-r", "/out"))

@@ -48,6 +48,7 @@ def test_links_are_followed_or_reported(dynamo, store, tree):
     assert "skipped tree/sub/loop" in warnings and "skipped tree/broken" in warnings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["/d/../x", "/d/{}/x", "/d/./fine", "/d/..", "/d/", "/d/a\0"])
 def test_a_download_stays_in_its_folder(dynamo, store, tmp_path, key):
     key = key.format(tmp_path)

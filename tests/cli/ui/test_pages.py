@@ -206,6 +206,7 @@ def test_the_cluster_page_says_what_may_be_lost(config: ClusterConfig) -> None:
     assert "replicas is 1 in the cluster, but its nodes allow 3" in text
 
 
+@pytest.mark.slow
 def test_pages_warn_of_quotas_and_name_writers(config: ClusterConfig) -> None:
     cluster = Cluster(config, None)
     cluster.quota_warnings = lambda: Answer(["/lab has 90% of its quota"])
@@ -216,6 +217,7 @@ def test_pages_warn_of_quotas_and_name_writers(config: ClusterConfig) -> None:
     assert "annabel" in shown(cluster, "/data").text
 
 
+@pytest.mark.slow
 def test_readers_have_no_buttons(config: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> None:
     key = KeyFile(cluster="c", name="ann", role=Role.READER, public="p", secret="s", servers=("s",))
     assert "Kill…" in shown(Cluster(config, record()), "/jobs/wc").text
@@ -262,6 +264,7 @@ def test_a_form_needs_the_token_of_its_session(config: ClusterConfig) -> None:
     assert shown(cluster, "/jobs/wc/explode", **form).status == 404
 
 
+@pytest.mark.slow
 def test_an_action_that_has_succeeded_is_behind_a_link(config: ClusterConfig) -> None:
     name = "pipeline-1a2b3c4d"
     action = {"name": name, "output": f"/tmp/mapreduce/{name}"}

@@ -9,6 +9,7 @@ from mapreduce.report.record import of_reply
 pandas = pytest.importorskip("pandas")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("output_format", "item", "row"),
     [

@@ -47,6 +47,7 @@ def steps_of(state: JobState, **fields: object) -> list[step_graph.Box]:
     return steps
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "fields", "states"),
     [

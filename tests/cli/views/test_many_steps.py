@@ -21,6 +21,7 @@ def three_steps(folder: Path) -> Dataset[Any]:
     return pairs
 
 
+@pytest.mark.slow
 def test_an_error_names_its_step(tmp_path: Path) -> None:
     failing = three_steps(tmp_path).map(lambda pair: 1 / 0)
     with pytest.raises(JobFailed, match="step 3: reduce-00000 failed in its only attempt"):

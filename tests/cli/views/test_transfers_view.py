@@ -149,6 +149,7 @@ def test_a_plan_warns_of_quorums_that_can_not_be_met(config: ClusterConfig) -> N
     assert "gets will fail: R=2 can't be met by 1 members" in warnings
 
 
+@pytest.mark.slow
 def test_bytes_are_those_of_the_partitions_that_a_node_gets(config: ClusterConfig) -> None:
     cluster = stage(at_rest(), Change(ChangeKind.JOIN, "n4", address="10.0.0.4:7400"), "n1")
     sizes = [1000 * (partition + 1) for partition in range(8)]

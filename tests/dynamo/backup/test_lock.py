@@ -45,6 +45,7 @@ def test_the_lock_of_a_dead_process_is_free_at_once(folder, dead):
         assert dead not in folder.names("locks")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("namespace", ["", "of a container"])
 def test_a_number_from_another_namespace_says_nothing_of_its_process(folder, dead, namespace):
     holder = msgspec.json.decode(folder.read(dead)) | {"pid_namespace": namespace}

@@ -64,6 +64,7 @@ def replace_current(folder: Path) -> None:
     (folder / "CURRENT").write_bytes(b"MANIFEST-009999\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "damage",
     [
@@ -131,6 +132,7 @@ def test_a_log_that_is_torn_off_is_no_damage(engine: type[LocalDisk], folder: Pa
     disk.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "damage",
     [

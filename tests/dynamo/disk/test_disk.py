@@ -84,6 +84,7 @@ def test_the_last_write_of_a_key_in_a_batch_counts(disk: Disk) -> None:
     assert everything(disk) == [(b"b", b"2")]
 
 
+@pytest.mark.slow
 def test_sizes_and_contents_are_those_of_a_dict_after_any_commits(reopen: Reopen) -> None:
     disk, chance, expected = reopen(), Random(1), {}
     keys = [copy_key(partition, name) for partition in (0, 3, 300) for name in "ab"]

@@ -153,6 +153,7 @@ def test_a_full_disk_accepts_only_commits_that_may_use_the_reserve(engine, folde
         assert (everything(disk), in_files(folder)) == ({A: b"tombstone"}, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slice_bytes", [MIB, 64 * MIB])
 def test_the_space_of_small_records_comes_back_without_further_writes(
     engine, folder, monkeypatch, slice_bytes
@@ -199,6 +200,7 @@ def sizes_of(contents):
     return sizes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_old_data_moves_over_between_commits_and_restarts(engine, old_folder, seed):
     chance, expected = Random(seed), dict(OLD)

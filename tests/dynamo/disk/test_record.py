@@ -37,6 +37,7 @@ SIBLINGS = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.builds(Copy, st.text(), SIBLINGS))
 def test_a_copy_comes_back_as_it_was(copy: Copy) -> None:
     assert record.decode(record.encode(copy)) == copy

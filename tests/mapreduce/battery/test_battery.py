@@ -122,14 +122,21 @@ def spelled(value: Any) -> str:
 # On this machine ---------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("case", BATTERY, ids=lambda case: case.name)
+@pytest.mark.parametrize(
+    "case",
+    [
+        case if case in ON_CLUSTER else pytest.param(case, marks=pytest.mark.slow)
+        for case in BATTERY
+    ],
+    ids=lambda case: case.name,
+)
 def test_inline_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "inline")
 
 
 @pytest.mark.parametrize(
     "case",
-    [*ON_LOCAL[:3], *(pytest.param(case, marks=pytest.mark.slow) for case in ON_LOCAL[3:])],
+    [*ON_LOCAL[:1], *(pytest.param(case, marks=pytest.mark.slow) for case in ON_LOCAL[1:])],
     ids=lambda case: case.name,
 )
 def test_local_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:

@@ -124,6 +124,7 @@ def test_also_behind_values_that_can_not_change(tmp_path: Path) -> None:
     assert pairs_of(tmp_path, mapper=RefillsLater, reducer=Listed) == GROUPS
 
 
+@pytest.mark.slow
 def test_so_it_is_in_other_processes(tmp_path: Path) -> None:
     assert pairs_of(tmp_path, runner="local", mapper=RefillsKeys, reducer=Listed) == GROUPS
 

@@ -128,6 +128,7 @@ def test_equal_keys_meet_among_many_distinct_ones(reducer):
     assert found == {*map(repr, range(-4199, 0)), *(repr(keys[0]) for keys in KEYS)}
 
 
+@pytest.mark.slow
 def test_equal_group_keys_meet():
     keys = [key for keys in KEYS for key in keys]
     pairs = [((key, number), 1) for number, key in enumerate(keys)]

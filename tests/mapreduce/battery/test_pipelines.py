@@ -18,11 +18,13 @@ def test_a_pipeline_writes_the_lines(pipeline: Pipeline, runner: str, tmp_path: 
     pipelines.check(pipeline, f"{tmp_path}/given", f"{tmp_path}/out", runner=runner, processes=2)
 
 
+@pytest.mark.slow
 def test_take_and_sample(runner: str, tmp_path: Path) -> None:
     (tmp_path / "given").write_bytes(pipelines.TEXT)
     pipelines.check_actions(f"{tmp_path}/given", runner=runner, processes=2)
 
 
+@pytest.mark.slow
 def test_cleaning(runner: str, tmp_path: Path) -> None:
     (tmp_path / "given").write_bytes(pipelines.TEXT)
     pipelines.check_cleaning(f"{tmp_path}/given", f"{tmp_path}/out", runner=runner, processes=2)

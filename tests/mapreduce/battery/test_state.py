@@ -37,6 +37,7 @@ def test_so_it_does_in_a_source_file(run: Any, tmp_path: Path) -> None:
     traces.check(run(spec, code))
 
 
+@pytest.mark.slow
 def test_after_an_inline_run_program_and_process_are_as_before(tmp_path: Path) -> None:
     def state() -> list[Any]:
         held = (traces.number, traces.table, traces.words, traces.Traces.counts, traces.point)
@@ -68,6 +69,7 @@ class Counted(Mapper):
         return self.counts.items()
 
 
+@pytest.mark.slow
 def test_tries_that_look_for_a_bad_record_leave_nothing_to_each_other(tmp_path: Path) -> None:
     (tmp_path / "in").write_text("a\nb\na\nbad\na\n")
     job = Job("counted", mapper=Counted, skip_bad_records=1, max_attempts=2)

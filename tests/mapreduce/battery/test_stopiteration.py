@@ -209,6 +209,7 @@ def test_an_iterator_of_the_users_may_end(tmp_path: Path) -> None:
     assert pairs == [(2, 1), (1, 1), (0, 1)]
 
 
+@pytest.mark.slow
 def test_so_it_is_in_other_processes(tmp_path: Path) -> None:
     job = Job("stops", max_attempts=1, mapper=Words, reducer=Sum, sort_key=lengths)
     fails(job, tmp_path, "lengths", "'not'", runner="local")

@@ -139,12 +139,14 @@ class TestJobs:
         record = run(cluster, "tidy")
         wait_until(lambda: not list(cluster.store.list(store_keys.pieces(record["run"]))), "sweep")
 
+    @pytest.mark.slow
     def test_a_job_without_reducers_writes_the_mappers_pairs(self, cluster):
         record = run(cluster, "maponly", reducers=0)
         assert record["state"] == "succeeded", record["error"]
         assert record["output_records"] == sum(expected().values())
         assert record["reduce"]["total"] == 0
 
+    @pytest.mark.slow
     def test_keys_and_urls_are_read_and_a_url_is_written(self, cluster, tmp_path):
         for number in range(3):
             cluster.store.put(f"line-{number}", TEXT.encode())
@@ -203,6 +205,7 @@ class TestJobs:
         again = re.compile(rf"{task}\.([2-9]|\d\d+) done\n")
         wait_until(lambda: again.search(said(cluster, record, "worker")), "its end")
 
+    @pytest.mark.slow
     def test_reduces_begin_while_a_map_still_runs(self, cluster, tmp_path):
         go_on = tmp_path / "go on"
         code = WORDCOUNT.replace(
@@ -223,6 +226,7 @@ class TestJobs:
         assert ended(cluster, "early")["state"] == "succeeded"
         assert output_of(cluster, "early") == expected()
 
+    @pytest.mark.slow
     def test_what_a_task_prints_can_be_read_while_it_runs(self, cluster, tmp_path):
         go_on = tmp_path / "go on"
         code = WORDCOUNT.replace(
@@ -422,6 +426,7 @@ class TestBadInput:
             with pytest.raises(JobError, match="no job 'nobody'"):
                 getattr(cluster.connection, call)("nobody")
 
+    @pytest.mark.slow
     def test_jobs_that_are_not_in_the_right_state(self, cluster):
         cluster.connection.new_job(spec("idle"), WORDCOUNT)
         with pytest.raises(JobError, match="not running, it is new"):
@@ -453,6 +458,7 @@ class TestBadInput:
             cluster.connection.submit_job(spec("hasty", **changes), WORDCOUNT)
         assert list(cluster.store.list("job:hasty")) == []
 
+    @pytest.mark.slow
     def test_waiting_for_the_end_is_answered_at_once_when_it_comes(self, cluster):
         cluster.connection.submit_job(spec("awaited"), WORDCOUNT)
         while cluster.connection.await_job("awaited")["state"] == "running":
@@ -494,6 +500,7 @@ class TestAnyClient:
         assert ended(cluster, "plain")["state"] == "succeeded"
         assert [f["path"] for f in client.output("plain")["files"]] == ["/out/plain/part-00000"]
 
+    @pytest.mark.slow
     def test_a_job_is_watched_listed_and_killed(self, cluster, client, tmp_path):
         given = {"name": "plain-endless", "inputs": ["/books/0.txt"], "output": "/out/endless"}
         client.new_job(given, endless(tmp_path / "pids"))
@@ -506,6 +513,7 @@ class TestAnyClient:
         wait_until(lambda: client.history("plain-endless"), "the history")
         assert [record["state"] for record in client.history("plain-endless")] == ["killed"]
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("call", "arguments", "says"),
         [

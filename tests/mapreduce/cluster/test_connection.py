@@ -61,6 +61,7 @@ def open_files() -> int:
     return len(list(Path("/proc/self/fd").iterdir()))
 
 
+@pytest.mark.slow
 def test_threads_that_call_leave_no_open_files(connection: Connection) -> None:
     connection.jobs()
     before = open_files()

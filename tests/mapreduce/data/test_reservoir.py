@@ -31,6 +31,7 @@ def test_it_holds_all_of_few_records() -> None:
         assert sorted(itertools.chain(*held(sizes, 5000))) == list(range(3000))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("period", [2, 3, 7, 24, 60, 64, 1000])
 def test_records_are_from_everywhere_whatever_comes_again(period: int) -> None:
     for part in held([40_000, 60_000], 20_000, 1000):

@@ -30,6 +30,7 @@ def test_a_folder_is_not_one_whose_name_goes_on() -> None:
         found(f"{folder}/lo")
 
 
+@pytest.mark.slow
 def test_the_mark_of_an_empty_folder_is_no_input_and_no_output() -> None:
     folder = s3.new_folder()
     put(f"{folder}/log/", b"")

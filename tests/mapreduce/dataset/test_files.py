@@ -214,6 +214,7 @@ def test_a_function_of_lists_may_return_a_table() -> None:
     assert framed.collect(**INLINE) == [{"n": 0}, {"n": 1}]
 
 
+@pytest.mark.slow
 def test_data_frames() -> None:
     frame = pandas.DataFrame({"id": [2**60 + 1, 2], "at": pandas.to_datetime(["2024", "2025"])})
     rows = Dataset.from_pandas(frame)

@@ -108,6 +108,7 @@ def test_the_parts_of_a_split_share_no_value_whatever_the_tasks():
     assert 40 < test.split([0.8, 0.2])[1].count(**INLINE) < 130
 
 
+@pytest.mark.slow
 def test_a_shuffle_follows_from_its_seed():
     def shuffled(seed, per_task, reducers):
         numbers = Dataset.range(300, per_task=per_task)

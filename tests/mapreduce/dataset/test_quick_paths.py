@@ -46,6 +46,7 @@ def written(dataset, format, folder):
 # Writing rows ------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "jsonlines"])
 @pytest.mark.parametrize("is_nested", [False, True])
 def test_a_dict_that_is_changed_and_yielded_again_is_written_as_it_was(format, is_nested, tmp_path):
@@ -61,6 +62,7 @@ def test_a_dict_that_is_changed_and_yielded_again_is_written_as_it_was(format, i
     assert found == [{"n": n, "seen": [n] if is_nested else None} for n in range(100)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "other",
     [
@@ -134,6 +136,7 @@ def test_an_error_names_the_position_of_a_line_of_json(tmp_path):
 # Sorting, adding and copying ---------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reverse", [False, True])
 def test_lines_are_sorted_with_all_their_repeats(reverse, tmp_path):
     lines = random.Random(1).choices(["", "a", "A", "é", "None", *map(str, range(300))], k=2000)
@@ -205,6 +208,7 @@ def test_only_the_allowed_bytes_stay_uncompressed():
     assert set(map(zstandard.decompress, frames)) == {content}
 
 
+@pytest.mark.slow
 def test_only_the_first_map_tasks_leave_their_pieces_uncompressed(tmp_path, monkeypatch):
     draw = random.Random(1)
     words = [draw.randbytes(20).hex() for _ in range(300)]

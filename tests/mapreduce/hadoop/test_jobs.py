@@ -454,6 +454,7 @@ def test_map_only_jobs_and_nothing_as_key_or_value(book: Path) -> None:
 # Several inputs, outputs and jobs ----------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_multiple_inputs_and_outputs(book: Path) -> None:
     class Pairs(Mapper):
         def map(self, key, value, context):
@@ -570,6 +571,7 @@ class Divides(Mapper):
         context.write(Text("a"), IntWritable(1 // 0))
 
 
+@pytest.mark.slow
 def test_a_job_of_processes_is_killed_and_leaves_no_output(book: Path) -> None:
     job = counting(book, mapper=Endless, runner="local", processes=1)
     assert job.status is None

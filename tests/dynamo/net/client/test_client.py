@@ -112,6 +112,7 @@ def test_locate_gives_the_nodes_that_store(client: Client, cluster: ClusterConfi
     assert client.put("some other key", b"", n=1).nodes == client.locate("some other key", n=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("call", "error", "complaint"),
     [
@@ -146,6 +147,7 @@ def test_siblings_that_would_be_too_large_are_refused_with_what_to_do(
         assert client.get("large", r=1).values == (b"merged",)
 
 
+@pytest.mark.slow
 def test_a_batch_that_fails_in_part_says_what_is_done_and_what_is_not(client: Client) -> None:
     client.put("part/0500", b"to last", w=3)
     items = {f"part/{number:04d}": b"%d" % number for number in range(1000)}
@@ -405,6 +407,7 @@ def test_two_nodes_cannot_share_a_disk(own_cluster: ClusterConfig, tmp_path: Pat
         disk_class(default_engine())(own_cluster.nodes[0].data)
 
 
+@pytest.mark.slow
 def test_a_batch_of_large_values_is_read_whole_though_one_answer_has_no_room(
     client: Client,
 ) -> None:

@@ -101,6 +101,7 @@ def test_asking_repairs_nothing(client: Client, cluster: ClusterConfig, key: str
     assert inspect.copies(key, cluster.node_addresses) == first
 
 
+@pytest.mark.slow
 def test_a_large_copy_is_told_whole(client: Client, cluster: ClusterConfig) -> None:
     value = bytes(8 << 20)
     client.put("large copy", value, w=3)
@@ -183,6 +184,7 @@ def test_a_delete_that_one_replica_alone_knows(
     assert "the key is deleted" in call(cluster, "explain", key).stdout
 
 
+@pytest.mark.slow
 @between_repairs
 def test_concurrent_copies(client: Client, cluster: ClusterConfig, key: str) -> None:
     first, second, _ = client.locate(key)

@@ -105,6 +105,7 @@ def test_a_slow_clock_reports_an_unknown_outcome_if_a_try_was_lost(own_cluster, 
     assert store.get(keys[0]).value is None
 
 
+@pytest.mark.slow
 def test_writers_that_race_through_different_nodes_get_no_error(cluster, connect):
     stores = [connect(cluster, node) for node in ("n1", "n2", "n3")]
     with ThreadPoolExecutor(12) as pool:

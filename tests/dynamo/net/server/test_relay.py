@@ -70,6 +70,7 @@ def test_a_folder_with_too_long_a_name_for_sockets_is_refused_and_nothing_left(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_behind_a_gate_one_reads_all_and_writes_what_is_one_s_own(
     cluster: ClusterConfig, folder: Path
 ) -> None:

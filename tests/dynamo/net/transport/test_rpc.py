@@ -113,6 +113,7 @@ def test_an_error_with_any_text_reaches_the_caller(client: Client) -> None:
         client("fail")
 
 
+@pytest.mark.slow
 def test_a_closed_client_leaves_nothing_to_the_garbage_collector(
     address: str, service: Service
 ) -> None:
@@ -256,6 +257,7 @@ def test_half_a_message_is_not_kept_for_ever(raw: socket) -> None:
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("raw", [60.0], indirect=True, ids=["not pinged"])
 def test_an_answer_that_nobody_reads_is_not_kept_for_ever(raw: socket) -> None:
     call = msgpack.packb([{"message_id": b"1", "v": 3}, "large", []])
@@ -271,6 +273,7 @@ def connections(port: int) -> int:
     return sum([ours.endswith(f":{port:04X}") and state == "01" for ours, _, state in ends])
 
 
+@pytest.mark.slow
 def test_no_message_is_kept_until_the_next_one_comes(client: Client) -> None:
     def messages() -> int:
         gc.collect()

@@ -174,6 +174,7 @@ def test_a_master_refuses_prefixes_of_reserved_keys(prefix, store, tmp_path):
         masters.lead().requests.new_job(job_spec(output=f"keys:{prefix}"), SOURCE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_runners_without_a_store_write_no_keys_and_say_so(runner, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -243,6 +243,7 @@ def test_of_silent_workers_only_those_that_joined_are_forgotten(tmp_path, monkey
         leadership.stop()
 
 
+@pytest.mark.slow
 def test_without_any_master_it_goes_on_asking(tmp_path, capfd):
     addresses = [f"127.0.0.1:{port}" for port in free_ports(2)]
     log: list[str] = []

@@ -26,6 +26,7 @@ def test_many_pairs_are_several_frames() -> None:
     assert read("pickle", content, block_sizes=[1000]) == pairs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("inside", [MAGIC, MARK, ESCAPED, MARK + MARK, encoded("pickle", [(1, 2)])])
 def test_what_looks_like_a_frame_inside_data_is_data(inside: bytes) -> None:
     frames = [[(frame, inside)] for frame in range(3)]

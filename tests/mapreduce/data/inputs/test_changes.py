@@ -43,6 +43,7 @@ def test_a_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
         place.remove("day.log")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["local", "file", "http", "store", "sftp", "ftp"])
 def test_a_file_that_is_removed_before_its_turn_fails_the_read(kind, tmp_path):
     with place_of(kind, tmp_path) as place:

@@ -237,6 +237,7 @@ def test_a_folder_of_the_web_that_cannot_be_listed_is_told(tmp_path: Path) -> No
         plan(f"{address}/logs/")
 
 
+@pytest.mark.slow
 def test_objects_that_stand_for_empty_folders_are_no_data() -> None:
     folder = s3.new_folder()
     bucket, _, key = folder.removeprefix("s3://").partition("/")

@@ -181,6 +181,7 @@ def test_a_signed_url_is_sent_as_it_is_also_after_a_redirect(query, form, tmp_pa
         assert read(form.format(f"{address}/latest")) == LINES
 
 
+@pytest.mark.slow
 def test_the_proxy_is_used_unless_the_server_is_exempt(tmp_path, monkeypatch):
     class Proxy(WithRanges):
         def translate_path(self, path):

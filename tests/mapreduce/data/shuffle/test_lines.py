@@ -308,6 +308,7 @@ def test_sort_says_why_it_failed(tmp_path: Path) -> None:
         list(sort.merged([tmp_path / "run", tmp_path / "gone"], TABS))
 
 
+@pytest.mark.slow
 def test_many_files_are_merged_by_a_process_that_may_open_few(tmp_path: Path) -> None:
     for number in range(100):
         (tmp_path / str(number)).write_bytes(b"key\t%d\n" % number)

@@ -116,6 +116,7 @@ ORDERS = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(ORDERS, max_size=8), st.lists(st.integers(1, 300), max_size=4), st.integers(1, 150))
 def test_whether_a_number_is_a_float_does_not_depend_on_splits(records, cuts, head_bytes) -> None:
     content = "".join(f"{json.dumps(record)}\n" for record in records).encode()

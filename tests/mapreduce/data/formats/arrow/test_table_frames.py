@@ -44,6 +44,7 @@ def read_tables(data, cuts=(), **options):
     return [batch.table for part in parts for batch in read(part, InMemory(data))]
 
 
+@pytest.mark.slow
 def test_each_row_is_read_once_wherever_the_file_is_cut(monkeypatch):
     monkeypatch.setattr(pickled, "TABLE_BYTES", 1)
     data = frames(TABLE)

@@ -117,6 +117,7 @@ def test_positions_and_lines_may_be_large(monkeypatch: pytest.MonkeyPatch) -> No
     assert [one.table["line"].type for one in (usual, large)] == ["string", "large_string"]
 
 
+@pytest.mark.slow
 def test_columns_of_parquet_are_as_in_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reading, "TABLE_ROWS", 40_000)
     pairs = [(f"é{number}", None if number % 3 else number) for number in range(70_000)]

@@ -194,6 +194,7 @@ def test_quoted_fields_hold_newlines_wherever_blocks_end() -> None:
         assert read("csv", content, block_sizes=[size]) == rows
 
 
+@pytest.mark.slow
 def test_many_rows_keep_their_positions() -> None:
     texts = ["line", "line", "two\nlines"]
     lines = [f'{number},"{texts[number % 3]}"\n' for number in range(10_000)]
