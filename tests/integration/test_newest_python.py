@@ -1,0 +1,32 @@
+"""Bytecode changes with each version of Python, so the code that reads it is tested on the newest
+too. This environment has only the libraries that these tests need, and no compiled core."""
+
+import pytest
+
+from tests.integration import test_package as package
+
+pytestmark = pytest.mark.systems
+
+LIBRARIES = "click cloudpickle lz4 msgspec numpy psutil pytest pytest-timeout rich zstandard"
+TESTS = (
+    "tests/mapreduce/data/test_once.py",
+    "tests/mapreduce/own_modules",
+    "tests/mapreduce/reuse/code/test_edits.py",
+    "tests/mapreduce/usercode/shipping/test_imports.py",
+    "tests/mapreduce/usercode/shipping/test_unpicklable.py",
+    "tests/mapreduce/battery/test_own_modules.py::test_here",
+)
+
+
+def test_the_code_that_reads_bytecode_works_there(tmp_path):
+    python = package.new_python(tmp_path / "venv", package.find_python(package.PYTHONS[-1]))
+    install = "-m", "pip", "install", "--constraint", package.CONSTRAINTS
+    package.run(tmp_path, python, *install, *LIBRARIES.split())
+    variables = f"PYTHONPATH={package.ROOT}", "PYTEST_ADDOPTS="
+    # The fixtures of all tests are left out: they need the libraries of clusters.
+    options = (
+        "--confcutdir=tests/mapreduce",
+        f"--basetemp={tmp_path / 'tests'}",
+        "-pno:cacheprovider",
+    )
+    package.run(package.ROOT, "env", *variables, python, "-m", "pytest", *options, *TESTS)
