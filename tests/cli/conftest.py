@@ -48,9 +48,9 @@ def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
     yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=1)
 
 
-def with_hamlet(folder: Path, nodes: int) -> Iterator[ClusterConfig]:
+def with_hamlet(folder: Path, nodes: int, patient: bool = True) -> Iterator[ClusterConfig]:
     config = write_config(folder, nodes=nodes, workers=2, slots=1, settings="fsync = no")
-    with running(config):
+    with running(config, patient=patient):
         (folder / "hamlet").write_text(TEXT)
         arguments = ["put", str(folder / "hamlet"), "/texts/", "--config", str(config.path)]
         assert CliRunner().invoke(dynamo_main, arguments).exit_code == 0

@@ -252,7 +252,9 @@ def test_a_sandbox_gets_variables_only_inside_and_the_requirements_that_are_sent
         job = Job("inside", mapper=look, env={"TOKEN": SECRET})
         assert list(admin.run(job, "/in")) == [(SECRET, False)]
         [outside] = (p for server, p in cluster.processes.running().items() if "w1" in str(server))
-        [bubblewrap] = psutil.Process(outside.pid).children()
+        [bubblewrap] = (
+            child for child in psutil.Process(outside.pid).children() if child.name() == "bwrap"
+        )
         assert "TOKEN" not in bubblewrap.environ()
         wheel(tmp_path / "wheels", "front", "1.0", requires="greet")
         for version in ("1.0", "2.0"):

@@ -1,6 +1,7 @@
 """docs/origins/vessels.md is true, on a real cluster."""
 
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -9,12 +10,18 @@ from click.testing import CliRunner
 from dynamo.cli.dynamo import main as dynamo_main
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
-from tests.cli.conftest import Call, done
+from tests.cli.conftest import Call, done, with_hamlet
 from tests.cli.pages import blocks, commands, prints
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs/origins/vessels.md").read_text("utf-8")
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
+
+
+@pytest.fixture
+def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
+    """The page shows after how many strikes a worker is lost."""
+    yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=3, patient=False)
 
 
 @pytest.mark.slow
