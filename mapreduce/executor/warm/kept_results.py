@@ -23,7 +23,7 @@ from mapreduce.executor.messages import KeptFunction
 from mapreduce.executor.warm import own_objects
 from mapreduce.executor.warm.reloads import Load, Reloads
 from mapreduce.executor.warm.sources import Sources
-from mapreduce.jobs.specs import JobSpec
+from mapreduce.jobs.specs import Dependency, JobSpec
 from mapreduce.reuse.code import files, watching
 from mapreduce.usercode import awaiting, current
 from mapreduce.usercode.isolation import processstate, randomness
@@ -40,7 +40,10 @@ _NOT_ASKED = (
 )
 _HAS_LOOP = "the job has async functions, and the result may belong to their event loop"
 _CHANGES_CODE = "it changes a global, or imports a module of yours; do either outside of it"
-_HOLDS_CODE = "its result holds a function, a class or a global of yours; return only data"
+_HOLDS_CODE = (
+    "its result holds a function, a class or a global of yours, or an object of a class of yours "
+    "that its code does not name; return only data, or name that class in it"
+)
 _HAS_SOURCES = "files that it has used change while it runs, or are too many to be checked"
 
 
@@ -58,6 +61,8 @@ class _Kept:
     sources: Sources
     named: dict[str, str]
     """The versions of the files and variables that its function names, and may have read."""
+    declared: tuple[Dependency, ...]
+    """The `depends_on` of the run that has made it."""
     seeds: dict[str, bytes]
     """The states of the random generators, if it has drawn numbers."""
     settings: Changes
@@ -132,19 +137,21 @@ class KeptResults:
             if kept.is_in_use:
                 self.reloads.lost(kept.load, "the job's code is loaded again for each task")
                 self._drop({kept}.__contains__)
-            elif reason := _adopt(kept, reach.classes, named):
+            elif reason := _adopt(kept, spec, reach.classes, named):
                 self.reloads.lost(kept.load, reason)
                 self._refuse()
             else:
                 return self._used_again(kept)
         self._make_room(call)
-        return self._make_and_keep(call, reach, named)
+        return self._make_and_keep(spec, call, reach, named)
 
     def _refuse(self) -> NoReturn:
         self.is_outdated = True  # the user's code may catch the error
         raise LoadedOnce("this process has an outdated result of per_process")
 
-    def _make_and_keep(self, call: _Call, reach: "Reach", named: dict[str, str]) -> Any:
+    def _make_and_keep(
+        self, spec: JobSpec, call: _Call, reach: "Reach", named: dict[str, str]
+    ) -> Any:
         before, seeds, context_calls = ProcessState(), randomness.states(), current.calls
         with self._sources.noted():
             new = self._new(call)
@@ -168,6 +175,7 @@ class KeptResults:
             markers=_markers(reach),
             sources=self._sources.copy(),
             named=named,
+            declared=spec.depends_on,
             seeds=seeds if has_drawn else {},
             settings=before.changes(),
         )
@@ -287,8 +295,10 @@ def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
     return found | sent | variables(reach.texts, "")
 
 
-def _adopt(kept: _Kept, classes: list[type], named: dict[str, str]) -> str:
+def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str]) -> str:
     """Make a result one of this run. Returns the reason if it has to be made again."""
+    if new := [one.name for one in spec.depends_on if one not in kept.declared]:
+        return f"{new[0]} of depends_on has changed"
     changed = {path for path, _ in named.items() ^ kept.named.items()}
     changed = {path for path in changed if files.absolute(path) not in kept.sources.written}
     if changed or not kept.sources.is_current():

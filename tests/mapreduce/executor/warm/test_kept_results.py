@@ -184,6 +184,13 @@ def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(noteboo
     assert (process, result != first[1]) == (first[0], True)
 
 
+def test_a_new_version_in_depends_on_counts(notebook: Notebook) -> None:
+    notebook.cell("import time")
+    define(notebook, "0")
+    made = [notebook.run("load()", depends_on=given)[1] for given in (1, 1, (), 2, 2)]
+    assert [made.index(one) for one in made] == [0, 0, 0, 3, 3]
+
+
 def test_a_variable_that_a_task_sets_counts(notebook: Notebook) -> None:
     notebook.cell("import time")
     define(notebook, "os.environ['MODE']")
