@@ -1,7 +1,8 @@
 """Finds in a module's file the environment variables that it reads when it is imported.
 
-A read is `environ[NAME]`, `environ.get(NAME)` or `getenv(NAME)` with the name as a literal, at the
-top level or in a function of the module that the top level calls.
+A read is `environ[NAME]`, or any call whose first argument is the name, such as `getenv(NAME)` or
+the user's own `setting(NAME)`. The name is a literal, at the top level or in a function of the
+module that the top level calls.
 """
 
 import ast
@@ -84,8 +85,8 @@ def _is_read(node: ast.AST, variable: str) -> bool:
     match node:
         case ast.Subscript(source, ast.Constant(name), ast.Load()) if name == variable:
             return ast.unparse(source).endswith("environ")
-        case ast.Call(function, [ast.Constant(name), *_]) if name == variable:
-            return ast.unparse(function).endswith(("environ.get", "getenv"))
+        case ast.Call(_, [ast.Constant(name), *_]):
+            return name == variable
     return False
 
 

@@ -133,7 +133,7 @@ def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple
 
 
 def _refusal(error: Exception, program: Program, late: _Names) -> JobError:
-    from mapreduce.usercode.shipping.unpicklable import culprit
+    from mapreduce.usercode.shipping.unpicklable import culprit, decorated
 
     tracer = _Tracer(io.BytesIO())
     with contextlib.suppress(Exception):
@@ -142,7 +142,8 @@ def _refusal(error: Exception, program: Program, late: _Names) -> JobError:
             value = vars(sys.modules[module])[name]
             tracer.sent.append(loading.make_module({"__name__": module, name: value}))
             tracer.dump(value)
-    found = culprit(tracer.sent, _can_pickle)
+    found = culprit(tracer.sent, functools.partial(_can_pickle, _DataPickler))
+    found = found or decorated(tracer.sent, functools.partial(_can_pickle, _Pickler))
     return JobError(
         f"the job's code can't be pickled{found and f' because of {found}'}: {error}. Make the "
         "object in a function with @mapreduce.per_process; or, if it belongs to a module of yours, "
@@ -188,6 +189,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 self.sources[name] = "".join(linecache.getlines(name))
             make, parts = self.dispatch_table[CodeType](value)
             return loading.make_code, (name, make, parts)
+        if value is os.environ or value is os.environb:  # a copy would have all its secrets
+            return getattr, (os, "environ" if value is os.environ else "environb")
         if isinstance(value, _CODE):
             self.code.append(value)
         if isinstance(value, functools._lru_cache_wrapper) and not _goes_by_name(value):
@@ -258,9 +261,9 @@ class _DataPickler(_Pickler):
         return (int, ()) if is_code else super().reducer_override(value)
 
 
-def _can_pickle(value: Any) -> bool:
+def _can_pickle(pickler: type[_Pickler], value: Any) -> bool:
     try:
-        _DataPickler(io.BytesIO()).dump(value)
+        pickler(io.BytesIO()).dump(value)
     except Exception:
         return False
     return True

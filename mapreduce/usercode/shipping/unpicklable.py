@@ -19,6 +19,14 @@ def culprit(sent: Sequence[Any], can_pickle: Callable[[Any], bool]) -> str:
     return ""
 
 
+def decorated(sent: Sequence[Any], can_pickle: Callable[[Any], bool]) -> str:
+    """The same if no variable is to blame: what a library's decorator has made of a function.
+    Here `can_pickle` enters all."""
+    wrappers = (one for one in sent if isinstance(one, FunctionType) and "__wrapped__" in vars(one))
+    failing = [one for one in wrappers if not can_pickle(one)]
+    return f"the decorator of {_name_of(failing[-1])}" if failing else ""
+
+
 def _variables(owner: Any) -> Iterator[tuple[str, Any]]:
     """Those of a function, module, class or object of the user."""
     if isinstance(owner, FunctionType):

@@ -28,6 +28,7 @@ READ = "REGION = os.environ['REGION']"
     [
         READ,
         "URL = 'https://' + os.getenv('REGION', 'test')",
+        "def setting(name): return os.environ[name]\nREGION = setting('REGION')",
         "class Config:\n region = os.environ.get('REGION')",
         "def ask(region=os.environ['REGION']): ...",
         "def read(): return os.environ['REGION']\ndef load(): return [read()]\nCONFIG = load()",
@@ -60,3 +61,13 @@ def test_also_with_the_option_on_one_machine(said):
 )
 def test_there_is_none_if_tasks_get_the_value_of_env(said, text, options):
     assert said(text, **options) == ""
+
+
+@pytest.mark.parametrize("cell", ["from os import environ; get = environ.get", "get = os.getenv"])
+def test_the_environment_itself_does_not_travel(notebook, monkeypatch, cell):
+    monkeypatch.setenv("REGION", "here")
+    monkeypatch.setenv("PASSWORD", "open sesame")
+    notebook.cell(cell)
+    assert notebook.run("get('REGION')", env={"REGION": "there"})[1] == "there"
+    job = Job("job", mapper=notebook.names["mapper"])
+    assert b"open sesame" not in job.pickled("range:1", output="out", as_objects=True)[1]

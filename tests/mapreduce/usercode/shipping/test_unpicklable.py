@@ -29,6 +29,10 @@ RATES = """
             "import rates\ndef make(link):\n def use(n): link\n return use\nuse = make(rates.db)",
             "`link`, which `use` uses",
         ),
+        (
+            "from functools import *\n@singledispatch\ndef show(n): ...\nuse = lambda n: show(n)",
+            "the decorator of `show`",
+        ),
         ("import rates\nuse = rates.Client().ask", "`db`, which `Client.__init__` uses"),
         ("import rates\ndef use(n): return rates.db", "`rates.db`, which `use` uses"),
         ("import plain\ndef use(n): plain.LIMIT", "`plain.lock`, whose whole module `use` uses"),
