@@ -129,13 +129,19 @@ FAULTS = {
     "a join that waits for one step": (JobRun, "ready", begins_too_early),
     "an ignored journal": (journal_entries, "replay", lambda *_, **__: ((), ())),
 }
+FIRST_RUNS = {
+    "no decision to retract": lambda: cut(not_committing),
+    "no retraction": lambda: cut(not_committing),
+    "no stored takeover": lambda: [simulate(Plan.drawn(10))],
+}
+"""Runs that show the rarest faults; the search begins with them."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
+@pytest.mark.parametrize("fault", FAULTS)
 def test_a_fault_in_the_life_of_a_run_is_found(fault, monkeypatch):
-    monkeypatch.setattr(*fault)
+    monkeypatch.setattr(*FAULTS[fault])
     scenarios = succeeding, not_committing, failing, killed
-    cuts = (cut(scenario, deposes=deposes) for scenario in scenarios for deposes in (False, True))
+    cuts = (cut(scenario, deposes=deposes) for scenario in scenarios for deposes in (True, False))
     seeds = (simulate(Plan.drawn(seed)) for seed in range(1, SEEDS))
-    assert any(run.violations for run in chain(*cuts, seeds))
+    assert any(run.violations for run in chain(FIRST_RUNS.get(fault, list)(), *cuts, seeds))
