@@ -21,9 +21,12 @@ DOCUMENTS = [
 
 @pytest.mark.parametrize("name", MODULES)
 def test_examples_in_docstrings_are_true(name: str) -> None:
-    result = doctest.testmod(importlib.import_module(name))
-    assert result.attempted > 0
-    assert result.failed == 0
+    runner = doctest.DocTestRunner(verbose=False)
+    for docstring in doctest.DocTestFinder().find(importlib.import_module(name)):
+        if docstring.examples:  # for each run a debugger looks at all source files in memory
+            runner.run(docstring)
+    assert runner.tries > 0
+    assert runner.failures == 0
 
 
 @pytest.mark.slow

@@ -98,6 +98,7 @@ def inside(module: str, layers: Iterable[str]) -> bool:
     return any(module == layer or module.startswith(layer + ".") for layer in layers)
 
 
+@functools.cache
 def layer_of(module: str) -> str | None:
     """The longest layer that holds `module`; a package's own __init__ is its own layer."""
     fitting = [layer for layer in LAYERS if inside(module, [layer])]
