@@ -57,6 +57,7 @@ def stated(text: str, before: str) -> int:
     return int(number.replace(",", ""))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("paper", PAPERS)
 def test_a_path_exists_and_has_the_stated_length(paper: str) -> None:
     assert stated(chapter(paper), "path has") == pytest.approx(lines_on_path(paper), rel=TOLERANCE)

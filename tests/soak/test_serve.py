@@ -4,10 +4,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import gevent
+import pytest
 
 from tests.soak.serve import greenlets
 
 
+@pytest.mark.slow
 def test_greenlets_are_counted() -> None:
     before = greenlets()
     made = [gevent.spawn(gevent.sleep, 0) for _ in range(50)]

@@ -52,6 +52,7 @@ def counting(name, by):
     return Dataset.range(2, per_task=2).map(lambda _: context().count(name, by))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", [numpy.uint8(200), numpy.True_, 3.0])
 def test_whole_numbers_of_any_type_are_counted_exactly(by, tmp_path):
     result = counting(numpy.str_("mine"), by).write(
@@ -60,6 +61,7 @@ def test_whole_numbers_of_any_type_are_counted_exactly(by, tmp_path):
     assert result.counters["mine"] == 2 * int(by)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "by"), [("a", 0.5), ("a", "1"), ("a", float("nan")), (7, 1)])
 def test_other_counts_are_refused(name, by):
     with pytest.raises(JobError, match="whole numbers"):

@@ -95,6 +95,7 @@ def test_a_last_line_without_an_end_stays_a_line(group) -> None:
     assert group(1, b"a\t1", b"b\t1") == [b"a\t1\nb\t1\n"]
 
 
+@pytest.mark.slow
 def test_more_reducers_than_files_may_be_open_at_once(group, monkeypatch) -> None:
     monkeypatch.setattr(files, "BUFFER_BYTES", 5000)
     lines = [b"%05d\t1\n" % i for i in range(3000)]

@@ -52,6 +52,7 @@ def test_a_long_run_that_fails_keeps_its_maps_for_a_day(project: Project, cache:
     assert project.run().tasks == [1, 2, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("all_work_is_much")
 def test_a_typing_error_in_the_last_reducer_costs_only_that_reducer(project: Project) -> None:
     project.edit("sorted(words)", "sortde(words)")
@@ -76,6 +77,7 @@ def test_work_on_a_file_that_was_rewritten_during_the_run_is_not_kept(project: P
     assert project.run().tasks == [2, 2, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("all_work_is_much")
 @pytest.mark.parametrize("flags", [(), ("--reuse",)])
 def test_work_is_not_kept_if_a_side_file_was_edited_during_the_run(

@@ -47,6 +47,7 @@ def keys(ran: Ran) -> list[str]:
     return [line.split("\t")[0] for line in ran.files["part-00000"].decode().splitlines()]
 
 
+@pytest.mark.slow
 def test_a_changed_file_runs_the_tasks_that_have_opened_it() -> None:
     code = "def mapped(context, line): return opened(line)"
     run(code)
@@ -95,6 +96,7 @@ def test_a_file_that_was_missing_counts_when_it_appears() -> None:
     assert keys(run(code)) == ["new"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("root", ["cwd().parent", "home()"])
 def test_a_path_counts_that_is_joined_from_several_texts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, root: str
@@ -127,6 +129,7 @@ def test_a_relative_path_means_the_file_in_the_current_folder(
         assert keys(ran) == [name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("exists", [False, True])
 def test_logs_temporary_files_and_the_own_input_do_not_count(exists: bool) -> None:
     code = """

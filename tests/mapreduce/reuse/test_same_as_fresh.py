@@ -120,6 +120,7 @@ def test_a_changed_option_runs_tasks_again(
     assert not any(runs.run(**after).tasks)
 
 
+@pytest.mark.slow
 def test_a_changed_variable_runs_tasks_again(runs: Runs) -> None:
     red = runs.run(env={"COLOUR": "red"})
     blue = runs.run(env={"COLOUR": "blue"})
@@ -127,6 +128,7 @@ def test_a_changed_variable_runs_tasks_again(runs: Runs) -> None:
     assert "the environment changed" in blue.notes
 
 
+@pytest.mark.slow
 def test_a_new_output_format_leaves_the_maps(runs: Runs) -> None:
     runs.run()
     ran = runs.run(output_format="jsonlines")
@@ -164,16 +166,19 @@ def test_a_file_before_the_others_shifts_their_tasks(
     assert not any(runs.run(**options).tasks)
 
 
+@pytest.mark.slow
 def test_a_renamed_folder_is_another_input(runs: Runs) -> None:
     before = runs.run()
     assert runs.run(runs.books.rename(runs.books.with_name("moved"))).files != before.files
 
 
+@pytest.mark.slow
 def test_a_total_order_keeps_its_sample_when_the_reducer_changes(runs: Runs) -> None:
     runs.run(total_order=True)
     assert runs.run(total_order=True, output_format="jsonlines").tasks == [0, 0, 2]
 
 
+@pytest.mark.slow
 def test_a_later_step_sees_a_change_of_its_own_files(runs: Runs, tmp_path: Path) -> None:
     other = tmp_path / "other.txt"
     other.write_text("to\n")
@@ -186,6 +191,7 @@ def test_a_later_step_sees_a_change_of_its_own_files(runs: Runs, tmp_path: Path)
     assert ran.files != before.files
 
 
+@pytest.mark.slow
 def test_a_step_sees_a_change_of_what_is_broadcast_to_it(runs: Runs, tmp_path: Path) -> None:
     class Looking(Mapper):
         def map(self, key: Any, line: str) -> Iterator[tuple[str, str]]:
@@ -269,10 +275,12 @@ def test_a_step_in_another_place_has_another_number_and_other_random_numbers(
     assert runs.run(steps=[own, other, last]).files != runs.run(steps=[other, own, last]).files
 
 
+@pytest.mark.slow
 def test_random_numbers_follow_from_the_name_of_a_split(runs: Runs) -> None:
     assert runs.run(runs.books).files != runs.run(runs.books.parent / "bo*" / "*").files
 
 
+@pytest.mark.slow
 def test_a_step_that_missed_a_file_does_not_stand_for_one_that_has_it(
     runs: Runs, tmp_path: Path
 ) -> None:
@@ -294,6 +302,7 @@ def test_a_step_that_missed_a_file_does_not_stand_for_one_that_has_it(
     assert runs.run(steps=steps).files != before.files
 
 
+@pytest.mark.slow
 def test_a_job_that_reads_its_name_depends_on_it(runs: Runs) -> None:
     class Signing(Reducer):
         def reduce(self, key: Any, values: Any) -> Iterator[tuple[Any, str]]:
@@ -353,6 +362,7 @@ def test_a_pipe_counts_by_its_content(runs: Runs, tmp_path: Path) -> None:
     assert [piped(text) for text in "aab"] == [(["a"], 0), (["a"], 1), (["b"], 0)]
 
 
+@pytest.mark.slow
 def test_a_local_file_at_a_url_with_its_old_size_and_time_has_changed(runs: Runs) -> None:
     book = runs.books / "b0.txt"
     before, status = runs.run(f"file://{book}"), book.stat()
@@ -382,6 +392,7 @@ def test_a_file_at_a_url_counts_by_the_version_that_its_server_tells(
     assert runs.run(url).tasks == [0, 0]
 
 
+@pytest.mark.slow
 def test_a_file_at_a_url_without_a_version_is_never_reused(
     runs: Runs, in_memory: Callable[[bytes], str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -80,6 +80,7 @@ def test_a_wrong_request_is_refused(wrong):
 # Variables ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_python_tasks_get_variables_and_this_program_keeps_its_own(runner):
     job = Job("env", mapper=reading("TOKEN"), env={"TOKEN": SECRET})

@@ -59,6 +59,7 @@ def test_a_task_that_prints_a_lot_is_cut_and_others_are_still_shown(capsys, monk
     assert shown(capsys) == []
 
 
+@pytest.mark.slow
 def test_tasks_of_a_local_run_are_heard(tmp_path, capsys):
     (tmp_path / "in.txt").write_text("a\nb\n")
     Job("talk", mapper=Talkative).run(tmp_path / "in.txt")

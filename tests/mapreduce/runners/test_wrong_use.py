@@ -564,6 +564,7 @@ def test_bytes_that_are_not_utf8_are_named_with_file_and_position(
         Job("wrong", mapper=Words, max_attempts=1).run(text, runner=runner, processes=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", [inline.run, local.run])
 def test_another_version_of_python_is_named(runner: Any, text: Path, tmp_path: Path) -> None:
     job = Job("wrong", mapper=Words, reducer=Sum, max_attempts=1)

@@ -172,6 +172,7 @@ class Numbers(Mapper):
         return table.select([0]).append_column("number", numbers)
 
 
+@pytest.mark.slow
 def test_records_of_tables_are_left_out_alone(tmp_path: Path) -> None:
     (tmp_path / "in").write_text("1\n22\nx\n4\n5\n")
     job = Job("numbers", mapper=Numbers, skip_bad_records=1, max_attempts=2)

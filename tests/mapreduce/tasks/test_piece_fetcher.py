@@ -147,6 +147,7 @@ class TestTheExecutor:
         task_spec = bench.executor._waiting[REDUCE].task_spec
         assert sorted(task_spec.pieces, key=lambda piece: piece.map_index) == list(latest)
 
+    @pytest.mark.slow
     def test_nobody_waits_for_a_reduce_that_does_not_listen(self, bench: Bench) -> None:
         """A socket takes some hundred messages; what is large is waited for by its own slot."""
         phase, _ = bench.order("pass")

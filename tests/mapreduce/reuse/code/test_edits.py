@@ -285,6 +285,7 @@ def test_an_edit_that_maps_cannot_reach_changes_nothing(tmp_path: Path, name: st
     assert new.changes(old) == []
 
 
+@pytest.mark.slow
 def test_an_edit_of_the_reducer_is_seen_on_its_side(tmp_path: Path) -> None:
     old, new = (taken(tmp_path, "def g(values): return «1|2»", version) for version in (1, 2))
     assert new.reduce.changes(old.reduce) == ["`g` in job.py changed"]

@@ -287,6 +287,7 @@ def test_a_library_is_found_however_it_is_used(
     assert {"the library click", "the library pyzmq"} & step.maps[0].ingredients.keys()
 
 
+@pytest.mark.slow
 def test_a_library_from_a_repository_counts_by_its_files(site: Path) -> None:
     write(site, {"stemming.dist-info/direct_url.json": json.dumps({"url": "file:///stemming"})})
     [old] = of_source(site.parent / "job", USES_A_LIBRARY)
@@ -295,6 +296,7 @@ def test_a_library_from_a_repository_counts_by_its_files(site: Path) -> None:
     assert new.maps[0].changes(old.maps[0]) == ["the library stemming changed"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("place", "cause"), [("checkout", "stemming.py"), ("site-packages", "the library")]
 )
@@ -356,6 +358,7 @@ def test_the_seed_of_hash_counts_where_it_is_called(tmp_path: Path, source: str)
     assert step.reduce.ingredients["the seed of hash()"] != str(hash("seed"))
 
 
+@pytest.mark.slow
 def test_inline_runs_share_nothing_with_task_processes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

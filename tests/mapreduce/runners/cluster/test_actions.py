@@ -50,6 +50,7 @@ def ini(cluster, tmp_path, monkeypatch):
     return Path(shutil.copy(cluster.config.path, "cluster.ini"))
 
 
+@pytest.mark.slow
 def test_threads_share_the_connections(ini):
     first = connections.kept(None)
 
@@ -82,6 +83,7 @@ def test_a_quiet_action_needs_five_requests(ini, monkeypatch):
         assert requests == ["get", "submit_job", "await_job", "get", "get"]
 
 
+@pytest.mark.slow
 def test_only_a_run_that_has_printed_nothing_is_silent(ini, cluster):
     assert WORDS.map(print).collect(cluster=ini, name="talks") == [None]
     assert WORDS.collect(cluster=ini, name="quiet") == ["word"]
@@ -107,6 +109,7 @@ def test_an_edited_key_counts_at_once(ini):
         WORDS.collect(runner="cluster")
 
 
+@pytest.mark.slow
 def test_idle_connections_are_closed(ini, monkeypatch):
     monkeypatch.setattr(connections, "KEPT_S", 0)
     hub = connections.kept(ini).store._hub
@@ -165,6 +168,7 @@ def test_dynamo_config_counts_where_there_is_no_other_cluster(ini, tmp_path, mon
         Cluster()
 
 
+@pytest.mark.slow
 def test_a_program_stays_on_its_cluster_and_is_told_of_the_other(
     ini, tmp_path, monkeypatch, capsys
 ):
@@ -175,6 +179,7 @@ def test_a_program_stays_on_its_cluster_and_is_told_of_the_other(
     assert capsys.readouterr().err.count(f"{other} (DYNAMO_CONFIG)") == 1
 
 
+@pytest.mark.slow
 def test_lists_for_people_leave_out_only_unnamed_actions_that_have_succeeded(ini, cluster):
     def names(*options):
         return CliRunner().invoke(main, ["jobs", *options], env={"COLUMNS": "200"}).stdout
@@ -192,6 +197,7 @@ def test_lists_for_people_leave_out_only_unnamed_actions_that_have_succeeded(ini
     assert action in names("--name", "pipeline-*")
 
 
+@pytest.mark.slow
 def test_a_counter_beyond_64_bits_leaves_the_list_of_jobs_readable(cluster):
     big = Dataset.range(3, per_task=1).map(lambda _: mapreduce.context().count("big", 2**63))
     result = big.write("/out/big", format="pickle", cluster=cluster)

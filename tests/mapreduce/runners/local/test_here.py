@@ -134,6 +134,7 @@ def test_small_splits_cut_no_line(runner: Runner, tmp_path: Path) -> None:
     assert found == dict(sequential(Positions(), Listed(), text, 2))
 
 
+@pytest.mark.slow
 def test_objects_come_back_and_leave_no_folder(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temp"))
     (tmp_path / "temp").mkdir()
@@ -215,6 +216,7 @@ def test_inline_raises_in_the_user_s_own_frame(tmp_path: Path) -> None:
     assert caught.traceback[-1].frame.f_locals["value"] == "0"
 
 
+@pytest.mark.slow
 def test_local_fails_with_the_user_s_traceback_and_leaves_nothing(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("1\n0\n")
     job = Job("breaks", mapper=Breaks, reducers=0, max_attempts=2)
@@ -270,6 +272,7 @@ def test_local_tries_again_when_a_process_dies(tmp_path: Path, monkeypatch: Any)
     assert result.counters["map_input_records"] == 1
 
 
+@pytest.mark.slow
 def test_progress_is_told(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("a b a\n")
     told: list[JobStatus] = []
@@ -287,6 +290,7 @@ class Awaited(Reducer):
         yield key, sum(values)
 
 
+@pytest.mark.slow
 def test_a_reduce_task_reports_its_progress_while_it_runs(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("a b c d\n")
 

@@ -129,6 +129,7 @@ class Counts(Reducer):
         yield key, len(list(values))
 
 
+@pytest.mark.slow
 def test_the_map_of_a_damaged_pack_runs_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

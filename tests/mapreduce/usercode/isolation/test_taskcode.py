@@ -206,6 +206,7 @@ def test_a_thread_that_goes_on_ends_with_its_task(bench: Bench) -> None:
     assert told[0] != told[1]
 
 
+@pytest.mark.slow
 def test_threads_that_wait_for_work_are_no_reason_for_another_process(bench: Bench) -> None:
     setup = (
         "from concurrent.futures import ThreadPoolExecutor\n"
