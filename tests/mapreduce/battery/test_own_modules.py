@@ -130,6 +130,7 @@ def check_log_levels(notebook, capsys, caplog, **where):
     assert printed + caplog.messages == ["one"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
 def test_here(runner, notebook, capsys, caplog):
     check_both_ways(notebook, capsys, runner=runner, processes=1)
@@ -144,6 +145,7 @@ def test_on_a_cluster(cluster, notebook, capsys, caplog):
     check_log_levels(notebook, capsys, caplog, cluster=cluster)
 
 
+@pytest.mark.slow
 def test_objects_of_modules_by_value_can_be_persisted(notebook):
     notebook.write(notebook.home / "units.py", "class Gram(int):\n factor = 1")
     notebook.cell("import units; units.Gram.factor = 3")

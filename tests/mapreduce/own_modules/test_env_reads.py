@@ -23,6 +23,7 @@ def said(notebook, monkeypatch, capsys):
 READ = "REGION = os.environ['REGION']"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -48,6 +49,7 @@ def test_also_with_the_option_on_one_machine(said):
     assert "cfg has read REGION" in said(READ, same_machine=True, modules_by_value=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "options"),
     [
@@ -63,6 +65,7 @@ def test_there_is_none_if_tasks_get_the_value_of_env(said, text, options):
     assert said(text, **options) == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cell", ["from os import environ; get = environ.get", "get = os.getenv"])
 def test_the_environment_itself_does_not_travel(notebook, monkeypatch, cell):
     monkeypatch.setenv("REGION", "here")

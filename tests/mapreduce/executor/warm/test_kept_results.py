@@ -184,6 +184,7 @@ def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(noteboo
     assert (process, result != first[1]) == (first[0], True)
 
 
+@pytest.mark.slow
 def test_a_new_version_in_depends_on_counts(notebook: Notebook) -> None:
     notebook.cell("import time")
     define(notebook, "0")
