@@ -64,6 +64,7 @@ def lower_a_limit(notebook: Notebook) -> None:
     ],
     ids=["environment", "folder", "path", "limit", "package"],
 )
+@pytest.mark.slow
 def test_a_template_is_replaced_after_a_change(notebook: Notebook, change) -> None:
     _, old = notebook.run(TEMPLATE)
     change(notebook)
@@ -77,6 +78,7 @@ def test_but_not_for_a_new_module_of_the_user(notebook: Notebook) -> None:
     assert notebook.run(f"{TEMPLATE}, __import__('fresh').VALUE")[1] == (template, 7)
 
 
+@pytest.mark.slow
 def test_only_the_latest_templates_stay(notebook: Notebook) -> None:
     notebook.patch.setattr(stock, "MOST", 2)
     one, two, again, three = (
@@ -86,6 +88,7 @@ def test_only_the_latest_templates_stay(notebook: Notebook) -> None:
     assert [psutil.pid_exists(pid) for pid in (one, two, three)] == [True, False, True]
 
 
+@pytest.mark.slow
 def test_an_idle_template_ends_and_the_next_action_gets_another(notebook: Notebook) -> None:
     shorten = "template.IDLE_S = 0.2; template.main("
     notebook.patch.setattr(
@@ -96,6 +99,7 @@ def test_an_idle_template_ends_and_the_next_action_gets_another(notebook: Notebo
     assert notebook.run(TEMPLATE)[1] != template
 
 
+@pytest.mark.slow
 def test_a_fork_inherits_no_file_and_no_handler_of_its_template(bench: Bench) -> None:
     show = (
         "links = [os.path.realpath(f'/proc/self/fd/{fd}') for fd in os.listdir('/proc/self/fd')]\n"
@@ -108,6 +112,7 @@ def test_a_fork_inherits_no_file_and_no_handler_of_its_template(bench: Bench) ->
     assert forked == spawned != ""
 
 
+@pytest.mark.slow
 def test_the_start_method_is_a_setting(notebook: Notebook) -> None:
     notebook.patch.setenv(launching.START_METHOD, "spawn")
     assert notebook.run(TEMPLATE)[1] == os.getpid()
@@ -132,6 +137,7 @@ def test_a_template_that_is_killed_takes_its_forks_along_and_the_slot_goes_on(be
     assert bench.run("print('next')", number=2).output == "next\n"
 
 
+@pytest.mark.slow
 def test_a_template_that_is_stopped_holds_up_nothing(bench: Bench) -> None:
     stop = "os.kill(os.getppid(), signal.SIGSTOP)"
     assert "exit code 3" in bench.run(f"{stop}\nos._exit(3)").error
@@ -146,17 +152,20 @@ def with_import(notebook: Notebook, text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["os.abort()", "raise SystemExit", "raise ImportError"])
+@pytest.mark.slow
 def test_a_library_that_breaks_the_template_fails_no_job(notebook: Notebook, text: str) -> None:
     with_import(notebook, text)
     assert [notebook.run("7")[1] for _ in range(2)] == [7, 7]
 
 
+@pytest.mark.slow
 def test_what_an_import_prints_reaches_no_task(notebook: Notebook, capsys) -> None:
     with_import(notebook, "print('noise' * 100_000, end='')\nprint('noise', end='')")
     assert notebook.run("print('own'), 'library' in sys.modules")[1] == (None, True)
     assert "noise" not in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_an_action_ends_while_its_template_still_imports(notebook: Notebook) -> None:
     begun, gate = notebook.home / "begun", notebook.home / "gate"
     wait = f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)"
@@ -173,6 +182,7 @@ def test_an_action_ends_while_its_template_still_imports(notebook: Notebook) -> 
     assert not (notebook.home / "ran").exists()
 
 
+@pytest.mark.slow
 def test_the_time_limit_of_a_task_does_not_cover_the_imports_of_its_template(notebook, bench):
     gate = notebook.home / "gate"
     with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")
@@ -183,6 +193,7 @@ def test_the_time_limit_of_a_task_does_not_cover_the_imports_of_its_template(not
     assert "time limit" in bench.done.get(timeout=DEADLINE_S).error
 
 
+@pytest.mark.slow
 def test_a_crash_tells_what_the_fork_had_used(bench: Bench) -> None:
     outcome = bench.run("data = b'x' * (300 << 20)\nos.abort()")
     assert "SIGABRT" in outcome.error

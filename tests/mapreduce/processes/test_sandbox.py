@@ -231,8 +231,15 @@ def living() -> set[int]:
     return {pid for family in families for pid in family if alive(pid)}
 
 
+@pytest.fixture
+def no_earlier_runs(boxed: Bench) -> None:
+    """Their sandboxes are parked until a master says that they have ended."""
+    boxed.executor.forget(boxed.executor.runs)
+    wait_until(lambda: len(living()) <= IDLE, "the end of the parked sandboxes")
+
+
 @pytest.mark.slow
-def test_a_daemon_ends_with_its_task(boxed: Bench) -> None:
+def test_a_daemon_ends_with_its_task(boxed: Bench, no_earlier_runs):
     outcome = boxed.run(
         "if os.fork() == 0:\n    os.setsid()\n    if os.fork() == 0:\n"
         f"        {IGNORE.replace(chr(10), chr(10) + ' ' * 8)}\n"
@@ -244,7 +251,7 @@ def test_a_daemon_ends_with_its_task(boxed: Bench) -> None:
 
 
 @pytest.mark.slow
-def test_kill_leaves_no_process(boxed: Bench) -> None:
+def test_kill_leaves_no_process(boxed: Bench, no_earlier_runs):
     path = boxed.folder / "store" / "pid"
     daemons = forks_from_daemon_to_daemon(boxed).replace(str(path.parents[1] / "pid"), str(path))
     phase, order = boxed.order(daemons)
@@ -256,7 +263,7 @@ def test_kill_leaves_no_process(boxed: Bench) -> None:
 
 
 @pytest.mark.systems
-def test_what_forks_faster_than_anybody_can_look_is_killed_too(boxed: Bench) -> None:
+def test_what_forks_faster_than_anybody_can_look_is_killed_too(boxed: Bench, no_earlier_runs):
     phase, order = boxed.order(
         f"open({str(boxed.folder / 'store' / 'begun')!r}, 'w').close()\n"
         f"end = time.time() + {2 * DEADLINE_S}\n"

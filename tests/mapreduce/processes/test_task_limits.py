@@ -55,11 +55,10 @@ def test_a_disk_with_no_room_for_a_process_fails_the_attempt_and_not_the_slot(
     with monkeypatch.context() as changed:
         changed.setenv("TMPDIR", "/nowhere")
         changed.setattr(tempfile, "tempdir", "/nowhere")
-        bench.run("os._exit(1)", number=2)
-        outcome = bench.run("pass", number=3)
+        outcome = bench.run("pass", job="other")
     assert "no process could be started" in outcome.error
     assert "on this machine" in outcome.error
-    assert bench.run("pass", number=4).error == ""
+    assert bench.run("pass", job="other", number=2).error == ""
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,8 @@ from mapreduce import per_process
 from mapreduce.errors import JobError
 from tests.mapreduce.executor.warm.notebook import Notebook
 
+pytestmark = pytest.mark.slow
+
 MODELS = """
     import dataclasses, enum, hashlib, logging, os, random, sqlite3, time
     MISSING = object()
@@ -184,7 +186,6 @@ def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(noteboo
     assert (process, result != first[1]) == (first[0], True)
 
 
-@pytest.mark.slow
 def test_a_new_version_in_depends_on_counts(notebook: Notebook) -> None:
     notebook.cell("import time")
     define(notebook, "0")
@@ -211,7 +212,6 @@ def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None
     assert notebook.run("load('a.db')[1]")[1] == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("path", ["data/rates_{}.parquet", "rates_{}", "{}.parquet"])
 def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> None:
     notebook.cell("import os, time, pyarrow, pyarrow.parquet as pq; os.mkdir('data')")
@@ -223,7 +223,6 @@ def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> No
         assert notebook.run("load(2024)") == first
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("end", ["'7.parquet'", "f'{given[0]}.parquet'", "''"])
 def test_so_does_one_whose_path_is_joined_beside_the_current_folder(
     notebook: Notebook, end: str

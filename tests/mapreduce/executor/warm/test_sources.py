@@ -15,6 +15,8 @@ from mapreduce.executor.warm import sources
 from mapreduce.executor.warm.sources import Sources
 from tests.mapreduce.executor.warm.notebook import Notebook
 
+pytestmark = pytest.mark.slow
+
 UNNAMED = "bytes([113, 122]).decode()"
 """The path `qz`, which no text of the code spells."""
 
@@ -40,7 +42,6 @@ def test_a_path_that_was_tested_counts(notebook: Notebook):
         assert kept_value(notebook) is False
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("library", "call", "file"),
     [

@@ -18,6 +18,8 @@ from mapreduce.executor.warm import spares
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import multiprocessing, os, psutil, signal, sys, threading
 from mapreduce import Dataset, per_process
@@ -74,7 +76,6 @@ def test_they_end_with_the_program_and_a_fork_has_its_own(
     assert not list(tmp_path.iterdir())
 
 
-@pytest.mark.slow
 def test_a_task_in_a_slow_regular_expression_ends_with_its_program(tmp_path: Path) -> None:
     env = {**os.environ, "TMPDIR": str(tmp_path)}
     with subprocess.Popen([sys.executable, "-c", BUSY_PROGRAM], cwd=tmp_path, env=env) as program:

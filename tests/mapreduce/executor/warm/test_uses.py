@@ -5,6 +5,8 @@ import pytest
 
 from tests.mapreduce.executor.warm.notebook import Notebook
 
+pytestmark = pytest.mark.slow
+
 WORDS = """
     known = []
     learn = known.append
