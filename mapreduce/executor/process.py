@@ -115,8 +115,7 @@ class TaskProcess:
         self._selector.register(self._tail.fd, selectors.EVENT_READ)
         self._channel = ChildChannel(self._connection)
         self._watch = UsageWatch(self._process)
-        self._limit_s = 0.0
-        self._deadline: float | None = None
+        self._limit_s = self._limited_since = 0.0
         self._is_starting = is_fork
         """True while its template may still import, which is not the time of an attempt."""
         self._subjob: SubjobSpec | None = None
@@ -293,8 +292,8 @@ class TaskProcess:
 
     def limit_time(self, limit_s: float) -> None:
         """Start the time limit of an attempt; 0 is none."""
+        self._limited_since = time.monotonic()  # first, as the slot's thread may read both
         self._limit_s = limit_s
-        self._deadline = time.monotonic() + limit_s if limit_s else None
 
     def _receive(self) -> Outcome | AttemptProgress | None:
         """The next message of the child, or None when it is time to measure it. Raises EOFError if
@@ -304,11 +303,10 @@ class TaskProcess:
             if self._channel.has_queued:
                 wait_s = min(wait_s, _FLUSH_POLL_S)
             if self._is_starting:
-                self._is_starting = not self.pid
-                self.limit_time(self._limit_s)
-            if self._deadline is not None:
-                wait_s = min(wait_s, self._deadline - time.monotonic())
-                if wait_s <= 0:
+                self._is_starting, self._limited_since = not self.pid, time.monotonic()
+            if limit_s := self._limit_s:
+                wait_s = min(wait_s, self._limited_since + limit_s - time.monotonic())
+                if wait_s <= 0 and not self._is_starting:
                     raise TimeoutError
             ready = {key.fileobj for key, _ in self._selector.select(wait_s)}
             if self._tail.fd in ready and not self._tail.read():

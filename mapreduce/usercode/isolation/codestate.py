@@ -45,6 +45,9 @@ _SHARED_IF_NAMED = (
 )
 """Types whose objects all tasks share if a name refers to them directly. An object that contains
 one, such as a queue, can't be copied: a thread may wait for it."""
+_OF_PROGRAM = (Program.__module__, Step.__module__, "mapreduce.dataset.")
+"""The modules of the objects that a program is built of. Most jobs have no others, and are spared
+the slow look at all installed modules."""
 _PYTHON_NAMES = {
     *("__annotations__", "__builtins__", "__dataclass_fields__", "__dataclass_params__"),
     *("__loader__", "__orig_bases__", "__parameters__", "__path__", "__spec__"),
@@ -214,7 +217,9 @@ class CodeState:
 
     def _is_foreign(self, value: Any) -> bool:
         """True if the object is no part of the job's data, whoever refers to it."""
-        return is_shared(value) or id(value) in self._made or value in self._installed
+        if is_shared(value) or id(value) in self._made:
+            return True
+        return not str(type(value).__module__).startswith(_OF_PROGRAM) and value in self._installed
 
     def _is_shared(self, value: Any) -> bool:
         """True if all tasks share the object. Code among them is followed."""
