@@ -86,8 +86,9 @@ CLUSTERS: Modules = (
 )
 
 _OUR_MODULES = re.compile(r"mapreduce|(dynamo\.cli|mapreduce\.cluster)\..*|tests.*\.serv\w+")
-_READ_AT_START = re.compile(rb"(PYTHON|LC_|LD_|MALLOC_|GEVENT).*|LANG|TZ|MAPREDUCE_CORE")
-"""Variables that Python, the C library or an imported module has read before the fork."""
+_READ_AT_START = re.compile(rb"(PYTHON|LC_|MALLOC_|GEVENT).*|LANG|LD_PRELOAD|TZ|MAPREDUCE_CORE")
+"""Variables that Python, the C library or an imported module has read before the fork. Not
+LD_LIBRARY_PATH: the import of OpenCV changes it, and no later program would be a fork."""
 _SEED = {b"PYTHONHASHSEED": b"0"}
 _TITLE_BYTES, _VARIABLES_BYTES = 4096, 65536
 """The room that a parent has for what /proc shows of its forks."""

@@ -109,7 +109,7 @@ def test_a_kept_result_ends_with_its_template(notebook: Notebook) -> None:
     notebook.cell(LOAD)
     first, template = notebook.run("load() and os.getppid()")
     os.kill(template, signal.SIGKILL)
-    wait_until(lambda: has_ended(template), what="the end of the template")
+    os.waitid(os.P_PID, template, os.WEXITED | os.WNOWAIT)  # also for its threads
     assert notebook.run("load()")[0] != first
     wait_until(lambda: has_ended(first), what="the end of the process")
 
