@@ -206,7 +206,7 @@ class TaskProcess:
         self.rested = self._answer()
         if self.rested.kept:
             self._remove_folders()
-            self._is_resting, self._subjob = True, None
+            self._is_resting, self._subjob, self.run_id = True, None, ""
         return self._is_resting
 
     def resume(self, config: ChildConfig) -> bool:

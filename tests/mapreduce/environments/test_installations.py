@@ -211,7 +211,7 @@ def test_slots_share_one_installer_whose_time_does_not_count(tmp_path):
         wait_until(lambda: statuses().count("requirements: ") == 2, "both attempts")
         assert statuses().count(installations.WAITING) == 1
         processes = [one.slot.process for one in bench.executor._running.values()]
-        assert {process._deadline for process in processes if process} == {None}
+        assert {process._limit_s for process in processes if process} == {0}
         (tmp_path / "sent/gate").touch()
         outcomes = [bench.done.get(timeout=DEADLINE_S) for _ in range(2)]
         make_old(cached()[0], 2 * KEPT_S)

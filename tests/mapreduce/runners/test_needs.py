@@ -287,6 +287,7 @@ def test_a_failed_installation_shows_why_and_leaves_nothing():
 
 
 @slow
+@pytest.mark.spawns  # a forked command has a child from its start
 def test_after_a_killed_installation_the_next_one_starts_afresh(tmp_path):
     Path("r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '3.0').name}\n")
     os.mkfifo("never")  # the installer waits for these constraints
