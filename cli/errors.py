@@ -1,5 +1,6 @@
 """Errors as one line on stderr and an exit code: 1 if the cluster failed, 2 for a user error."""
 
+import functools
 import pkgutil
 from typing import Any
 
@@ -25,6 +26,16 @@ class Later(click.Command):
     def __init__(self, name: str, path: str, short_help: str) -> None:
         super().__init__(name, short_help=short_help)
         self.path = path
+        del self.params  # they would hide the property
+
+    def load(self) -> click.Command:
+        command: click.Command = pkgutil.resolve_name(f"dynamo.cli.{self.path}")
+        return command
+
+    @functools.cached_property
+    def params(self) -> list[click.Parameter]:  # type: ignore[override]
+        """For programs that list the options of all commands."""
+        return self.load().params
 
 
 class CommandGroup(click.Group):
@@ -38,7 +49,7 @@ class CommandGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name, command, rest = super().resolve_command(ctx, args)
         if isinstance(command, Later):
-            command = pkgutil.resolve_name(f"dynamo.cli.{command.path}")
+            command = command.load()
         return name, command, rest
 
     def main(self, *args: Any, **extra: Any) -> Any:

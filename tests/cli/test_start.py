@@ -4,8 +4,10 @@ import os
 import subprocess
 import sys
 
+import click
 import pytest
 
+from dynamo.cli.mapreduce import main
 from tests.test_layers import inside, named
 
 pytestmark = pytest.mark.spawns
@@ -76,3 +78,8 @@ def test_the_list_of_commands_loads_none_of_them(tmp_path):
     loaded = modules_of(tmp_path, "--help")
     assert among(loaded, ["mapreduce"]) == ["mapreduce", "mapreduce.terminal"]
     assert among(loaded, IN_NO_PROCESS) == []
+
+
+def test_a_command_that_is_not_loaded_yet_tells_its_options():
+    worker = main.get_command(click.Context(main), "worker")
+    assert "--join" in {flag for parameter in worker.params for flag in parameter.opts}
