@@ -38,9 +38,13 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
+# A first installation that has failed begins anew, as PYTHON may be another now.
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is %s; try: make PYTHON=python3.11" % sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
+	@if [ -e $(VENV)/unfinished ]; then rm -rf $(VENV); fi
+	@if [ ! -e $(VENV) ]; then mkdir $(VENV) && touch $(VENV)/unfinished; fi
 	@$(call step,Creating $(VENV) with the libraries,$(PYTHON) -m venv $(VENV) && $(call libraries,ui))
+	@rm -f $(VENV)/unfinished
 	@touch $@
 
 # "compat" is a plain line in a .pth file; the finder of other editable installs costs each process 14 ms.
@@ -71,7 +75,7 @@ demo: $(CORE)  ## Start a cluster, count the words of Python's own library on it
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist worksteal
 QUICK := not slow and not faults and not systems and not long
 
-test: $(DEVELOPERS)  ## The quick tests, in a few minutes (PROCESSES=n)
+test: $(DEVELOPERS)  ## The quick tests, in two minutes (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
 test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)

@@ -1,4 +1,4 @@
-"""A pytest plugin: `--costs FILE` records the processor time and the process starts of each test.
+"""A pytest plugin: `--costs=FILE` records the processor time and the process starts of each test.
 
     python -m tests.costs FILE          # the most expensive modules
     python -m tests.costs FILE TEXT     # the most expensive tests whose names contain TEXT
@@ -8,10 +8,10 @@ process and its descendants, so it lacks servers that have outlived the command 
 A fixture counts for the first test that uses it.
 """
 
+import argparse
 import contextlib
 import json
 import os
-import sys
 import tempfile
 import time
 from collections import Counter, defaultdict
@@ -89,18 +89,24 @@ def _cpu_s() -> float:
     return total
 
 
-def report(file: str, text: str | None = None) -> None:
+def report(file: Path, text: str | None) -> None:
     columns = ("cpu_s", "clock_s", "starts", "forks", "tests")
     rows: dict[str, Counter[str]] = defaultdict(Counter)
-    for costs in map(json.loads, Path(file).read_text().splitlines()):
+    for costs in map(json.loads, file.read_text().splitlines()):
         if text is None or text in costs["test"]:
             name = costs["test"].partition("::" if text is None else "[")[0]
             for row in (rows["all"], rows[name]):
                 row.update({column: costs.get(column, 1) for column in columns})
     print(*(f"{column:>8}" for column in columns))
     for name, row in sorted(rows.items(), key=lambda item: -item[1]["cpu_s"])[:_SHOWN]:
-        print(*(f"{row[column]:8.0f}" for column in columns), name)
+        print(*(f"{round(row[column], 2):8g}" for column in columns), name)
 
 
 if __name__ == "__main__":
-    report(*sys.argv[1:])
+    parser = argparse.ArgumentParser(description="Rank what `pytest --costs=FILE` has recorded.")
+    parser.add_argument("file", type=Path)
+    parser.add_argument("text", nargs="?", help="rank the tests whose names contain it")
+    arguments = parser.parse_args()
+    if not arguments.file.is_file():
+        parser.error(f"no file {arguments.file}")
+    report(arguments.file, arguments.text)
