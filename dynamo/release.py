@@ -46,7 +46,7 @@ from collections.abc import Iterable, Mapping
 VERSION = "0.2.0"
 """The only place that has it: pyproject.toml reads it from here."""
 
-PROTOCOLS = {"client": 14, "node": 14, "job": 14, "worker": 14}
+PROTOCOLS = {"client": 14, "node": 14, "job": 15, "worker": 15}
 """Before 0.2.0, one number up to 13 stood for all four."""
 
 # The protocols that each kind of connection needs.
