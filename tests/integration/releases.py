@@ -13,9 +13,11 @@ import pytest
 from tests.waiting import DEADLINE_S
 
 ROOT = Path(__file__).parents[2]
-LAST = "8ca54fde"
+V0_1 = "8ca54fde"
 """The last of the four commits that were released as 0.1.0."""
-WITH_BACKUPS = ("50c592d7", LAST)
+V0_2 = "54a63b70"
+VERSIONS = {"50c592d7": "0.1.0", V0_1: "0.1.0", V0_2: "0.2.0"}
+"""The releases that tests run, by commit. All of them have backups and datasets."""
 
 
 class Release:
@@ -49,7 +51,8 @@ def earlier(commit: str, folders: pytest.TempPathFactory) -> Release:
             archive = subprocess.run(command, capture_output=True, check=True)
         except (subprocess.CalledProcessError, FileNotFoundError) as error:
             pytest.skip(f"the repository's history lacks {commit}: {error}")
-        (metadata := sources / "dynamo_mapreduce-0.1.0.dist-info").mkdir(parents=True)
-        (metadata / "METADATA").write_text("Name: dynamo-mapreduce\nVersion: 0.1.0\n")
+        version = VERSIONS[commit]
+        (metadata := sources / f"dynamo_mapreduce-{version}.dist-info").mkdir(parents=True)
+        (metadata / "METADATA").write_text(f"Name: dynamo-mapreduce\nVersion: {version}\n")
         subprocess.run(["tar", "-x", "-C", sources], input=archive.stdout, check=True)
     return Release(sources)

@@ -15,7 +15,7 @@ from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.pages import blocks, commands
 from tests.dynamo.disk.engines import ENGINES, engine_named
 from tests.integration import releases, sample_cluster
-from tests.integration.releases import LAST, THIS, WITH_BACKUPS
+from tests.integration.releases import THIS, V0_1, VERSIONS
 from tests.lengths import first
 from tests.waiting import wait_until
 
@@ -95,7 +95,7 @@ class Site:
 
 @pytest.fixture
 def new_site(tmp_path, tmp_path_factory):
-    yield lambda commit=LAST, **size: Site(
+    yield lambda commit=V0_1, **size: Site(
         tmp_path, releases.earlier(commit, tmp_path_factory), **size
     )
     if (tmp_path / "var").exists():
@@ -105,10 +105,10 @@ def new_site(tmp_path, tmp_path_factory):
 @pytest.mark.parametrize(
     ("commit", "nodes", "engine"),
     [
-        (LAST, 1, ""),
-        pytest.param(LAST, 3, "", marks=pytest.mark.long),
-        pytest.param(LAST, 3, "rocksdb", marks=pytest.mark.long),
-        pytest.param(WITH_BACKUPS[0], 3, "", marks=pytest.mark.long),
+        (V0_1, 1, ""),
+        pytest.param(V0_1, 3, "", marks=pytest.mark.long),
+        pytest.param(V0_1, 3, "rocksdb", marks=pytest.mark.long),
+        pytest.param("50c592d7", 3, "", marks=pytest.mark.long),
     ],
 )
 def test_the_upgrade_and_the_way_back_keep_all_data_and_jobs(new_site, commit, nodes, engine):
@@ -221,7 +221,7 @@ def test_the_way_back_by_the_backup(new_site):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", WITH_BACKUPS)
+@pytest.mark.parametrize("commit", VERSIONS)
 def test_a_backup_of_an_earlier_release_restores_and_is_continued(new_site, commit):
     site = new_site(commit)
     site.fill()
