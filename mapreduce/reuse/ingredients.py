@@ -18,7 +18,7 @@ import msgspec
 from msgspec.structs import asdict, astuple, replace
 
 from mapreduce.data.formats.by_ending import format_of
-from mapreduce.data.inputs import Slice, Split
+from mapreduce.data.inputs import InputSpec, Slice, Split
 from mapreduce.data.locations import KEYS
 from mapreduce.environments import variables
 from mapreduce.jobs import options
@@ -97,10 +97,7 @@ def recipe(
     of_maps = common | output if maps_see_output else common
     read = zip(run.inputs(step), run.plan.input_steps(step))
     of_splits = {f"the option {name}": fields[name] for name in sorted(OF_SPLITS)}
-    of_splits["the list of inputs"] = [
-        (one.path if writer is None and not one.is_copy else writer, one.format, one.mapper)
-        for one, writer in read
-    ]
+    of_splits["the list of inputs"] = [_of_input(one, writer) for one, writer in read]
     versions: dict[str, list[str]] = {}
     for file in files.values():
         versions.setdefault(file.name, []).append(file.version)
@@ -112,6 +109,12 @@ def recipe(
         {file: digest(own)[:32] if all(own) else "" for file, own in versions.items()},
         tuple(earlier[need].fingerprint for need in subjob.needs),
     )
+
+
+def _of_input(given: InputSpec, writer: int | None) -> tuple[object, ...]:
+    """All fields count, except a path that was made for this run."""
+    is_temporary = writer is not None or given.is_copy
+    return writer, *astuple(replace(given, path="") if is_temporary else given)
 
 
 def _with_earlier_code(
