@@ -17,10 +17,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
+import mapreduce.data.outputs.ownership as ownership
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.parts import Choice, Part, is_part
-from mapreduce.errors import JobError, OutputExists
+from mapreduce.errors import OutputExists
 
 
 class PartWriter(Protocol):
@@ -66,12 +67,7 @@ class Output(ABC):
         if not overwrite:
             self.check_absent()
             return
-        if other := next((name for name in self.entries() if not _is_of_a_job(name)), None):
-            does = "a table has only" if self.update else "overwrite replaces only"
-            raise JobError(
-                f"{does} what a job has written, and the output {self} has {other!r}: name another "
-                "output, or remove that yourself if no other program needs it"
-            )
+        ownership.check(str(self), self.entries(), is_table=bool(self.update))
         self.check_writable()
 
     @abstractmethod
@@ -216,11 +212,6 @@ class Output(ABC):
         except ValueError:
             return {}
         return summary if isinstance(summary, dict) else {}
-
-
-def _is_of_a_job(name: str) -> bool:
-    """True for parts, and for what is hidden, such as `_SUCCESS`, `_temporary` and .DS_Store."""
-    return is_part(name) or name.startswith((".", "_"))
 
 
 def as_json(summary: Mapping[str, Any]) -> bytes:

@@ -25,9 +25,11 @@ import msgspec
 from mapreduce.data.locations import SUCCESS
 from mapreduce.errors import JobError
 
-_MAIN = re.compile(r"([^/=]+=[^/]*/)*part-\d{5,}(\.\S+)?")
-_NAMED = re.compile(r"(_?[A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}(\.\S+)?")
-_MERGED = re.compile(r"merged(\.\S+)?")
+_ENDING = r"(\.u[0-9a-f]{16})?(\.\d{4,})?(\.(csv|tsv|jsonl|parquet))?(\.(gz|bz2|xz|zst|lz4))?"
+"""Only what our formats write: merged.png and mouse-m-00012.tif are somebody else's."""
+_MAIN = re.compile(r"([^/=]+=[^/]*/)*part-\d{5,}" + _ENDING)
+_NAMED = re.compile(r"(_?[A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}" + _ENDING)
+_MERGED = re.compile("merged" + _ENDING)
 _TAG = re.compile(r"-\d{5,}\.(u[0-9a-f]{16})(\.[^/]*)?$")
 _OUTPUT_NAME = re.compile(r"_?[A-Za-z0-9][A-Za-z0-9_]{0,99}")
 

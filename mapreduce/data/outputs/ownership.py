@@ -1,0 +1,47 @@
+"""Tells the files of jobs from those of users and other programs, which no commit may delete.
+
+A file is a job's if it has the name of a part (`parts`). People choose names such as merged.csv
+too, so only `part-*` speaks for itself; the others need a sign that a job has written the folder.
+Hidden files are neither deleted nor in the way.
+"""
+
+import re
+from collections.abc import Collection, Iterator
+
+from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
+from mapreduce.data.outputs.parts import holds_output, is_main, is_part, tag_in
+from mapreduce.errors import JobError
+
+_HIDDEN = re.compile(r"([^/=]+=[^/]*/)*[._]")
+_DELTA_LOG = re.compile(r"([^/=]+=[^/]*/)*_delta_log(/|\Z)")
+
+
+def check(folder: str, entries: Collection[str], *, is_table: bool) -> None:
+    """Raise `JobError` unless a job may change a folder with these `Output.entries`."""
+    if any(map(_DELTA_LOG.match, entries)):
+        raise JobError(
+            f"the output {folder} holds a Delta table, whose readers see only the files in its "
+            "_delta_log: write to another folder, and add the rows with deltalake or Spark"
+        )
+    if other := next(foreign(entries), None):
+        does = "a table has only" if is_table else "overwrite replaces only"
+        raise JobError(
+            f"{does} what a job has written, and the output {folder} has {other!r}: name another "
+            "output, or remove that yourself if no other program needs it"
+        )
+
+
+def foreign(entries: Collection[str]) -> Iterator[str]:
+    """The visible entries of a folder that no job has written.
+
+    >>> list(foreign(["merged.csv", "day=1/.DS_Store"])), list(foreign(["merged.csv", "_SUCCESS"]))
+    (['merged.csv'], [])
+    """
+    is_output = any(one in (SUCCESS, PUBLISHING, TEMPORARY) or is_main(one) for one in entries)
+    # A job writes parts or a merged file. Only updates, whose parts have tags, add to the latter.
+    is_unmerged = SUCCESS in entries and any(is_main(one) and not tag_in(one) for one in entries)
+    for name in entries:
+        if is_main(name) or _HIDDEN.match(name):
+            continue
+        if not (is_output and is_part(name)) or (is_unmerged and holds_output(name)):
+            yield name

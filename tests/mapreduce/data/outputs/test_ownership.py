@@ -1,0 +1,63 @@
+"""A commit deletes only what a job has written."""
+
+import pytest
+
+from mapreduce.data import codecs, formats
+from mapreduce.data.outputs import is_main, part_name
+from mapreduce.errors import JobError
+from tests.mapreduce.data.outputs.places import place_of
+
+
+@pytest.fixture(params=["store", "folder", "memory"])
+def output_with(request, tmp_path):
+    def make(names):
+        output = place_of(request.param, tmp_path).output
+        for name in names.split():
+            output.mark(name, b"{}")
+        return output
+
+    return make
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        "merged.png _SUCCESS",
+        "mouse-m-00012.tif part-00000",
+        "part-40711.stl",
+        "merged.csv .DS_Store",
+        "rat-m-00012.csv",
+        "merged.csv part-00000.csv _SUCCESS",
+        "day=1/notes.txt _SUCCESS",
+    ],
+)
+def test_a_file_of_the_user_is_refused_by_name(output_with, names):
+    with pytest.raises(JobError, match=names.split()[0]):
+        output_with(names).check_free(overwrite=True)
+
+
+@pytest.mark.parametrize(
+    ("names", "staying"),
+    [
+        ("merged.csv.gz errors-2-r-00001.jsonl _SUCCESS", []),
+        ("merged _PUBLISHING", []),
+        ("part-00000 errors-m-00000", []),
+        ("merged.csv part-00000.u0123456789abcdef.0001.csv _SUCCESS", []),
+        ("day=1/part-00000 day=1/.DS_Store day=1/_SUCCESS", ["day=1/.DS_Store", "day=1/_SUCCESS"]),
+    ],
+)
+def test_whole_and_interrupted_outputs_are_replaced(output_with, names, staying):
+    output = output_with(names)
+    output.check_free(overwrite=True)
+    output.replace("run", [], {"job": "new"}, of_any_job=True)
+    assert output.names() == ["_SUCCESS", *staying]
+
+
+def test_a_delta_table_is_refused(output_with):
+    with pytest.raises(JobError, match="Delta table"):
+        output_with("part-00000.parquet _delta_log/0.json").check_free(overwrite=True)
+
+
+def test_the_extensions_of_all_formats_and_codecs_are_ours():
+    names = [*formats.OUTPUT_FORMATS, *(f"csv:compress={one}" for one in codecs.SUFFIXES.values())]
+    assert all(is_main(part_name(0, formats.writing(name).extension)) for name in names)
