@@ -127,18 +127,18 @@ class Dataset(Computable[T_co]):
           or fewer fields than their header, and lines that are not valid JSON.
           `write(rejects=True)` keeps them as they were read. In CSV, an open quote still fails the
           job, and so do invalid bytes without `errors=replace`.
-        - `columns` names the fields that the rows will have. A field that a row lacks is None; if
-          no row has it, there is a warning.
+        - `columns` names the fields that the rows will have, after `types` is applied. A field that
+          a row lacks is None; if no row has it, there is a warning.
         - `partitions` opens only the files in some partition folders, as in
           `{"year": [2024, 2025], "town": "Rome"}`. If there are none, the dataset is empty. Dates
           and times match however a folder spells them, and a date stands for its midnight. A time
           with a zone is refused for folders without one, and the reverse. The float 12.0 also finds
           the folder of 12. Other values must be spelled as in the folder.
 
-        Of Parquet files, only the named `columns` are read. The same holds if `select`, `count_by`,
-        `aggregate` or an action such as `sum` directly follows a `read` without `types`, and names
-        fields instead of functions. `count` then reads only the footers. With `skip_bad_records` or
-        `--limit`, whole rows are read.
+        Of Parquet files, only the `columns` and the fields of `types` are read. Columns are also
+        left out if `select`, `count_by`, `aggregate` or an action such as `sum` directly follows a
+        `read` without `types`, and names fields instead of functions. `count` then reads only the
+        footers. With `skip_bad_records` or `--limit`, whole rows are read.
         """
         if format is not None:
             formats.reading(sources.with_header(format))
@@ -148,10 +148,9 @@ class Dataset(Computable[T_co]):
         unique = tuple(dict.fromkeys(origins)) or (JOB_INPUTS,)
         check_choice("on_error", on_error, ("fail", "reject"))
         rejects = on_error == "reject"
-        conversions = (
-            *rows.of_columns(columns),
-            *field_types.conversions(types, nulls, rejects=rejects),
-        )
+        selected = rows.of_columns(columns)
+        names = selected[0].names if selected else ()
+        conversions = (*field_types.conversions(types, nulls, names, rejects=rejects), *selected)
         chosen = () if partitions is None else hive.partitions_of(partitions)
         return Dataset(
             Source(

@@ -11,6 +11,8 @@ from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.tabular import as_row
+from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.operations import Items, Operation, label_of
 from mapreduce.errors import JobError
 from mapreduce.usercode import current
@@ -53,6 +55,8 @@ class Typed(Operation):
     """The strings that stand for None in these fields, besides the empty one."""
     rejects: bool = False
     """True if a row with a field that does not fit is rejected, instead of an error."""
+    columns: tuple[str, ...] = ()
+    """Those of `read`, which are selected next. A row may lack them."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
@@ -65,15 +69,22 @@ class Typed(Operation):
     def label(self) -> str:
         return label_of("types", *self.types)
 
+    def wanted(self, following: Wanted | None) -> Wanted | None:
+        names = tuple(dict.fromkeys((*self.columns, *self.types)))
+        return Wanted(names, may_lack=True) if self.columns else None
+
     def apply(self, items: Items, context: Context) -> Items:
         parsers = [(name, _PARSERS.get(kind, kind)) for name, kind in self.types.items()]
         nulls, rejects = self.nulls, self.rejects
-        for given in items:
-            row = given.copy() if rejects and isinstance(given, dict | list) else given
+        copies = rejects or bool(self.columns)
+        for given in map(as_row, items) if self.columns else items:
+            row = given.copy() if copies and isinstance(given, dict | list) else given
             for name, parse in parsers:
                 try:
                     value = row[name]
                 except (LookupError, TypeError):
+                    if name in self.columns:
+                        continue
                     if rejects:
                         current.context().reject(given, f"no field {name}")
                         break
@@ -98,7 +109,7 @@ class Typed(Operation):
 
 
 def conversions(
-    types: Types | None, nulls: Collection[str], *, rejects: bool
+    types: Types | None, nulls: Collection[str], columns: tuple[str, ...], *, rejects: bool
 ) -> tuple[Operation, ...]:
     """What follows the reader. Raises `JobError` for bad arguments."""
     is_list = isinstance(nulls, Collection) and not isinstance(nulls, str)
@@ -106,4 +117,4 @@ def conversions(
         raise JobError(f'nulls is a list of strings, as in ["NA", "-"], not {shown(nulls)}')
     if nulls and types is None:
         raise JobError('nulls is for the fields that types names: add types={"name": str}')
-    return () if types is None else (Typed(types, tuple(sorted(nulls)), rejects),)
+    return () if types is None else (Typed(types, tuple(sorted(nulls)), rejects, columns),)

@@ -98,7 +98,7 @@ class SelectOrNone(Select):
         )
 
 
-def of_columns(columns: Iterable[str] | None) -> list[Operation]:
+def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
     """The operations for this option of `read`."""
     if columns is None:
         return []
