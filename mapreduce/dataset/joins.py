@@ -12,6 +12,7 @@ from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import CANONICAL, ORDERED, canonical, has_nan
 from mapreduce.data.batching import Batcher, batches
+from mapreduce.dataset import key_kinds
 from mapreduce.dataset.operations import ExpectPairs, Items, Operation, not_a_pair
 from mapreduce.errors import is_pair
 from mapreduce.snapshots import IMMUTABLE, snapshot
@@ -71,6 +72,8 @@ class MergeJoin(Operation):
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         spilled, batcher = _SpilledBlocks(context), Batcher()
+        unmatched: tuple[list[Any], list[Any]] = [], []  # the first right and left keys
+        has_match = False
         for given, values in items:
             key = pickle.loads(given.pickled) if type(given) is _Unmatched else given
             rights: list[Any] = []
@@ -84,6 +87,10 @@ class MergeJoin(Operation):
                     rights = []
                     batcher.clear()
                 rights.append(value)
+            if is_left and rights:
+                has_match = True
+            elif len(unmatched[is_left]) < key_kinds.SAMPLE_KEYS:
+                unmatched[is_left].append(key)
             if not is_left:
                 if self.how == "outer":
                     yield from _product(key, _MISSING, itertools.chain(spilled, [rights]))
@@ -99,6 +106,8 @@ class MergeJoin(Operation):
                     for right in matches:
                         yield key, (left, right)
             spilled.count = 0
+        if not has_match:
+            key_kinds.compare(*unmatched, context)
 
 
 def _product(key: Any, lefts: Iterable[Any], blocks: Iterable[list[Any]]) -> Iterator[Pair]:
@@ -165,9 +174,10 @@ class LookupJoin(UsesSmallSide):
         return context.broadcast(self.index)
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        find, small_is_left = self._small_side(context).get, self.small_is_left
+        small = self._small_side(context)
+        find, small_is_left = small.get, self.small_is_left
         missing = () if self.how == "inner" else _MISSING
-        for item in items:
+        for item in key_kinds.watched(items, small, context):
             match item:
                 case key, value:
                     for other in find(key if type(key) in CANONICAL else canonical(key), missing):

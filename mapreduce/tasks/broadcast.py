@@ -57,6 +57,9 @@ class SpilledTable:
         file.flush()
         weakref.finalize(self, file.close)
 
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._table)
+
     def get(self, key: Any, default: tuple[Any, ...]) -> Iterator[Any]:
         """The values of a key, one at a time."""
         for value in self._table.get(key, default):

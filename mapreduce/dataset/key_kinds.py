@@ -1,0 +1,62 @@
+"""Warns of a join whose keys can't match, such as numbers on one side and strings on the other."""
+
+import datetime
+import itertools
+import numbers
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from mapreduce.api import Context
+from mapreduce.errors import is_pair
+
+SAMPLE_KEYS = 100
+"""A task looks at so many keys of a side that streams past."""
+_KINDS: dict[type, str] = {
+    str: "str",
+    numbers.Number: "number",
+    bytes: "bytes",
+    datetime.datetime: "datetime",
+    datetime.date: "date",
+}
+
+
+def kind_of(key: Any) -> str:
+    """Keys of different kinds are never equal. "" if the key does not tell.
+
+    >>> kind_of((1.5, "a")), kind_of((1, None))
+    ('(number, str)', '')
+    """
+    if isinstance(key, tuple):
+        kinds = list(map(kind_of, key))
+        return f"({', '.join(kinds)})" if all(kinds) else ""
+    return next((name for kind, name in _KINDS.items() if isinstance(key, kind)), "")
+
+
+def compare(sample: Iterable[Any], others: Iterable[Any], context: Context) -> None:
+    """Warn if no key in the `sample` of one side is of the kind of a key of the other side."""
+    own, other = set(filter(None, map(kind_of, sample))), ""
+    for other in filter(None, map(kind_of, others if own else ())):
+        if other in own:
+            return
+    if other:
+        first, second = sorted([min(own), other])
+        context.warnings.append(
+            f"a join has keys of the type {first} on one side and {second} on the other, which "
+            "never match: convert one side, as with read(types=...); partition columns are read "
+            "as integers or strings"
+        )
+
+
+def watched(pairs: Iterable[Any], others: Iterable[Any], context: Context) -> Iterator[Any]:
+    """The same pairs. Their first keys are compared with the keys `others`."""
+    rest = iter(pairs)
+
+    def first() -> Iterator[Any]:
+        sample = []
+        for pair in itertools.islice(rest, SAMPLE_KEYS):
+            if is_pair(pair):
+                sample.append(pair[0])
+            yield pair
+        compare(sample, others, context)
+
+    return itertools.chain(first(), rest)
