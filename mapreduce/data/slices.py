@@ -78,6 +78,16 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     table_format: str = ""
     """Iceberg or Hudi, if the file may be from an old version of such a table
     (`mapreduce.data.inputs.lake_tables`)."""
+    widened_columns: tuple[str, ...] = ()
+    """The `hive_columns` that are strings only because of the step's other inputs."""
+    delta_columns: tuple[str, ...] | None = None
+    """For a file of a Delta table, the table's columns that begin with _. Other columns with such
+    names are internal."""
+
+    def shows(self, column: str) -> bool:
+        """False for a column of the file that is not one of its table."""
+        own = self.delta_columns
+        return own is None or not column.startswith("_") or column in own
 
     @property
     def size_bytes(self) -> int:

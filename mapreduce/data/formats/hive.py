@@ -34,6 +34,7 @@ _SQL_NULL = "NULL"
 _ASCII = re.compile(r"[\x00-\x7f]+")
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
 _ZEROS = re.compile(r"(?:(=-?\d+)\.0+|(=\d{4}-\d\d-\d\d)%2000%3A00%3A00)(?=/|\Z)")
+_PADDING = re.compile(r"(=-?)0+(?=\d+(?:/|\Z))")
 _TIME = re.compile(r"\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d:\d\d(?:\.\d{1,6}(\d*))?(?:Z|[-+][\d:]+)?)?")
 _TYPES = ("int32", "int64", "string")
 """Each holds the values of those before it."""
@@ -72,6 +73,15 @@ def shortest(folders: str) -> str:
     ('shop=12/day=2024-05-01', 'price=12.05')
     """
     return _ZEROS.sub(r"\1\2", folders)
+
+
+def unpadded(folders: str) -> str:
+    """`shortest`, and without leading zeros. Such folders may be meant to differ, as codes do.
+
+    >>> unpadded("month=05/hour=00/code=0a")
+    'month=5/hour=0/code=0a'
+    """
+    return _PADDING.sub(r"\1", shortest(folders))
 
 
 def _quoted(text: str) -> str:
@@ -165,6 +175,21 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
     return is_chosen
 
 
+def near_misses(partitions: Partitions, paths: Iterable[str]) -> Iterator[str]:
+    """A warning for each column with a chosen number that the `paths` have only in another
+    spelling."""
+    present = {one for path in paths for one in file_name(path).split("/")[:-1]}
+    for name, chosen in partitions:
+        absent = {unpadded(one): one for one in chosen if one not in present}
+        others = (one for one in sorted(present.difference(chosen)) if unpadded(one) in absent)
+        # `chooser` finds a date in any spelling.
+        if other := next((one for one in others if not _TIME.search(one)), None):
+            yield (
+                f"partitions asks for {absent[unpadded(other)]}, so the folder {other} is not "
+                f"read: spell the values of {name!r} as the folders do, whatever `types` says"
+            )
+
+
 def _check_zones(name: str, chosen: Iterable[object], in_folders: Iterable[object]) -> None:
     """A time with a zone equals none without, so it would silently choose nothing."""
 
@@ -180,18 +205,31 @@ def _check_zones(name: str, chosen: Iterable[object], in_folders: Iterable[objec
 
 
 def with_columns(
-    slices: Iterable[Slice], inputs: Sequence[InputSpec], left_out: Iterable[str] = ()
+    slices: Iterable[Slice], inputs: Sequence[InputSpec], left_out: Mapping[int, Sequence[str]]
 ) -> Iterable[Slice]:
     """The slices of a job, with `hive_columns` if their format reads these. The files in other
-    partitions, which are `left_out`, count for the types too."""
+    partitions, which are `left_out` of each input, count for the types too."""
     reads = [getattr(formats.reading(spec.format), "hive", False) for spec in inputs]
     if not any(reads):
         return slices
     slices = list(slices)
-    types = types_in([*(part.path for part in slices if reads[part.input]), *left_out])
+    paths = {index: list(left_out.get(index, ())) for index in range(len(inputs))}
+    for part in slices:
+        if reads[part.input]:
+            paths[part.input].append(part.path)
+    types = types_in(path for own in paths.values() for path in own)
+    widened = {
+        index: tuple(
+            name for name, kind in types_in(own).items() if kind != types[name] == "string"
+        )
+        for index, own in paths.items()
+        if len(inputs) > 1
+    }
     return [
         msgspec.structs.replace(
-            part, hive_columns=tuple((name, types[name]) for name in _texts(part.path))
+            part,
+            hive_columns=tuple((name, types[name]) for name in _texts(part.path)),
+            widened_columns=widened.get(part.input, ()),
         )
         if reads[part.input]
         else part

@@ -65,10 +65,20 @@ class _Version(NamedTuple):
     features: Collection[str]
     configuration: Mapping[str, str]
     partition_columns: Collection[str]
+    columns: Collection[str]
 
 
-def current_files(table: str, log: Log) -> set[str] | None:
-    """The data files, relative to the folder `table`; None if the log has no version. Raises
+class Current(NamedTuple):
+    """The current version of a table."""
+
+    files: set[str]
+    """Relative to the table's folder."""
+    columns: tuple[str, ...]
+    """As in `Slice.delta_columns`."""
+
+
+def current(table: str, log: Log) -> Current | None:
+    """The data files of the table in the folder `table`; None if the log has no version. Raises
     `JobError` if these files, read as plain Parquet, would not give the table's rows."""
     if not any(_COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name) for name in log):
         return None
@@ -81,7 +91,8 @@ def current_files(table: str, log: Log) -> set[str] | None:
         raise _unreadable(table, error) from None
     if need := _unmet_need(version):
         raise JobError(f"the Delta table {table!r} has {need}, which can't be read here: {_COPY}")
-    return {file.path for file in version.files}
+    columns = tuple(name for name in version.columns if name.startswith("_"))
+    return Current({file.path for file in version.files}, columns)
 
 
 def _unmet_need(version: _Version) -> str:
@@ -143,12 +154,14 @@ def _only_added(table: str, log: Log) -> _Version:
         if add := action.get("add"):
             added[add["path"]] = _File.of(add)
         latest |= {kind: action[kind] for kind in latest if action.get(kind)}
+    schema = json.loads(latest["metaData"].get("schemaString") or "{}")
     return _Version(
         added.values(),
         latest["protocol"].get("minReaderVersion", 1),
         latest["protocol"].get("readerFeatures") or (),
         latest["metaData"].get("configuration") or {},
         latest["metaData"].get("partitionColumns") or (),
+        [field["name"] for field in schema.get("fields", ())],
     )
 
 
@@ -162,6 +175,7 @@ def _replayed(table: str, log: Log) -> _Version:
         try:
             opened = deltalake.DeltaTable(folder)
             protocol, metadata = opened.protocol(), opened.metadata()
+            columns = [field.name for field in opened.schema().fields]
             paths = opened.get_add_actions().column("path").to_pylist()
         except Exception as error:  # its errors have no common class
             raise _unreadable(table, error) from None
@@ -173,6 +187,7 @@ def _replayed(table: str, log: Log) -> _Version:
             protocol.reader_features or (),
             metadata.configuration,
             metadata.partition_columns,
+            columns,
         )
 
 

@@ -4,7 +4,8 @@ Of a Delta table, a folder or a glob names only the files of the current version
 The files of the other two are all read, with a warning. A file that is named alone is just a file.
 
 A table is recognized by its metadata, which we look for in the folder that the input names and in
-the folders of its Parquet files. A partition folder stands for the folder above it.
+the folders of its Parquet files. A folder such as tenant=north may be a partition or a table, so we
+look there and above.
 """
 
 import functools
@@ -36,8 +37,9 @@ def find(
         return files
     tables = _Tables(source, kind, data[0])
     folders = {tables.top, *(_without_partitions(tables.folder_of(one)) for one in data)}
-    deltas = {one: own for one in sorted(folders) if (own := tables.delta_files(one)) is not None}
-    if deltas:  # a commit may have added files since they were listed
+    if deltas := tables.deltas(
+        folders, data
+    ):  # a commit may have added files since they were listed
         return tables.current(path, list(source.find(path, split_bytes)), deltas)
     other = tables.other_format(folders)
     return [file._replace(table_format=other) for file in files] if other else files
@@ -60,6 +62,16 @@ def _without_partitions(folder: str) -> str:
     return _PARTITIONS.sub("", folder)
 
 
+def _partitions_around(folder: str) -> Iterator[str]:
+    """
+    >>> list(_partitions_around("/lake/a=1/b=2/"))
+    ['/lake/a=1/b=2/', '/lake/a=1/']
+    """
+    while _PARTITIONS.search(folder):
+        yield folder
+        folder = folder[:-1].rpartition("/")[0] + "/"
+
+
 class _Tables:
     """Looks for tables around an input, one of whose files is `file`. Folders end with a slash."""
 
@@ -78,32 +90,57 @@ class _Tables:
         is_local = self._kind == "local"
         return os.path.abspath(file.path) if is_local else file.path  # noqa: PTH100 - keeps links
 
-    def delta_files(self, folder: str) -> set[str] | None:
-        """The paths of the current files of the Delta table in a folder; None if there is none."""
+    def deltas(
+        self, folders: Collection[str], data: Sequence[InputFile]
+    ) -> dict[str, delta_log.Current]:
+        """The Delta tables in `folders`, or in the partition folders around the `data`."""
+        found = {one: own for one in sorted(folders) if (own := self._delta(one))}
+        for folder in sorted(self._partitions_to_try(data, tuple(found))):
+            if not folder.startswith(tuple(found)) and (own := self._delta(folder)):
+                found[folder] = own
+        return found
+
+    def _partitions_to_try(self, data: Sequence[InputFile], known: tuple[str, ...]) -> set[str]:
+        """Each try is a request to a server, so one glob searches all partitions there."""
+        own = {one for one in map(self.folder_of, data) if not one.startswith(known)}
+        around = {one for folder in own for one in _partitions_around(folder)}
+        below = {one for one in around if len(one) > len(self._named) and self._kind != "local"}
+        roots = {max(_without_partitions(one), self._named, key=len) for one in below}
+        logs = (one for root in roots for one in self._find(root, "**/_delta_log/*"))
+        return (around - below) | {self.folder_of(one).removesuffix("_delta_log/") for one in logs}
+
+    def _delta(self, folder: str) -> delta_log.Current | None:
         found = {one.name: one for one in self._find(folder, "_delta_log/")}
         if any(".checkpoint." in name for name in found):
             sidecars = self._find(folder, f"_delta_log/{delta_log.SIDECARS}/")
             found |= {f"{delta_log.SIDECARS}/{one.name}": one for one in sidecars}
         log = {name: functools.partial(self._read, file) for name, file in found.items()}
-        names = delta_log.current_files(folder.rstrip("/"), log)
-        return None if names is None else {file_name(folder) + name for name in names}
+        return delta_log.current(folder.rstrip("/"), log)
 
     def current(
-        self, given: str, files: Sequence[InputFile], deltas: Mapping[str, set[str]]
+        self, given: str, files: Sequence[InputFile], deltas: Mapping[str, delta_log.Current]
     ) -> list[InputFile]:
         """The `files` of the input `given`, without the old ones of some Delta tables."""
-        tables, wanted = tuple(map(file_name, deltas)), set().union(*deltas.values())
+        tables = tuple(map(file_name, deltas))
+        wanted = {
+            table + name: own.columns
+            for table, own in zip(tables, deltas.values())
+            for name in own.files
+        }
         paths = [file_name(self._path_of(file)) for file in files]
         named = file_name(self._named)
         is_glob = any(given.count(one) > named.count(one) for one in WILDCARDS)
-        missing = sorted(path for path in wanted.difference(paths) if path.startswith(named))
+        missing = sorted(path for path in wanted.keys() - paths if path.startswith(named))
         if missing and not is_glob:
             raise JobError(
                 f"the current version of a Delta table has the file {missing[0]!r}, which is "
                 "missing or hidden: restore it, or repair the table with FSCK REPAIR TABLE"
             )
-        both = zip(files, paths)
-        return [file for file, path in both if path in wanted or not path.startswith(tables)]
+        return [
+            file._replace(delta_columns=wanted.get(path))
+            for file, path in zip(files, paths)
+            if path in wanted or not path.startswith(tables)
+        ]
 
     def other_format(self, folders: Collection[str]) -> str:
         """The format of a table that we can't follow, if there is one."""

@@ -39,7 +39,8 @@ class InputFile(NamedTuple):
     """The path with linked folders resolved, if the source has links."""
     missing: Missing = COMPLETE
     table_format: str = ""
-    """As in `Slice`."""
+    delta_columns: tuple[str, ...] | None = None
+    """These two are as in `Slice`."""
 
     @property
     def size_bytes(self) -> int:

@@ -85,7 +85,7 @@ def plan(
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
-    left_out: list[str] = []
+    left_out: dict[int, list[str]] = {}
     files = list(_files(kind, inputs, sources := Sources(store), uncut_bytes, left_out))
     if len(files) == 1 and not files[0].file.name:  # so a copy may have any name, or be a pipe
         files = [files[0]._replace(name="")]
@@ -168,7 +168,7 @@ def _files(
     inputs: Sequence[InputSpec],
     sources: Sources,
     uncut_bytes: int,
-    left_out: list[str],
+    left_out: dict[int, list[str]],
 ) -> Iterator[_Found]:
     """The files of all inputs. Each occurs once for each format and mapper. Those of up to
     `uncut_bytes` will not be cut. The paths in partitions that are not read go to `left_out`."""
@@ -184,7 +184,7 @@ def _files(
         is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
         for number, file in enumerate(files):
             if not is_chosen(file.path):
-                left_out.append(file.path)
+                left_out.setdefault(index, []).append(file.path)
                 continue
             read_format = input_format.of_file(file.path)
             is_divided = read_format.divides(file.size_bytes)
@@ -238,6 +238,7 @@ def _slice(found: _Found, start: int, stop: int) -> Slice:
         missing=file.missing,
         in_ranges=file.in_ranges,
         table_format=file.table_format,
+        delta_columns=file.delta_columns,
     )
 
 

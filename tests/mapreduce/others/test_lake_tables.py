@@ -90,6 +90,24 @@ def test_a_table_may_be_in_the_store_or_at_a_url(kind, table, changed):
     assert names == {uri.rpartition("/")[2] for uri in deltalake.DeltaTable(table).file_uris()}
 
 
+@pytest.mark.parametrize("scheme", ["", "file://"])
+def test_the_folder_of_a_table_may_look_like_a_partition(table, changed, scheme):
+    table = table.rename(table.with_name("shop=x"))
+    rows = [row | {"shop": "x"} for row in changed]
+    assert read(f"{scheme}{table}") == read(f"{scheme}{table.parent}") == rows
+    assert read(f"{scheme}{table}/town=Rome") == [row for row in rows if row["town"] == "Rome"]
+
+
+def test_columns_that_the_table_lacks_are_internal(tmp_path, monkeypatch):
+    rows = [{"id": 1, "_own": "a"}]
+    deltalake.write_deltalake(tmp_path, pa.Table.from_pylist(rows))
+    [file] = tmp_path.glob("*.parquet")
+    pq.write_table(pa.Table.from_pylist([rows[0] | {"_change_type": "insert"}]), file)
+    assert read(tmp_path) == rows
+    monkeypatch.setitem(sys.modules, "deltalake", None)
+    assert read(tmp_path) == rows
+
+
 def test_only_current_files_are_uploaded(table, changed):
     uploaded = local_inputs.group(str(table)).files.values()
     ids = [number for path in uploaded for number in pq.ParquetFile(path).read()["id"].to_pylist()]

@@ -155,7 +155,9 @@ class ReadParquet(ReadFormat):
         by_name = as_tables or self.columns or not self.pairs
         in_path = hive.values(part) if self.hive and by_name else {}
         added = {name: value for name, value in in_path.items() if name not in stored}
-        return _Selection(_chosen(part, [*stored, *added], self.columns), added, {})
+        names = [*filter(part.shows, stored), *added]
+        by_default = None if all(map(part.shows, stored)) else names
+        return _Selection(_chosen(part, names, self.columns) or by_default, added, {})
 
 
 class _Selection(NamedTuple):

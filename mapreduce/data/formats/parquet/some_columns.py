@@ -20,7 +20,7 @@ def read(form: Any, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Bat
     """The records of a slice whose file can be read in ranges. `form` is a `ReadParquet`."""
     with explained(part):
         file = ParquetFile(source_of(part, reader)())
-    stored = file.schema_arrow.names
+    stored = list(filter(part.shows, file.schema_arrow.names))
     present = [*stored, *(hive.columns_in(part.path) if form.hive else ())]
     names = [name for name in wanted.names if name in present]
     has_all = len(names) == len(wanted.names)

@@ -1,0 +1,59 @@
+"""Nothing in a table changes or goes without a word, and a sound job prints nothing."""
+
+import datetime
+
+import pytest
+
+from mapreduce import Dataset
+
+INLINE = {"runner": "inline"}
+
+
+@pytest.fixture(autouse=True)
+def in_a_new_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def load(table, rows, **how):
+    Dataset.from_items(rows, per_task=10_000).write(table, partition_by="hour", **how, **INLINE)
+
+
+def hours(*values):
+    return [{"hour": value, "n": 1} for value in values]
+
+
+@pytest.mark.parametrize("format", ["jsonlines", "parquet"])
+def test_types_come_before_columns(format):
+    rows = [{"a": "1", "b": "2"}, {"a": "x", "b": "3"}]
+    Dataset.from_items(rows).write("in", format=format, **INLINE)
+    types = dict.fromkeys("abc", int)
+    chosen = Dataset.read("in", columns=["a", "c"], types=types, on_error="reject")
+    assert list(chosen.write("out", format="jsonlines", rejects=True, **INLINE)) == [
+        {"a": 1, "c": None}
+    ]
+    assert [one["item"] for one in Dataset.read("out/_rejected*").collect(**INLINE)] == rows[1:]
+
+
+@pytest.mark.parametrize("types", [None, {"hour": int}])
+def test_inputs_that_disagree_on_a_partition_column_need_types(types, capsys):
+    load("early", hours("08"))
+    load("late", hours("20"))
+    Dataset.read("early", "late", types=types).collect(**INLINE)
+    assert ("types={'hour': str}" in capsys.readouterr().err) == (types is None)
+
+
+@pytest.mark.parametrize("broadcast", [True, False])
+@pytest.mark.parametrize(
+    ("left", "right", "warns"),
+    [
+        ([1], ["1"], True),
+        ([(1, datetime.date(2024, 1, 1))], [(1, "2024-01-01")], True),
+        ([1], [2.5], False),
+        ([None], ["a"], False),
+        ([1], ["a", 1], False),
+    ],
+)
+def test_a_join_warns_if_its_keys_cannot_match(left, right, warns, broadcast, capsys):
+    one, other = (Dataset.from_items([{"k": key} for key in keys]) for keys in (left, right))
+    one.join(other, on="k", broadcast=broadcast).collect(**INLINE)
+    assert ("never match" in capsys.readouterr().err) == warns
