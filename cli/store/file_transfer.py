@@ -97,7 +97,8 @@ def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
     base = folder.rstrip("/")
     manifests = files.stat_many(store, paths)
     if paths != [base]:
-        publishing.check_unchanged(folder, paths, lambda: _published_paths(store, folder))
+        if publishing.parts_among(paths):
+        publishing.check_same(folder, paths, _published_paths(store, folder))
     return [
         Download(path, manifest, target / (path[len(base) + 1 :] or Path(path).name))
         for path, manifest in manifests.items()

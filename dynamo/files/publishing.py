@@ -69,8 +69,8 @@ def refusal(folder: str) -> str:
     """The error for a reader of an unfinished folder."""
     return (
         f"a job is publishing its output in {folder!r}, so files may be missing there: try again "
-        "when it has ended. If it has died, run it again; to read the files as they are, delete "
-        f"{posixpath.join(folder, PUBLISHING)!r}"
+        "when it has ended. If it has died, run it again. Outside the store, its old files are in "
+        f"{posixpath.join(folder, '_backup-*')!r} (docs/guides/tables.md#after-a-killed-commit)"
     )
 
 

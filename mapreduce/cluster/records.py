@@ -21,9 +21,9 @@ from dynamo.store import VALUE_LIMIT_BYTES, Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.checks import check_spec
 from mapreduce.data import inputs, outputs
-from mapreduce.data.inputs.publishing import check_listing
-from mapreduce.data.locations import KEYS, PUBLISHING, RUNS
-from mapreduce.data.outputs.updates import UPDATE
+from mapreduce.data.inputs.publishing import between_commits, check_listing
+from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE
+from mapreduce.data.outputs import turns
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, TermOver
 from mapreduce.jobs import store_keys
@@ -32,7 +32,7 @@ from mapreduce.jobs.specs import JobSpec
 from mapreduce.report.record import JobRecord as JobRecord  # the manual names it here
 from mapreduce.reuse.cluster import eviction
 from mapreduce.reuse.cluster.entries import has_cached
-from mapreduce.runs import effects, piece_deletion, tables
+from mapreduce.runs import piece_deletion, tables
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import AttemptStatus, JobStatus, StageStatus
 from mapreduce.usercode.shipping import sidefiles, source_check
@@ -182,7 +182,7 @@ def recover_output(store: Store, record: JobRecord) -> None:
         with contextlib.suppress(JobError, OSError):
             update = record.run if record.updates_table else ""
             output = outputs.open_output("store", record.output, store, update=update)
-            effects.recover(output, record.run)
+            turns.recover(output, record.run)
 
 
 def may_read(path: str, folder: str) -> bool:
@@ -380,13 +380,17 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
 
 def describe_output(store: Store, path: str) -> dict[str, object]:
     """The files of a job's output and their sizes."""
-    sizes = outputs.open_output("store", path, store).files()
-    check_listing(path, sizes)
+
+    def list_once() -> dict[str, int]:
+        sizes = outputs.open_output("store", path, store).files()
+        check_listing(path, sizes)
+        return sizes
+
     return {
         "path": path,
         "files": [
             {"path": f"{path}/{name}", "size_bytes": size_bytes}
-            for name, size_bytes in sizes.items()
+            for name, size_bytes in between_commits(list_once).items()
             if name not in (inputs.SUCCESS, PUBLISHING, UPDATE)
         ],
     }

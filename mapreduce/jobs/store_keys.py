@@ -22,6 +22,7 @@
     job:SUBJOB:result                its `SubjobResult` as msgpack, once it has finished
     job:SUBJOB:plan:TERM:SEQ         the splits of its map tasks as msgpack, in parts; the highest
                                      term is valid
+    job:RUN.listing:SUBJOB:TERM:SEQ  the files of its inputs: `mapreduce.runs.listings`
     job:SUBJOB:journal:TERM:SEQ      the progress of its tasks: `cluster.master.stored.journal`
     job:SUBJOB:log:KIND-INDEX.ATTEMPT
                                      the output that an attempt printed
@@ -193,6 +194,11 @@ def journal(subjob: str, *term_and_sequence: int) -> str:
     'job:wc-1a2b.1:journal:0000000007:0000000012'
     """
     return f"{JOBS}{subjob}:journal:{_padded(term_and_sequence)}"
+
+
+def listing(run: str, subjob: str = "", *term_and_sequence: int) -> str:
+    """The key of a part of the listings that a subjob has read."""
+    return f"{JOBS}{run}.listing:" + (subjob and f"{subjob}:{_padded(term_and_sequence)}")
 
 
 def _padded(numbers: Iterable[int]) -> str:

@@ -2,12 +2,13 @@
 
 import itertools
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 from msgspec.structs import asdict, replace
 
+from mapreduce.data.outputs import is_main
 from mapreduce.diagnostics import isolation_cost, profiles, stragglers
 from mapreduce.environments import library_versions
 from mapreduce.jobs import notes
@@ -20,6 +21,7 @@ from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Subjob, SubjobResult
 from mapreduce.scheduling import usage
 from mapreduce.scheduling.status import JobStatus, StageStatus
+from mapreduce.usercode.current import REJECTED_COUNTER
 
 SKIPPED_LISTED = 1000
 """At most this many skipped records are listed. All are counted."""
@@ -40,7 +42,23 @@ class FullReporter(Reporter):
         return replace(_share(run, subjob), **asdict(subjob.as_result()))
 
     def summary(self, run: Run, seconds: float) -> Any:
-        return msgspec.to_builtins(summarise(run, seconds))
+        summary = summarise(run, seconds)
+        said = [*_all_rejected(run, summary.counters), *summary.notes]
+        return msgspec.to_builtins(replace(summary, notes=said))
+
+
+def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
+    """A warning for a load that was to add or replace rows, and has only rejected some."""
+    rejected = {name: n for name, n in counters.items() if name.startswith(REJECTED_COUNTER)}
+    parts = run.output_parts() if rejected else ()
+    has_rows = any(part.records for part in parts if is_main(part.name))
+    if rejected and run.spec.changes_output and not has_rows:
+        reason = max(rejected, key=rejected.__getitem__).removeprefix(REJECTED_COUNTER)
+        text = (
+            f"the job has written no row to {run.spec.output}, and has rejected "
+            f"{sum(rejected.values()):,}, mostly for {reason!r}: rejects=True keeps them"
+        )
+        yield Note(topic="warning", text=text)
 
 
 def summarise(run: Run, seconds: float = 0.0) -> Summary:

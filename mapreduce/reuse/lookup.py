@@ -23,6 +23,7 @@ from mapreduce.reuse.ingredients import Recipe, TaskPrints, digest
 from mapreduce.reuse.reads import Checker
 from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 from mapreduce.runs import effects as run_effects
+from mapreduce.runs.listings import Listed
 from mapreduce.runs.procedures import Steps
 from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Layout, Subjob, WholeSubjob
@@ -86,8 +87,11 @@ class Lookup:
     def __init__(self, using: Resources, code: Sequence[StepPrints]) -> None:
         self._using = using
         self._run = run = using.run
+        self._listed: Listed = {}
+        """A step that runs may list its inputs again; one that is reused has read these."""
         self._files = [
-            versions.of_step(using.store, run, step, using.began_ns) for step in range(len(code))
+            versions.of_step(using.store, run, step, using.began_ns, self._listed)
+            for step in range(len(code))
         ]
         self.checker = Checker(using, code)
         self.whole_reads: dict[Subjob, Reads] = {}
@@ -138,6 +142,7 @@ class Lookup:
         for subjob in () if run.spec.reuse_check else reversed(run.subjobs.values()):
             if found := self._whole(subjob, number, is_read=subjob in read):
                 whole[subjob] = found
+                run.listings.keep(subjob.step, self._listed)
             else:
                 read.update(subjob.needs, map(run.of_step, run.plan.needs(subjob.step)))
         return whole

@@ -20,6 +20,7 @@ from mapreduce.data.inputs import InputSpec, Slice, uploads
 from mapreduce.data.locations import is_url, links
 from mapreduce.data.slices import Source
 from mapreduce.jobs import provenance
+from mapreduce.runs.listings import Listed
 from mapreduce.runs.run import Run
 
 _UNCUT_BYTES = 1 << 40
@@ -37,10 +38,13 @@ class FileVersion(NamedTuple):
     """The `version` of its slices, unless it has changed since."""
 
 
-def of_step(store: Store, run: Run, step: int, began_ns: int | None) -> dict[str, FileVersion]:
+def of_step(
+    store: Store, run: Run, step: int, began_ns: int | None, ahead: Listed
+) -> dict[str, FileVersion]:
     """The user's files that a step reads, by path. Raises `InputMissing`.
 
-    Local files that were changed after the time `began_ns` have no version.
+    Local files that were changed after the time `began_ns` have no version. For `ahead` see
+    `Listings.of`.
     """
     read = zip(run.inputs(step), run.plan.input_steps(step))
     own = [one for one, writer in read if writer is None]
@@ -52,7 +56,12 @@ def of_step(store: Store, run: Run, step: int, began_ns: int | None) -> dict[str
     if not any(split.slices for split in splits):  # it is not planned yet, or no longer
         keeps_empty = run.spec.task_per_file or not run.spec.combine_files
         splits = inputs.plan(
-            run.files, own, store, split_bytes=_UNCUT_BYTES, combine_files=not keeps_empty
+            run.files,
+            own,
+            store,
+            listed=run.listings.of(store, step, ahead),
+            split_bytes=_UNCUT_BYTES,
+            combine_files=not keeps_empty,
         )
     slices = {part.path: part for split in splits for part in split.slices}
 

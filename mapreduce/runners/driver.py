@@ -17,7 +17,7 @@ from dynamo.store import Store
 from mapreduce.checks import check_spec
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
-from mapreduce.data.outputs import Part
+from mapreduce.data.outputs import Part, turns
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.notes import Note, distinct
@@ -46,9 +46,10 @@ class Driver:
     `kill`.
 
     The constructor checks the job, its inputs and its output. It raises all errors before anything
-    is changed. `store` is for pieces. `scratch` is a local folder for zipped modules, `between` a
-    folder or URL for the data between steps; the default is `scratch`. `unique_id` is that of the
-    `Run`, by default a random one.
+    is changed, except that it cleans up after a commit that has died in the output. `store` is for
+    pieces. `scratch` is a local folder for zipped modules, `between` a folder or URL for the data
+    between steps; the default is `scratch`. `unique_id` is that of the `Run`,
+    by default a random one.
     """
 
     start: Callable[[SubjobSpec, Task], None]
@@ -92,8 +93,10 @@ class Driver:
         self._tracker = Tracker(scheduler, hooks=lambda run: self._reuser, reporter=FullReporter())
         self._progress = progress
         self._summary: dict[str, Any] = {}
-        effects.plan_first(store, self.run)
         self._output = self.run.open_output(store)
+        if spec.changes_output:
+            turns.settle_dead(self._output)
+        effects.plan_first(store, self.run)
         tables.check_output(spec, self._output)
         store.put(store_keys.code(spec.name), code)
 
@@ -114,7 +117,7 @@ class Driver:
 
     def _recover(self) -> None:
         try:
-            effects.recover(self._output, self.run.unique_id)
+            turns.recover(self._output, self.run.unique_id)
         except (OSError, DynamoError) as error:
             error.add_note(
                 f"if {self._output} has no _SUCCESS, it is incomplete, and the files of the old "
@@ -199,7 +202,7 @@ class Driver:
 
     def _unified(self, parts: Sequence[Part]) -> list[Part]:
         errand = store_keys.errand(self.run.id, 0, 1)
-        empty, tasks = schemas.unify(self.spec, self._output, parts, errand)
+        empty, tasks = schemas.unify(self.run, self._output, parts, errand)
         results = self.run_errand(schemas.subjob_of(self.run, errand), tasks) if tasks else []
         return [*empty, *(part for result in results for part in result.parts)]
 

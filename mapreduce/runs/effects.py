@@ -1,12 +1,16 @@
 """The requests of a run (`mapreduce.runs.requests`) that all drivers carry out in the same way.
 Everything here blocks on files or on the store."""
 
+import functools
 from collections.abc import Iterable, Sequence
 
 from dynamo.store import Store
 from mapreduce.data import inputs, outputs, sampling
-from mapreduce.data.outputs.updates import TableUpdate
+from mapreduce.data.formats import hive
+from mapreduce.data.outputs import turns
+from mapreduce.data.outputs.parts import is_part
 from mapreduce.jobs import auto_reducers, provenance, store_keys
+from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import TaskResult
 from mapreduce.runs import piece_deletion, tables
 from mapreduce.runs.requests import Publish
@@ -30,10 +34,17 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
     spec, step, writers = run.spec, run.spec.steps[subjob.step], run.plan.input_steps(subjob.step)
     reads_files = None in writers
     of_steps = {index for index, writer in enumerate(writers) if writer is not None}
+    listed = run.listings.of(store, subjob.step)
+    for given in filter(lambda one: one.partitions, run.plan.files(subjob.step)):
+        missed = hive.near_misses(
+            given.partitions, (one.path for one in listed.get(given.path, ()))
+        )
+        run.driver_notes += [Note(topic="warning", text=text) for text in missed]
     splits = inputs.plan(
         run.files,
         run.inputs(subjob.step),
         store,
+        listed=listed,
         split_bytes=spec.split_bytes,
         least_split_bytes=spec.least_split_bytes,
         task_per_file=spec.task_per_file and reads_files,
@@ -80,21 +91,17 @@ def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False
     folder = run.open_output(store, run.folder(subjob.step))
     folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
     folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
+    parts, summary, merged = request.parts, request.summary, request.merged
     if is_last and run.update:
-        tables.commit(run.spec, folder, request.parts, request.summary, sandboxed=sandboxed)
-    elif is_last and run.replaces_output:
-        parts, summary, merged = request.parts, request.summary, request.merged
-        folder.replace(run.unique_id, parts, summary, merged, of_any_job=run.spec.overwrite)
+        tables.commit(store, run, folder, parts, summary, sandboxed=sandboxed)
+        return
+    folder.check_distinct(part.name for part in parts)
+    if is_last and run.replaces_output:
+        check = functools.partial(run.listings.check_unchanged, store, is_part)
+        with turns.replacing(folder, run.unique_id, check):
+            folder.replace(run.unique_id, parts, summary, merged, of_any_job=run.spec.overwrite)
     else:
-        folder.commit(request.parts, request.summary, request.merged)
-
-
-def recover(folder: outputs.Output, run: str, late: Iterable[str] = ()) -> None:
-    """Clean up after the commit of a run that was to change an earlier output."""
-    if folder.update:
-        TableUpdate(folder).recover(late)
-    else:
-        folder.recover(run, late)
+        folder.commit(parts, summary, merged)
 
 
 def delete(store: Store, run: Run, results: Iterable[tuple[AttemptId, TaskResult]]) -> None:

@@ -16,10 +16,12 @@ from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
 from mapreduce.data.outputs.parts import tag_for, tagged
+from mapreduce.data.outputs.updates import KnownFiles
 from mapreduce.errors import OutputChanged
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec, MapTask, SubjobSpec, TaskSpec
+from mapreduce.runs.listings import Listings
 from mapreduce.runs.subjob import Subjob, TaskTables
 from mapreduce.scheduling.events import AttemptId, JobStarted, JobState
 from mapreduce.scheduling.status import JobStatus
@@ -79,6 +81,8 @@ class Run:
         self.last = self._steps[-1]
         """The subjob that writes the job's output. It needs all others."""
 
+        self.listings = Listings(files, spec, (one.step for one in self.subjobs.values()))
+        self.table_files = KnownFiles()
         self.unique_id = id
         """Marks the output that replaces another. Without a cluster, `id` is the job's name."""
         self.replaces_output = spec.changes_output

@@ -38,13 +38,13 @@ def _is_open(schemas: set[str]) -> bool:
 
 
 def unify(
-    spec: JobSpec, folder: Output, parts: Sequence[Part], errand: str, *, sandboxed: bool = False
+    run: Run, folder: Output, parts: Sequence[Part], errand: str, *, sandboxed: bool = False
 ) -> tuple[list[Part], list[RewriteTask]]:
     """What has to replace some of a job's `parts`: parts without rows, which this writes, and the
     tasks of the subjob `errand` that write the others. Raises `JobError` if there is no common
     schema. Parts for a table get its columns; see `tables.columns_to_fit` for `sandboxed`."""
-    outputs = differing(parts)
-    if table := tables.columns_to_fit(spec, folder, parts, sandboxed=sandboxed):
+    spec, outputs = run.spec, differing(parts)
+    if table := tables.columns_to_fit(run, folder, parts, sandboxed=sandboxed):
         outputs[""] = [part for part in parts if part.schema and is_main(part.name)]
     empty: list[Part] = []
     tasks: list[RewriteTask] = []

@@ -7,10 +7,11 @@ their columns. `mapreduce.data.outputs.updates` has the commit.
 import json
 import tempfile
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
+from dynamo.store import Store
 from mapreduce.data import codecs, formats
 from mapreduce.data.formats import hive
 from mapreduce.data.outputs import Output, Part, holds_output, is_main
@@ -19,29 +20,33 @@ from mapreduce.data.outputs.updates import Schemas, TableUpdate
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec
-
-SHOWN_PARTITIONS = 5
+from mapreduce.runs import table_warnings
+from mapreduce.runs.run import Run
 
 
 def check_output(spec: JobSpec, folder: Output) -> None:
     """Raise `JobError` unless the job may write to the folder."""
-    folder.check_free(spec.changes_output)
+    entries = folder.check_free(spec.changes_output)
     if spec.updates_table:
-        _check_layout(spec, folder, filter(holds_output, folder.names()))
+        _check_layout(spec, folder, filter(holds_output, entries))
 
 
-def columns_to_fit(spec: JobSpec, folder: Output, parts: Sequence[Part], *, sandboxed: bool) -> str:
+def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed: bool) -> str:
     """The columns of the files that stay next to `parts`, as a `Part.schema`; "" if there are none,
-    or if the format has none. Files of `sandboxed` tasks are not opened."""
-    if not spec.updates_table:
+    or if the format has none. Files of `sandboxed` tasks are not opened. The run gets warnings if
+    the parts don't suit the table."""
+    if not run.update:
         return ""
-    update = _update(spec, folder)
+    update = _update(run, folder)
     with update.alone():
-        return _union(spec, _kept_schemas(spec, update, parts, sandboxed))
+        columns = _union(run.spec, _kept_schemas(run.spec, update, parts, sandboxed))
+    run.driver_notes += _notes(_warnings(run.spec, update, parts, columns))
+    return columns
 
 
 def commit(
-    spec: JobSpec,
+    store: Store,
+    run: Run,
     folder: Output,
     parts: Sequence[Part],
     summary: Mapping[str, Any],
@@ -50,9 +55,10 @@ def commit(
 ) -> None:
     """Add the parts to the table. Another process may have changed it since `columns_to_fit`, so
     they are checked once more."""
-    update = _update(spec, folder)
+    spec, update = run.spec, _update(run, folder)
 
     def check() -> Schemas:
+        run.listings.check_unchanged(store, update.is_replaced(parts))
         schemas = _kept_schemas(spec, update, parts, sandboxed)
         if own := _schema_of(parts):
             if _is_parquet(spec) and schemas:
@@ -65,23 +71,33 @@ def commit(
     update.commit(parts, summary, check)
 
 
+def _update(run: Run, folder: Output) -> TableUpdate:
+    return TableUpdate(folder, run.table_files, replaces_partitions=run.spec.overwrite_partitions)
+
+
+# Warnings ----------------------------------------------------------------------------------------
+
+
 def dropped_partitions(folder: Output, parts: Iterable[Part]) -> list[Note]:
     """A warning if `parts`, which replace all that the folder has, lack some of its partitions."""
-    old = {hive.partition_of(name) for name in folder.names() if is_main(name)}
-    dropped = sorted(old - {""} - {hive.partition_of(part.name) for part in parts})
-    if not dropped:
-        return []
-    more = len(dropped) - SHOWN_PARTITIONS
-    text = (
-        f"overwrite has deleted the partitions of {folder} for which the job had no rows: "
-        f"{', '.join(dropped[:SHOWN_PARTITIONS])}{f' and {more:,} more' * (more > 0)}; to keep "
-        'such partitions, give overwrite="partitions" (--overwrite-partitions)'
-    )
-    return [Note(topic="warning", text=text)]
+    return _notes(table_warnings.dropped(str(folder), folder.names(), (one.name for one in parts)))
 
 
-def _update(spec: JobSpec, folder: Output) -> TableUpdate:
-    return TableUpdate(folder, replaces_partitions=spec.overwrite_partitions)
+def _warnings(
+    spec: JobSpec, update: TableUpdate, parts: Sequence[Part], columns: str
+) -> Iterator[str]:
+    table = str(update.folder)
+    old = table_warnings.by_partition(update.files.items())
+    new = table_warnings.by_partition((part.name, part.size_bytes) for part in parts)
+    if spec.overwrite_partitions:
+        yield from table_warnings.shrunk(table, old, new)
+    yield from table_warnings.doubled(table, old, new)
+    own = dict.fromkeys(part.schema for part in parts if is_main(part.name))
+    yield from table_warnings.lacking(table, _names_in(spec, [columns]), _names_in(spec, own))
+
+
+def _notes(warnings: Iterable[str]) -> list[Note]:
+    return [Note(topic="warning", text=text) for text in warnings]
 
 
 # Format and partition columns --------------------------------------------------------------------
@@ -208,4 +224,14 @@ def _union(spec: JobSpec, schemas: Schemas) -> str:
         from mapreduce.data.formats.parquet.schemas import of_table  # it needs pyarrow
 
         return of_table(schemas)
-    return json.dumps(list(dict.fromkeys(name for one in schemas for name in json.loads(one))))
+    return json.dumps(_names_in(spec, schemas))
+
+
+def _names_in(spec: JobSpec, schemas: Iterable[str]) -> list[str]:
+    """The columns of all, in order."""
+    parse: Callable[[str], Iterable[str]] = json.loads
+    if _is_parquet(spec):
+        from mapreduce.data.formats.parquet.schemas import described  # it needs pyarrow
+
+        parse = described
+    return list(dict.fromkeys(name for one in schemas if one for name in parse(one)))

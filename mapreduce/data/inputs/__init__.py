@@ -4,7 +4,7 @@ This package uses the formats. They know only `mapreduce.data.slices`.
 """
 
 from mapreduce.data.inputs.reader import files_of, open_reader, reading
-from mapreduce.data.inputs.splits import check, plan
+from mapreduce.data.inputs.splits import check, find, plan
 from mapreduce.data.locations import SUCCESS, Files
 from mapreduce.data.slices import InputSpec, Reader, Slice, Split
 
@@ -17,6 +17,7 @@ __all__ = [
     "Split",
     "check",
     "files_of",
+    "find",
     "open_reader",
     "plan",
     "reading",

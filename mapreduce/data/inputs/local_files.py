@@ -8,7 +8,7 @@ from typing import Any
 
 from mapreduce.data.inputs.local_walk import files_below, real_path
 from mapreduce.data.inputs.naming import split_glob
-from mapreduce.data.inputs.publishing import check_unchanged
+from mapreduce.data.inputs.publishing import between_commits
 from mapreduce.data.inputs.sources import BLOCK_BYTES, Extent, InputFile, changed, check_version
 from mapreduce.data.slices import Slice
 
@@ -24,10 +24,11 @@ class LocalSource:
         root = Path(literal or ("/" if path.startswith("/") else "."))
         if not pattern and root.is_file():
             return [_input_file(root, "")]
-        below = files_below(path, root, pattern)
-        found = [_input_file(file, "/".join(file.parts[len(root.parts) :])) for file in below]
-        check_unchanged(path, map(str, below), lambda: map(str, files_below(path, root, pattern)))
-        return found
+
+        def look_up(file: Path) -> InputFile:
+            return _input_file(file, "/".join(file.parts[len(root.parts) :]))
+
+        return between_commits(lambda: files_below(path, root, pattern, look_up))
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         for part in slices:

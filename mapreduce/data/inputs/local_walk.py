@@ -6,20 +6,26 @@ neither a cycle nor a link such as `latest -> 2024-05` repeats records.
 
 import os
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import TypeVar
 
+from dynamo.files.publishing import above
 from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_unless_hidden, select
-from mapreduce.data.inputs.publishing import check_above, check_folder
+from mapreduce.data.inputs.publishing import watching
 from mapreduce.errors import JobError
 
+File = TypeVar("File")
 _Parts = tuple[str, ...]
 """The parts of a glob that have not been matched yet."""
 
 
-def files_below(given: str, root: Path, pattern: str) -> list[Path]:
+def files_below(
+    given: str, root: Path, pattern: str, look_up: Callable[[Path], File]
+) -> list[File]:
     """The files below `root` that match `pattern`, sorted; for "" all that are not hidden.
+    Each is the result of `look_up`, and no commit comes between the first and the last.
 
     `given` is the input, for errors. Raises `InputMissing` if there are none, and `JobError` for a
     folder or a link that can't be read, or a folder that is being published.
@@ -27,10 +33,13 @@ def files_below(given: str, root: Path, pattern: str) -> list[Path]:
     parts = tuple((pattern or "**").split("/"))
     if parts[-1] == "**":
         parts += ("*",)
-    check_above(os.path.realpath(root), os.path.exists)
-    # The second walk finds only hidden files, which the error of `select` mentions.
-    names = _walk(root, parts, fits_unless_hidden) or _walk(root, parts, fnmatchcase)
-    return [root / name for name in select(given, names, pattern)]
+    with watching(given) as enter:
+        for output in above(os.path.realpath(root)):
+            enter(output)
+        # The second walk finds only hidden files, which the error of `select` mentions.
+        names = _walk(root, parts, fits_unless_hidden, enter)
+        names = names or _walk(root, parts, fnmatchcase, enter)
+        return [look_up(root / name) for name in select(given, names, pattern)]
 
 
 def real_path(file: Path) -> str:
@@ -38,7 +47,7 @@ def real_path(file: Path) -> str:
     return f"{os.path.realpath(file.parent)}/{file.name}"
 
 
-def _walk(root: Path, pattern: _Parts, fits: Fits) -> list[str]:
+def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None]) -> list[str]:
     """The paths of the matching files, relative to `root`."""
     files: list[str] = []
     seen: set[tuple[str, _Parts]] = set()
@@ -49,7 +58,7 @@ def _walk(root: Path, pattern: _Parts, fits: Fits) -> list[str]:
         if (visit := (os.path.realpath(folder), parts)) in seen:
             continue
         seen.add(visit)
-        check_folder(str(folder), os.path.exists)
+        enter(str(folder))
         first, rest = parts[0], parts[1:]
         if first == "**":
             waiting.appendleft((prefix, rest))  # it also matches no folder

@@ -1,23 +1,85 @@
 """Keeps readers away from an output that is being published, of which they would get only a part.
 
 `dynamo.files.publishing` has the rule; here it is applied to the inputs of jobs, in any file
-system. A listing takes time, so it may miss the mark and yet lack parts. Readers therefore list
-twice if they have found parts, and look up the versions of the files in between.
+system. A listing takes time, so it may miss the mark and yet lack parts. Readers therefore look
+afterwards whether a commit came in between, and list again if one did.
 """
 
+import contextlib
+import os
 import posixpath
-from collections.abc import Callable, Collection, Iterable
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
+from pathlib import Path
+from typing import TypeVar
 
-from dynamo.files.publishing import PUBLISHING, above, is_unfinished, refusal
+from dynamo.errors import BeingPublished
+from dynamo.files.publishing import (
+    POLL_S,
+    PUBLISHING,
+    SUCCESS,
+    WAIT_S,
+    above,
+    is_unfinished,
+    refusal,
+)
 from mapreduce.data.inputs.naming import may_name
 from mapreduce.data.outputs.parts import is_part
 from mapreduce.errors import JobError
+
+LEAST_TRIES = 3
+"""One listing of a large table may take all of `WAIT_S`."""
+
+Listing = TypeVar("Listing")
+
+
+class InCommit(JobError):
+    """A listing has met a commit."""
+
+
+def between_commits(list_once: Callable[[], Listing]) -> Listing:
+    """Repeat a listing for a short time while it meets commits. Then raise `JobError`."""
+    deadline, tries = time.monotonic() + WAIT_S, 0
+    while True:
+        try:
+            return list_once()
+        except (InCommit, BeingPublished) as error:
+            tries += 1
+            if tries >= LEAST_TRIES and time.monotonic() >= deadline:
+                raise JobError(str(error)) from None
+        time.sleep(POLL_S)
+
+
+@contextlib.contextmanager
+def watching(given: str) -> Iterator[Callable[[str], None]]:
+    """A block that lists the local input `given`, and calls the function before it enters a folder.
+    Raises `InCommit` if one of these folders had a commit, also in the place of another error."""
+    seen: dict[str, object] = {}
+
+    def enter(folder: str) -> None:
+        if folder not in seen:
+            seen[folder] = _last_commit(folder)
+
+    try:
+        yield enter
+    finally:
+        if any(_last_commit(folder) != before for folder, before in seen.items()):
+            raise _changed(given)
+
+
+def _last_commit(folder: str) -> object:
+    """A commit that is undone moves the old `_SUCCESS` back, which changes its ctime."""
+    check_folder(folder, os.path.exists)
+    with contextlib.suppress(OSError):
+        status = Path(folder, SUCCESS).stat()
+        return status.st_ino, status.st_ctime_ns
+    return None
 
 
 def check_folder(folder: str, exists: Callable[[str], bool]) -> None:
     """Raise `JobError` if `folder` is being published. `exists` is called with paths in it."""
     if is_unfinished(folder, exists):
-        raise JobError(refusal(folder))
+        raise InCommit(refusal(folder))
 
 
 def check_above(folder: str, exists: Callable[[str], bool]) -> None:
@@ -37,17 +99,18 @@ def check_listing(folder: str, names: Collection[str], pattern: str = "") -> Non
             check_folder(f"{folder}/{below}".removesuffix("/") or "/", paths.__contains__)
 
 
-def check_unchanged(
-    given: str, paths: Iterable[str], list_again: Callable[[], Iterable[str]]
-) -> None:
-    """Raise `JobError` if there are parts among the `paths` that the input `given` names, and a
-    second listing has other parts."""
-    if (parts := _parts(paths)) and parts != _parts(list_again()):
-        raise JobError(
-            f"the parts in {given!r} changed while they were listed: try again when the job that "
-            "writes them has ended"
-        )
+def check_same(given: str, first: Iterable[str], second: Iterable[str]) -> None:
+    """Raise `InCommit` if two listings of the input `given` have different parts."""
+    if parts_among(first) != parts_among(second):
+        raise _changed(given)
 
 
-def _parts(paths: Iterable[str]) -> set[str]:
+def _changed(given: str) -> InCommit:
+    return InCommit(
+        f"the parts in {given!r} changed while they were listed: try again when the job that "
+        "writes them has ended"
+    )
+
+
+def parts_among(paths: Iterable[str]) -> set[str]:
     return {path for path in paths if is_part(posixpath.basename(path))}

@@ -8,7 +8,7 @@ this order. Only the names and sizes of files decide; the nodes of a slice are l
 import contextlib
 import itertools
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import mapreduce.data.inputs.lake_tables as lake_tables
@@ -61,6 +61,7 @@ def plan(
     store: Store,
     *,
     split_bytes: int | None,
+    listed: Mapping[str, Sequence[InputFile]] | None = None,
     least_split_bytes: int = 0,
     task_per_file: bool = False,
     combine_files: bool = True,
@@ -80,13 +81,19 @@ def plan(
 
     The inputs with the indexes `stable_inputs` may end anywhere without a change to the splits
     before that place: their files are not combined, and their sizes don't count.
+
+    `listed` has the result of `find` for some paths, which are not listed again.
     """
     sizes = _checked(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
-    uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
+    known, sources = listed or {}, Sources(store)
+    listings = (
+        known[one.path] if one.path in known else find(kind, one, store, split_bytes, task_per_file)
+        for one in inputs
+    )
     left_out: dict[int, list[str]] = {}
-    files = list(_files(kind, inputs, sources := Sources(store), uncut_bytes, left_out))
+    files = list(_files(kind, inputs, listings, left_out))
     if len(files) == 1 and not files[0].file.name:  # so a copy may have any name, or be a pipe
         files = [files[0]._replace(name="")]
     if split_bytes is None:
@@ -129,6 +136,16 @@ def plan(
     return divide(sizes._replace(split_bytes=most_bytes(sizes.input_bytes), is_growing=True))
 
 
+def find(
+    kind: Files, given: InputSpec, store: Store, split_bytes: int | None, task_per_file: bool
+) -> list[InputFile]:
+    """The files that an input names now, in all partitions. The options are those of `plan`."""
+    uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
+    source, is_parquet = source_of(kind, given.path), given.format.startswith("parquet")
+    opened = Sources(store)[source]
+    return lake_tables.find(opened, source, given.path, uncut_bytes, is_parquet=is_parquet)
+
+
 def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
     """Raise the same errors as `plan` for inputs that are missing or have invalid names."""
     if not inputs:
@@ -166,21 +183,16 @@ def _too_many(count: int, sizes: Sizes) -> JobError:
 def _files(
     kind: Files,
     inputs: Sequence[InputSpec],
-    sources: Sources,
-    uncut_bytes: int,
+    listings: Iterable[Sequence[InputFile]],
     left_out: dict[int, list[str]],
 ) -> Iterator[_Found]:
-    """The files of all inputs. Each occurs once for each format and mapper. Those of up to
-    `uncut_bytes` will not be cut. The paths in partitions that are not read go to `left_out`."""
+    """The files of all inputs. Each occurs once for each format and mapper. The paths in
+    partitions that are not read go to `left_out`."""
     seen: set[tuple[str, Source, str, int]] = set()
     names: Counter[str] = Counter()
-    for index, spec in enumerate(inputs):
+    for index, (spec, files) in enumerate(zip(inputs, listings)):
         source = source_of(kind, spec.path)
         input_format, offset = formats.reading(spec.format), 0
-        is_parquet = spec.format.startswith("parquet")
-        files = lake_tables.find(
-            sources[source], source, spec.path, uncut_bytes, is_parquet=is_parquet
-        )
         is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
         for number, file in enumerate(files):
             if not is_chosen(file.path):

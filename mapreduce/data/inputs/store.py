@@ -3,14 +3,16 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 import mapreduce.data.inputs.publishing as publishing
+import mapreduce.data.inputs.replaced_files as replaced_files
 import mapreduce.data.inputs.uploads as uploads
 from dynamo import files
-from dynamo.errors import DynamoError, FileMissing
+from dynamo.errors import DynamoError
 from dynamo.files.catalog import calls
+from dynamo.files.publishing import Marks, outputs_of
 from dynamo.store import Reading, Store
 from mapreduce.data.formats.ranges import READ_ON_BYTES
 from mapreduce.data.inputs.naming import select, split_glob
-from mapreduce.data.inputs.sources import Extent, InputFile, changed, check_version
+from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.locations import is_open_file
 from mapreduce.data.parallel import in_parallel
 from mapreduce.data.slices import COMPLETE, Slice
@@ -36,32 +38,42 @@ class StoreSource:
             files.check_path(path.rstrip("/"))
         if uploads.is_list(path):
             return (self._listed_file(*file) for file in uploads.listed(self._store, path))
+        return publishing.between_commits(lambda: self._of_one_commit(path))
+
+    def _of_one_commit(self, path: str) -> list[InputFile]:
+        """Tasks can read replaced files, so nothing else would notice those of two commits."""
         folder, exact, names = _found(self._store, path)
+        parts = publishing.parts_among(names)
+        if replaced_files.is_temporary(path) or ((exact or names) and not parts):
+            return self._looked_up(folder, exact, names)
+        marks = Marks(self._store, {folder, *outputs_of(parts)})
+        marks.check()
+        try:
+            publishing.check_same(path, names, _found(self._store, path)[2])
+            return self._looked_up(folder, exact, names)
+        finally:
+            marks.check_unchanged(self._store, ())
+
+    def _looked_up(
+        self, folder: str, exact: dict[str, Reading], names: list[str]
+    ) -> list[InputFile]:
         manifests = {name: files.manifests_in(name, reading)[0] for name, reading in exact.items()}
         found = [self._input_file(one[len(folder) + 1 :], one, manifests[one]) for one in manifests]
         for batch in calls.in_batches(names):  # manifests have the contents of small files
             stated = files.stat_many(self._store, batch)
             found += (self._input_file(one[len(folder) + 1 :], one, stated[one]) for one in stated)
-        if names:
-            publishing.check_unchanged(path, names, lambda: _found(self._store, path)[2])
         return found
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         slices = [part for part in slices if uploads.is_stored(part.missing)]
-        try:
-            self._manifests |= files.stat_many(self._store, {part.path for part in slices})
-        except FileMissing as error:
-            gone = next(part for part in slices if part.path == error.path)
-            raise changed(gone) from error
-        for part in slices:
-            check_version(part, self._manifests[part.path].version)
+        self._manifests |= replaced_files.planned(self._store, slices)
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         read = self._read if part.missing == COMPLETE else self._read_excerpt
         try:
             yield from filter(None, read(part, start, stop))
         except DynamoError:
-            self.prepare([part])  # chunks never change, but those of a replaced file are deleted
+            self.prepare([part])  # chunks never change, but those of a purged file are deleted
             raise
 
     def _read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
@@ -129,7 +141,7 @@ def paths_of(store: Store, path: str) -> list[str]:
     >>> paths_of(store, "/logs/*/1.txt")
     ['/logs/june/1.txt', '/logs/may/1.txt']
     """
-    _, exact, names = _found(store, path)
+    _, exact, names = publishing.between_commits(lambda: _found(store, path))
     return [*exact, *names]
 
 

@@ -9,7 +9,13 @@ from urllib.parse import unquote
 from mapreduce.data import remote
 from mapreduce.data.inputs.local_walk import files_below
 from mapreduce.data.inputs.naming import may_name, select, split_glob
-from mapreduce.data.inputs.publishing import check_above, check_listing, check_unchanged
+from mapreduce.data.inputs.publishing import (
+    between_commits,
+    check_above,
+    check_listing,
+    check_same,
+    parts_among,
+)
 from mapreduce.data.locations import links
 from mapreduce.data.remote import FileSystem
 from mapreduce.errors import InputMissing, JobError
@@ -22,13 +28,17 @@ def files_at(fs: FileSystem, inside: str, url: str) -> Infos:
     """The files that the input `url` names. `inside` is its path in `fs`; for local files it may
     also be percent-encoded, as in any URL."""
 
-    def list_again() -> Infos:
+    def afresh() -> Infos:
         fs.invalidate_cache()
         return _decoded_infos(fs, inside, url)
 
-    infos = _decoded_infos(fs, inside, url)
-    check_unchanged(url, infos, list_again)
-    return infos
+    def list_once() -> Infos:
+        infos = afresh()
+        if parts_among(infos):
+            check_same(url, infos, afresh())
+        return infos
+
+    return between_commits(list_once)
 
 
 def _decoded_infos(fs: FileSystem, inside: str, url: str) -> Infos:
@@ -51,8 +61,8 @@ def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
             return {"": (inside, info)}
     if remote.is_local(fs):  # fsspec follows no links
         root = Path(folder or "/")
-        paths = map(str, files_below(url, root, pattern))
-        return {_name_below(str(root), path): (path, fs.info(path)) for path in paths}
+        found = files_below(url, root, pattern, lambda file: (str(file), fs.info(str(file))))
+        return {_name_below(str(root), path): (path, info) for path, info in found}
     below = _files_below(fs, folder, pattern)
     if below and all(path.endswith("/") for path in below):
         return {}  # object stores represent an empty folder in this way

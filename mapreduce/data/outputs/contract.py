@@ -48,10 +48,13 @@ class Output(ABC):
     """The run, if it updates the folder as a table (`updates`). Then other runs may write there at
     the same time."""
 
-    def locked(self) -> contextlib.AbstractContextManager[None]:
-        """A block in which no other process commits here, if the place has locks. It may be
-        nested."""
-        return contextlib.nullcontext()
+    def locked(self) -> contextlib.AbstractContextManager[bool]:
+        """A block in which no other process commits here; it gives False if the place can't ensure
+        that. It may be nested. In the store, the master lets one update at a time come here."""
+        return contextlib.nullcontext(bool(self.update))
+
+    def check_distinct(self, new: Iterable[str], old: Iterable[str] = ()) -> None:  # noqa: B027
+        """Raise `JobError` if the place takes the name of a new file or folder for another one."""
 
     @abstractmethod
     def check_absent(self) -> None:
@@ -61,14 +64,16 @@ class Output(ABC):
     def check_writable(self) -> None:
         """Raise `JobError` if the folder is not writable."""
 
-    def check_free(self, overwrite: bool) -> None:
+    def check_free(self, overwrite: bool) -> list[str]:
         """`check_absent`, or with `overwrite`: raise `JobError` unless all that the folder has is
-        the output of a job."""
+        the output of a job. Returns the `entries`."""
         if not overwrite:
             self.check_absent()
-            return
-        ownership.check(str(self), self.entries(), is_table=bool(self.update))
+            return []
+        entries = self.entries()
+        ownership.check(str(self), entries, is_table=bool(self.update))
         self.check_writable()
+        return entries
 
     @abstractmethod
     def entries(self) -> list[str]:
@@ -110,11 +115,11 @@ class Output(ABC):
         merged: str = "",
         *,
         of_any_job: bool = False,
-        is_old: Choice = is_part,
+        old: Sequence[str] | None = None,
     ) -> None:
         """Commit in the place of an older output: move that to a backup, commit, and delete the
         backup. Raises `OutputExists` if the output is another job's, unless `of_any_job`.
-        Only the parts for which `is_old` is true are replaced.
+        With `old`, only these files are replaced.
 
         After a failure any process can repeat this, or call `recover` to get the old output back.
         """
@@ -123,7 +128,7 @@ class Output(ABC):
             raise OutputExists(str(self))
         if not self.is_replaced_by(run):
             self.mark()
-            self.back_up(run, is_old)
+            self.back_up(run, old)
         self.commit(parts, {**summary, "run": run}, merged)
         with contextlib.suppress(DynamoError, OSError):  # `recover` tries it again
             self.drop_backup(run)
@@ -150,7 +155,11 @@ class Output(ABC):
         """Delete the mark, if there is one."""
 
     @abstractmethod
-    def back_up(self, run: str, is_old: Choice = is_part) -> None:
+    def has_backup(self, run: str) -> bool:
+        """True from before `back_up` moves the first file until the backup is dropped."""
+
+    @abstractmethod
+    def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
         """Move the old output out of sight, `_SUCCESS` first. If it is repeated, it leaves the
         files alone that `run` has published meanwhile."""
 

@@ -2,14 +2,18 @@
 
 import contextlib
 import errno
-import fcntl
+import itertools
 import os
+import posixpath
 import shutil
+import tempfile
+import unicodedata
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import BinaryIO
 
+import mapreduce.data.outputs.folder_lock as folder_lock
 from mapreduce.data.outputs.tree import MOVES_AT_ONCE, TreeOutput, partitions_around
 from mapreduce.errors import JobError
 
@@ -21,7 +25,8 @@ class FolderOutput(TreeOutput):
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._is_locked = False
+        self._is_exclusive: bool | None = None
+        """None outside of `locked`."""
 
     def __str__(self) -> str:
         return str(self._folder)
@@ -45,30 +50,33 @@ class FolderOutput(TreeOutput):
             raise JobError(f"the output {self} can't be written: {above} is not a writable folder")
 
     @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
-        if self._is_locked:
-            yield
+    def locked(self) -> Iterator[bool]:
+        if self._is_exclusive is not None:
+            yield self._is_exclusive
             return
-        self._folder.mkdir(parents=True, exist_ok=True)
-        lock = os.open(self._folder, os.O_RDONLY)
         try:
-            with contextlib.suppress(OSError):  # a file system without locks
-                self._take(lock)
-            self._is_locked = True
-            yield
+            with folder_lock.held(self._folder, self.on_wait) as self._is_exclusive:
+                yield self._is_exclusive
         finally:
-            self._is_locked = False
-            os.close(lock)
+            self._is_exclusive = None
 
-    def _take(self, lock: int) -> None:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            self.on_wait(f"the lock of {self}: continue or end the process that commits there")
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX)
-            finally:
-                self.on_wait("")
+    def check_distinct(self, new: Iterable[str], old: Iterable[str] = ()) -> None:
+        """Disks of macOS and Windows ignore case, and some the composition of accents."""
+        present = _with_folders(old)
+        first = {_folded(name): name for name in present}
+        for name in sorted(_with_folders(new) - present):
+            other = first.setdefault(_folded(name), name)
+            if other != name and self._confuses(name, other):
+                raise JobError(
+                    f"the disk of {self} takes {name!r} and {other!r} for one name: give them one "
+                    "spelling, as with lower(), or write to another disk"
+                )
+
+    def _confuses(self, name: str, other: str) -> bool:
+        (self._folder / self.temporary).mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=self._folder / self.temporary) as trial:
+            Path(trial, name).mkdir(parents=True)
+            return Path(trial, other).exists()
 
     def create(self, name: str) -> BinaryIO:
         path = self._folder / name
@@ -117,6 +125,14 @@ class FolderOutput(TreeOutput):
                     yield folder + path.name, path.stat().st_size
                 elif "=" in path.name and path.is_dir():
                     yield from self._files_in(f"{folder}{path.name}/")
+
+
+def _with_folders(names: Iterable[str]) -> set[str]:
+    return {one for name in names for one in itertools.accumulate(name.split("/"), posixpath.join)}
+
+
+def _folded(name: str) -> str:
+    return unicodedata.normalize("NFD", name).casefold()
 
 
 def sync_all(paths: Iterable[Path]) -> None:

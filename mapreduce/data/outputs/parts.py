@@ -9,7 +9,8 @@
     merged.csv              replaces all parts of the main output: their concatenation
     _SUCCESS                the summary as JSON; it marks the output as complete
     _PUBLISHING             empty; it exists while a commit changes the folder
-    _UPDATE                 names the update of a table that is in progress
+    _UPDATE                 names the commit that is in progress (`turns`)
+    _LOCK                   locked by the process that commits to a local folder (`folder_lock`)
 
 Names end with the extension of the format. Readers of the folder skip a named output whose name
 begins with _.

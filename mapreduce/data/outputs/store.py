@@ -9,7 +9,7 @@ import msgspec
 from dynamo import files
 from dynamo.errors import UNDECODABLE, DynamoError, NotAFolder
 from dynamo.files import Manifest, paths
-from dynamo.files.catalog import contents
+from dynamo.files.catalog import calls, contents
 from dynamo.store import Store
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.contract import Output, as_json
@@ -105,8 +105,11 @@ class StoreOutput(Output):
         self._backup(run).renew_success()
         super().recover(run, late, is_new)
 
-    def back_up(self, run: str, is_old: Choice = is_part) -> None:
-        names = made_by_commit(self.names(), is_old)
+    def has_backup(self, run: str) -> bool:
+        return self._backup(run).is_complete()
+
+    def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
+        names = made_by_commit(self.names() if old is None else old)
         self._backup(run).take(names, lambda: self.is_replaced_by(run))
 
     def restore_backup(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
@@ -135,8 +138,11 @@ class StoreOutput(Output):
         """Nothing to do: `discard` deletes known parts, and `sweep` finds unknown ones."""
 
     def files(self) -> dict[str, int]:
-        manifests = files.stat_many(self._store, map(self._path, self.names()))
-        return {self._name(path): manifest.size_bytes for path, manifest in manifests.items()}
+        return {
+            self._name(path): manifest.size_bytes
+            for batch in calls.in_batches(map(self._path, self.names()))  # they have small files
+            for path, manifest in files.stat_many(self._store, batch).items()
+        }
 
     def read(self, name: str) -> Iterator[bytes]:
         return files.read(self._store, self._path(name))

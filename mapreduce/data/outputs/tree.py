@@ -92,12 +92,12 @@ class TreeOutput(Output):
         merged: str = "",
         *,
         of_any_job: bool = False,
-        is_old: Choice = is_part,
+        old: Sequence[str] | None = None,
     ) -> None:
         self.sync(self.written(part) for part in parts if not (merged and is_main(part.name)))
         self._is_replacing = True
         try:
-            super().replace(run, parts, summary, merged, of_any_job=of_any_job, is_old=is_old)
+            super().replace(run, parts, summary, merged, of_any_job=of_any_job, old=old)
         finally:
             self._is_replacing = False
 
@@ -140,13 +140,16 @@ class TreeOutput(Output):
         self.check_leader()
         self.remove(name)
 
-    def back_up(self, run: str, is_old: Choice = is_part) -> None:
+    def has_backup(self, run: str) -> bool:
+        return self.exists(f"{_backup(run)}/{_NAMES}")
+
+    def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
         backup = _backup(run)
         with self.locked():
-            names = made_by_commit(self.names(), is_old)
+            names = made_by_commit(self.names() if old is None else old)
             if self.exists(f"{backup}/{_COMPLETE}") or self.is_replaced_by(run):
                 return
-            if not self.exists(f"{backup}/{_NAMES}"):
+            if not self.has_backup(run):
                 self._write(f"{backup}/{_NAMES}", [json.dumps(names).encode()], backup)
             for name in names:
                 self.check_leader()
@@ -155,7 +158,7 @@ class TreeOutput(Output):
 
     def restore_backup(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
         backup = _backup(run)
-        if not self.exists(f"{backup}/{_NAMES}"):
+        if not self.has_backup(run):
             return
         with self.locked():
             if self.exists(f"{backup}/{_COMPLETE}"):

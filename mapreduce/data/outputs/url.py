@@ -25,6 +25,9 @@ _CLAIM = "_lock-"
 LOCK_WAIT_S = 600.0
 """How long an update of a table waits for another one. Nothing shows whether that one is alive."""
 _LOCK_RETRY_S = 1.0
+_LONGEST_RETRY_S = 16.0
+"""The pause grows, because the claims of many waiting jobs would keep all of them out."""
+_IN_PARTITIONS = re.compile(r"([^/=]*=[^/]*/)*[^/]+")
 _WILDCARD = re.compile(r"[*?\[]")
 
 
@@ -69,23 +72,23 @@ class UrlOutput(TreeOutput):
         self.remove_folder(self.temporary)
 
     @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
+    def locked(self) -> Iterator[bool]:
         """Only for updates of a table. Each writes a claim, and has the lock if it then sees no
         other claim. That needs listings that show all finished writes, as those of S3 do."""
         if self._is_locked or not self.update:
-            yield
+            yield self._is_locked
             return
         claim = _CLAIM + tag_for(self.update)
         try:
             self._take(claim)
             self._is_locked = True
-            yield
+            yield True
         finally:
             self._is_locked = False
             self.unmark(claim)
 
     def _take(self, claim: str) -> None:
-        deadline = time.monotonic() + LOCK_WAIT_S
+        deadline, pause_s = time.monotonic() + LOCK_WAIT_S, _LOCK_RETRY_S
         while True:
             self.mark(claim)
             names = (one["name"].rpartition("/")[2] for one in self._list())
@@ -98,7 +101,8 @@ class UrlOutput(TreeOutput):
             if time.monotonic() >= deadline:
                 raise JobError(f"{self} is still locked after {LOCK_WAIT_S:.0f} s: {remedy}")
             self.on_wait(f"the lock of {self}: {remedy}")
-            time.sleep(random.SystemRandom().uniform(0, _LOCK_RETRY_S))
+            time.sleep(random.SystemRandom().uniform(0, pause_s))
+            pause_s = min(2 * pause_s, _LONGEST_RETRY_S)
 
     def create(self, name: str) -> BinaryIO:
         path = self._path(name)
@@ -158,7 +162,15 @@ class UrlOutput(TreeOutput):
 
     def files(self) -> dict[str, int]:
         with remote.job_errors(self._url, "looked up"):
-            return dict(sorted(self._files_in("")))
+            return dict(sorted(self._objects() if self._has_buckets else self._files_in("")))
+
+    def _objects(self) -> Iterator[tuple[str, int]]:
+        """One listing, however many partitions there are."""
+        self._fs.invalidate_cache()
+        for path, entry in self._fs.find(self._root, detail=True).items():
+            name = path[len(self._root) + 1 :]
+            if entry["type"] == "file" and _IN_PARTITIONS.fullmatch(name):
+                yield name, entry["size"]
 
     def _files_in(self, folder: str) -> Iterator[tuple[str, int]]:
         for entry in self._list(folder):

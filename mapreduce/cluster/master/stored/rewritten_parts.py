@@ -20,7 +20,7 @@ def begin(
     store: Store, run: Run, parts: Sequence[Part], errand: str, sandboxed: bool
 ) -> tuple[list[Part], list[RewriteTask]]:
     """See `schemas.unify`."""
-    return schemas.unify(run.spec, run.open_output(store), parts, errand, sandboxed=sandboxed)
+    return schemas.unify(run, run.open_output(store), parts, errand, sandboxed=sandboxed)
 
 
 def write(store: Store, run: Run, parts: Sequence[Part]) -> bytes:

@@ -16,9 +16,10 @@ from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
+from mapreduce.data.outputs import turns
 from mapreduce.data.outputs.store import sweep as sweep_store
 from mapreduce.data.parallel import in_parallel
-from mapreduce.errors import JobFailed, OutputExists, TermOver
+from mapreduce.errors import InputChanged, JobFailed, OutputExists, TermOver
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, TaskResult
@@ -116,7 +117,7 @@ def publish(store: Store, run: Run, request: Publish, sandboxed: bool = False) -
         try:
             effects.publish(store, run, request, sandboxed=sandboxed)
             break
-        except (OutputExists, TermOver):
+        except (InputChanged, OutputExists, TermOver):
             raise
         except (DynamoError, OSError):
             if tries_left:
@@ -165,7 +166,7 @@ def _restore(store: Store, run: Run, reason: str) -> None:
     the folder has, unless that is the old output."""
     try:
         output = run.open_output(store)
-        effects.recover(output, run.id, _published_names(run))
+        turns.recover(output, run.id, _published_names(run))
         is_replaced = output.is_replaced_by(run.id)
     except (DynamoError, OSError) as error:
         raise JobFailed(

@@ -1,10 +1,10 @@
 """What the store has of a run's subjobs, for a master that takes over and for `mapreduce replay`.
 
-The splits are stored first, in parts. Then one key says that the subjob has begun, and how many
-parts there are. Everything here blocks on the store.
+The splits and listings are stored first, in parts. Then one key says that the subjob has begun, and
+how many parts of splits there are. Everything here blocks on the store.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -14,6 +14,7 @@ from mapreduce.data.inputs import Split
 from mapreduce.jobs import store_keys
 from mapreduce.outcomes import FullResult
 from mapreduce.report.reporter import FullSubjobResult
+from mapreduce.runs.listings import Listed
 from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Subjob, SubjobResult, WholeSubjob
 
@@ -29,9 +30,30 @@ def layout_items(run: Run, subjob: Subjob, term: int) -> dict[str, bytes]:
     """What is stored when a subjob begins. The last key says that it has."""
     parts = journal.packed(map(msgspec.msgpack.encode, subjob.layout.splits))
     items = {store_keys.plan(subjob.name, term, n): part for n, part in enumerate(parts)}
+    items |= _listing_items(run, subjob.name, [subjob.step], term)
     flags = RunFlags(run.replaces_output, subjob.layout.partitions)
     begun = msgspec.msgpack.encode((len(parts), flags))
     return items | {store_keys.subjob_state(subjob.name, term): begun}
+
+
+def _listing_items(run: Run, subjob: str, steps: Iterable[int], term: int) -> dict[str, bytes]:
+    """The listings that these steps have read, if the rest of the run needs them."""
+    listed = run.listings.kept_for(steps)
+    data = msgspec.msgpack.encode(listed) if listed else b""
+    return {
+        store_keys.listing(run.id, subjob, term, number): data[start : start + journal.KEY_BYTES]
+        for number, start in enumerate(range(0, len(data), journal.KEY_BYTES))
+    }
+
+
+def read_listings(store: Store, run: Run) -> Iterator[Listed]:
+    """Those of the subjobs that have begun, each from its valid term."""
+    stored = sorted(store.list(store_keys.listing(run.id)))
+    for name in (*run.subjobs, store_keys.whole(run.id)) if stored else ():
+        if (term := _newest_term(store, name)) is not None:
+            keys = [key for key in stored if key.startswith(store_keys.listing(run.id, name, term))]
+            if data := b"".join(store.get(key).values[0] for key in keys):
+                yield msgspec.msgpack.decode(data, type=Listed)
 
 
 def save_layout(store: Store, run: Run, subjob: Subjob, term: int) -> None:
@@ -78,6 +100,8 @@ def save_whole(
     starts = range(0, len(data), journal.KEY_BYTES)
     for number, start in enumerate(starts):
         store.put(store_keys.journal(name, term, number), data[start : start + journal.KEY_BYTES])
+    if listings := _listing_items(run, name, (run.subjobs[one].step for one in subjobs), term):
+        store.multi_put(listings)
     store.put(store_keys.subjob_state(name, term), msgspec.msgpack.encode(len(starts)))
 
 

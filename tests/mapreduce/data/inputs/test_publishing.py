@@ -11,7 +11,7 @@ from dynamo.errors import FileMissing
 from dynamo.store import MemoryStore
 from mapreduce.cluster.records import describe_output
 from mapreduce.data import inputs
-from mapreduce.data.inputs import InputSpec, local_files, url_listing
+from mapreduce.data.inputs import InputSpec, local_files, publishing, url_listing
 from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce.data.outputs.places import QUICK_KINDS, StorePlace, place_of
 from tests.mapreduce.data.outputs.test_replace import SUMMARY, is_cut, written
@@ -19,6 +19,12 @@ from tests.mapreduce.data.outputs.test_replace import SUMMARY, is_cut, written
 OLD = {"part-00000": b"old\n", "part-00001": b"old\n", "part-00002": b"old\n"}
 NEW = {"part-00000": b"newer\n", "part-00001": b"newer\n"}
 REFUSAL = "a job is publishing its output in"
+
+
+@pytest.fixture(autouse=True)
+def without_waiting(monkeypatch):
+    monkeypatch.setattr(publishing, "WAIT_S", 0.0)
+    monkeypatch.setattr(publishing, "POLL_S", 0.0)
 
 
 def sizes(place, below=""):
@@ -82,7 +88,7 @@ def half(request, tmp_path):
 
 @pytest.mark.parametrize("path", ["out", "out/part-*", "*/part-*", "**", "out/y=1", "out/y=1/*"])
 def test_every_way_into_the_folder_is_refused(half, path):
-    with pytest.raises(JobError, match=f"{REFUSAL} '.*/out'.* delete '.*/out/_PUBLISHING'"):
+    with pytest.raises(JobError, match=f"{REFUSAL} '.*/out'.* '.*/out/_backup-"):
         sizes(half, path)
 
 
@@ -107,14 +113,14 @@ def test_downloads_and_the_list_of_a_job_s_output_are_refused(half, tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["store", "folder", "memory"])
-def test_a_whole_exchange_just_after_the_listing_is_noticed(kind, tmp_path, monkeypatch):
+def test_a_whole_exchange_just_after_the_listing_is_listed_again(kind, tmp_path, monkeypatch):
     place = place_of(kind, tmp_path)
     place.output.commit(written(place, NEW), SUMMARY)
     parts = written(place, OLD)
     owner, name = {
         "store": (files, "stat_many"),
         "folder": (local_files, "_input_file"),
-        "memory": (url_listing, "check_unchanged"),
+        "memory": (url_listing, "parts_among"),
     }[kind]
 
     def after_exchange(*arguments):
@@ -123,5 +129,23 @@ def test_a_whole_exchange_just_after_the_listing_is_noticed(kind, tmp_path, monk
         return getattr(owner, name)(*arguments)
 
     monkeypatch.setattr(owner, name, after_exchange)
-    with pytest.raises(JobError, match="changed while they were listed"):
-        sizes(place)
+    assert sizes(place) == [4, 4, 4]
+
+
+def test_a_commit_between_two_batches_of_manifests_mixes_no_versions(monkeypatch):
+    place, stat_many = StorePlace(), files.stat_many
+    place.output.commit(written(place, dict.fromkeys(NEW, b"old\n")), SUMMARY)
+
+    def around_a_commit(store, paths):
+        monkeypatch.setattr(files, "stat_many", stat_many)
+        first = stat_many(store, paths[:1])
+        place.output.replace("run", written(place, NEW), SUMMARY)
+        return first | stat_many(store, paths[1:])
+
+    monkeypatch.setattr(files, "stat_many", around_a_commit)
+    assert sizes(place) == [6, 6]
+
+
+def test_a_reader_waits_for_a_commit(half, monkeypatch):
+    monkeypatch.setattr(publishing.time, "sleep", lambda _: half.output.mark("_SUCCESS"))
+    assert sizes(half) == [2, 2]

@@ -7,7 +7,7 @@ import pytest
 
 from dynamo.errors import DynamoError
 from dynamo.store import MemoryStore
-from mapreduce.data.outputs import open_output, url
+from mapreduce.data.outputs import open_output, turns, url
 from mapreduce.data.outputs.parts import is_main, tag_for, tagged
 from mapreduce.data.outputs.updates import TableUpdate
 from mapreduce.errors import JobError
@@ -87,10 +87,10 @@ def test_an_update_is_complete_or_absent_wherever_its_process_dies(kind, replace
         if then == "repeat":
             commit(folder, parts, replaces)
         elif then == "recover":
-            TableUpdate(folder).recover()
+            turns.recover(folder, "run")
         else:
             update(place, "later", LATER)
-            TableUpdate(folder).recover()  # too late to matter
+            turns.recover(folder, "run")  # too late to matter
             expected = expected + LATER
         folder.abandon()
         assert rows_in(place) == expected

@@ -12,6 +12,7 @@ from mapreduce.executor import handlers
 from mapreduce.jobs.specs import RewriteTask
 from mapreduce.outcomes import FullResult, Outcome
 from mapreduce.runs import schemas
+from mapreduce.runs.run import Run
 from mapreduce.scheduling.events import JobState
 from tests.mapreduce.cluster.master.stored.test_takeover import begin, kept, state
 from tests.mapreduce.cluster.master.succession import (
@@ -141,6 +142,6 @@ def test_a_master_reads_no_part(store):
     own = empty, whole, _ = [part_of(folder, *one) for one in enumerate([[], [6], [0.5]])]
     for part in own:
         folder.discard(part)  # to read it would fail
-    written, tasks = schemas.unify(spec, folder, own, "errand")
+    written, tasks = schemas.unify(Run("run", spec, None, "store", "/work"), folder, own, "errand")
     assert [part.name for part in written] == [empty.name]
     assert [task.part for task in tasks] == [whole]

@@ -1,0 +1,86 @@
+"""Finds the planned versions of files in the store, also if they were replaced or deleted since.
+
+Such a file is kept as a deleted one. While a commit replaces it, it is in the commit's backup
+instead, from which it goes back to its path or to the deleted files. A task waits for that.
+"""
+
+import time
+from collections.abc import Iterable, Sequence
+
+from dynamo import files
+from dynamo.errors import FileMissing
+from dynamo.files.catalog import trash
+from dynamo.files.manifest import Manifest
+from dynamo.files.publishing import outputs_of
+from dynamo.store import Store
+from mapreduce.data.inputs.sources import changed
+from mapreduce.data.locations import PUBLISHING, RUNS, UPDATE
+from mapreduce.data.outputs import open_output
+from mapreduce.data.slices import Slice
+from mapreduce.errors import InputChanged
+
+COMMIT_WAIT_S = 120.0
+"""Enough for another master to take a commit over."""
+POLL_S = 0.2
+
+
+def is_temporary(path: str) -> bool:
+    """True for data between steps, which only its own run writes."""
+    return path.startswith(f"/{RUNS}/")
+
+
+def planned(store: Store, slices: Sequence[Slice]) -> dict[str, Manifest]:
+    """The manifests of the slices, by path. Raises `InputChanged` if one is gone."""
+    found = _at_their_paths(store, slices)
+    for part in slices:
+        if part.path not in found:
+            found[part.path] = _replaced(store, part)
+    return found
+
+
+def _at_their_paths(store: Store, slices: Iterable[Slice]) -> dict[str, Manifest]:
+    versions = {part.path: part.version for part in slices}
+    readings = store.multi_get(list(versions)).items()
+    present = ((path, files.newest(path, one)) for path, one in readings if one.values)
+    return {path: one for path, one in present if versions[path] in ("", one.version)}
+
+
+def _replaced(store: Store, part: Slice) -> Manifest:
+    if is_temporary(part.path):
+        raise changed(part)
+    deadline, may_come = time.monotonic() + COMMIT_WAIT_S, True
+    while (found := _anywhere(store, part)) is None:
+        if not may_come:
+            raise InputChanged(
+                f"the input {part.path!r} was changed or removed while the job ran, and is not "
+                "among the deleted files, which are kept for keep_deleted_s unless they are purged "
+                "or moved; run the job again, on a copy if it takes longer than that"
+            )
+        if time.monotonic() >= deadline:
+            raise InputChanged(
+                f"the input {part.path!r} is being replaced by a commit that has not ended in "
+                f"{COMMIT_WAIT_S:.0f} s; run the job again when it has"
+            )
+        # One more look follows in any case, as the commit may have ended just now.
+        if may_come := any(_has_commit(store, one) for one in outputs_of([part.path]) - {"/"}):
+            time.sleep(POLL_S)
+    return found
+
+
+def _anywhere(store: Store, part: Slice) -> Manifest | None:
+    for _, deleted in trash.under(store, part.path):
+        if deleted.manifest.version == part.version:
+            return deleted.manifest
+    return _at_their_paths(store, [part]).get(part.path)
+
+
+def _has_commit(store: Store, folder: str) -> bool:
+    """The backup of a whole output outlasts its marks."""
+    output = open_output("store", folder, store)
+    if output.exists(PUBLISHING) or output.exists(UPDATE):
+        return True
+    try:
+        run = (output.summary() or {}).get("run")
+    except FileMissing:  # the next commit has just begun
+        return True
+    return isinstance(run, str) and output.has_backup(run)
