@@ -96,8 +96,7 @@ def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
     check_downloadable(paths)
     base = folder.rstrip("/")
     manifests = files.stat_many(store, paths)
-    if paths != [base]:
-        if publishing.parts_among(paths):
+    if paths != [base] and publishing.parts_among(paths):
         publishing.check_same(folder, paths, _published_paths(store, folder))
     return [
         Download(path, manifest, target / (path[len(base) + 1 :] or Path(path).name))
