@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count, islice
 from threading import Lock
+from typing import Any, cast
 
 import msgspec
 
@@ -16,6 +17,7 @@ from dynamo.errors import BatchFailed, Conflict, Overtaken, RequestError, TooLar
 from dynamo.options import PAGE_KEYS, Listing, PutOptions, ReadOptions, Resolver, check_resolver
 from dynamo.values import register, versions
 from dynamo.values.groups import end_of
+from dynamo.values.lifetimes import UpdateContext
 from dynamo.values.versions import Context, Siblings
 
 _PUBLIC = ["Current", "MemoryStore", "Reading", "Store", "Written"]
@@ -153,6 +155,10 @@ class Store:
         """
         check_key(key)
         check_value(value)
+        if isinstance(if_context, UpdateContext):
+            copy = if_context.seen or self._read_with_versions(key)[1]
+            ttl_s, was_ephemeral = if_context.lifetime(copy, ttl_s, time.time())
+            if_context, ephemeral = dict(if_context), ephemeral or was_ephemeral
         options = PutOptions(
             context, n, w, timeout_s, durable, ttl_s, ephemeral, if_absent, if_context
         )
@@ -377,7 +383,8 @@ class Store:
         raise NotImplementedError
 
     def _read_with_versions(self, key: str) -> tuple[Reading, Siblings]:
-        return self.get(key), versions.EMPTY
+        reading = self._read(key, _DEFAULTS)
+        return reading, Siblings(reading.context, ())
 
     def _write_many(
         self, items: Mapping[str, bytes | None], options: PutOptions
@@ -406,6 +413,10 @@ class Store:
         return done
 
 
+_OWN_GET = Store.get
+"""A test may patch the class itself."""
+
+
 def entries_of(
     store: Store, listing: Listing, options: ReadOptions = _DEFAULTS
 ) -> Iterator[tuple[str, bytes]]:
@@ -418,10 +429,13 @@ def entries_of(
     return _each_once(entries, last) if listing.delimiter else entries
 
 
-def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings]:
-    """One get: its reading, and its versions with their times if the store tells them."""
+def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings | None]:
+    """One get: its reading, and its versions unless a program has replaced the store's `get`."""
+    get: Any = store.get
+    if getattr(get, "__func__", None) is not _OWN_GET:
+        return get(key), None
     check_key(key)
-    return store._read_with_versions(key)
+    return cast(Store, get.__self__)._read_with_versions(key)
 
 
 def proposed_values(store: Store, prefix: str) -> Iterator[bytes]:

@@ -1,0 +1,76 @@
+"""`update` goes through the `get` and `put` of a program's own store."""
+
+import time
+
+import pytest
+
+from dynamo.store import MemoryStore
+from dynamo.update import update
+
+
+class Tenant(MemoryStore):
+    """Changes keys and values."""
+
+    def get(self, key):
+        reading = super().get(f"ann/{key}")
+        return type(reading)(tuple(value.lower() for value in reading.values), reading.context)
+
+    def put(self, key, value, **options):
+        return super().put(f"ann/{key}", value.upper(), **options)
+
+
+class Narrow:
+    """Has no more than `update` needs."""
+
+    def __init__(self, inner, **options):
+        self.inner, self.options = inner, options
+
+    def get(self, key):
+        return self.inner.get(key)
+
+    def put(self, key, value, if_context):
+        return self.inner.put(key, value, if_context=if_context, **self.options)
+
+
+def longer(seen):
+    assert seen.value in (None, b"x")
+    return (seen.value or b"") + b"x"
+
+
+def stored(store, key):
+    (version,) = store.multi_get_versions([key])[key].versions
+    return version
+
+
+@pytest.mark.parametrize("wrap", [lambda store: store, Narrow], ids=["subclass", "wrapper"])
+@pytest.mark.parametrize("life", [{}, {"ttl_s": 5000}, {"ttl_s": 5000, "ephemeral": True}])
+def test_the_value_and_the_time_to_live_are_those_of_the_real_key(wrap, life):
+    store = Tenant()
+    MemoryStore.put(store, "cart", b"x", ttl_s=1000)
+    store.put("cart", b"x", **life)
+    before = stored(store, "ann/cart")
+    update(wrap(store), "cart", longer)
+    after = stored(store, "ann/cart")
+    assert (after.value, after.expires_at) == (b"XX", pytest.approx(before.expires_at, abs=100))
+
+
+def test_a_time_to_live_of_the_caller_or_the_wrapper_replaces_the_old_one():
+    store = Tenant()
+    update(store, "cart", longer, ttl_s=1000)
+    first = stored(store, "ann/cart").expires_at
+    update(Narrow(store, ttl_s=5000), "cart", longer)
+    assert stored(store, "ann/cart").expires_at == pytest.approx(first + 4000, abs=100)
+
+
+@pytest.mark.parametrize("ephemeral", [False, True])
+def test_a_value_that_expires_during_the_update_does_not_become_eternal(ephemeral, monkeypatch):
+    times = [time.time()]
+    monkeypatch.setattr(time, "time", lambda: times[-1])
+    store = Tenant(clock=time.time)
+    store.put("cart", b"x", ttl_s=5, ephemeral=ephemeral)
+    update(store, "cart", lambda seen: times.append(times[-1] + 10) or longer(seen))
+    times.append(times[-1] + 1)
+    assert store.get("cart").value is None
+    update(store, "cart", longer)
+    times.append(times[-1] + 1000)
+    assert store.get("cart").value == b"x"
