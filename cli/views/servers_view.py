@@ -183,10 +183,11 @@ def master_rows(config: ClusterConfig, infos: Infos) -> list[Row]:
 def _other_release(address: str, infos: Infos) -> str:
     """Why the master at `address` refuses this client, or ignores other masters; or ""."""
     info = infos.get(address, {})
-    if "protocols" not in info:
+    if not info:
         return ""
-    theirs = {name: info["protocols"].get(name, 0) for name in release.CLIENT_TO_MASTER}
-    if reason := release.mismatch("the master", info["version"], theirs, "this client"):
+    theirs = {name: info.get("protocols", {}).get(name, 0) for name in release.CLIENT_TO_MASTER}
+    version = info.get("version", release.BEFORE_NUMBERS)
+    if reason := release.mismatch("the master", version, theirs, "this client"):
         return reason
     for name in release.SERVER_TO_MASTER:
         for other in infos.values():

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from typing import Any, TypeVar
+from weakref import WeakSet
 
 import gevent
 import zerorpc
@@ -15,7 +16,7 @@ from dynamo import release
 from dynamo.addresses import split
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import KeyFile
-from dynamo.net.identity import Identity
+from dynamo.net.identity import Identity, Incompatible
 from dynamo.net.transport import connection as rpc
 from dynamo.net.transport.hub import HubThread
 from dynamo.net.transport.sockets import SocketContext
@@ -47,6 +48,8 @@ class MasterSockets:
         self._addresses = addresses
         self._context = SocketContext(key, cluster)
         self._idle: dict[str, rpc.Connection] = {}
+        self._checked: WeakSet[rpc.Connection] = WeakSet()
+        """The clients whose master compares the numbers of protocols."""
         self._greeting_s: dict[str, float] = {}
         """By address. Unlike the time to connect, it shows the delay behind a tunnel."""
 
@@ -118,7 +121,11 @@ class MasterSockets:
         while True:
             client = self._client(address, timeout_s)
             try:
+                if protocols and client not in self._checked:
+                    _check_release(address, client("leader", timeout_s=timeout_s))
                 answer = client(method, *args, timeout_s=timeout_s, protocols=protocols)
+                if protocols or "protocols" in answer:
+                    self._checked.add(client)
             except rpc.HandshakeFailed:  # the master may have another key, which the next one tries
                 client.close()
             except BaseException:
@@ -175,6 +182,14 @@ class SocketThread:
     def close(self) -> None:
         if self._thread is not None and self._thread.close():
             self._sockets.destroy()
+
+
+def _check_release(address: str, info: dict[str, Any]) -> None:
+    """Raise `Incompatible` for a master of 0.1.0, by its answer to `leader`. Later ones refuse a
+    call themselves, but that one would run a job without the options that it does not know."""
+    if "protocols" not in info:
+        who, theirs = f"the master at {address}", dict.fromkeys(release.CLIENT_TO_MASTER, 0)
+        raise Incompatible(release.mismatch(who, release.BEFORE_NUMBERS, theirs, "this client"))
 
 
 def _check_port(address: str, timeout_s: float) -> None:

@@ -134,6 +134,17 @@ def test_the_upgrade_and_the_way_back_keep_all_data_and_jobs(new_site, commit, n
     site.do("check check_finished check_unfinished")
 
 
+def test_a_client_gives_no_job_to_a_master_that_compares_no_protocols(new_site):
+    site = new_site()
+    site.run("mapreduce up")
+    site.installed = THIS
+    refused = site.attempt("mapreduce new_job early job.py --input range:1 --output /out")
+    assert refused.returncode and "job protocol is older" in " ".join(refused.stderr.split())
+    assert "job protocol is older" in site.attempt("mapreduce status --json").stdout
+    site.installed = site.old
+    assert "early" not in site.run("mapreduce jobs")
+
+
 KILLED_NODE = """
 import os, signal, sys
 from dynamo.cli.dynamo import main

@@ -9,6 +9,7 @@ from pathlib import Path
 import gevent
 import pytest
 
+from dynamo import release
 from dynamo.errors import Unreachable
 from dynamo.net.transport.hub import HubThread
 from dynamo.net.transport.rpc import Server
@@ -24,6 +25,9 @@ class Master:
     and `run_job`."""
 
     server: Server
+
+    def leader(self) -> dict[str, object]:
+        return {"leads": True, "protocols": release.PROTOCOLS}
 
     def jobs(self) -> list[object]:
         return []
