@@ -91,7 +91,8 @@ class Job:
     - `merged`: write one output file instead of one for each reducer.
     - `partition_by`: write rows into folders such as `year=2024`, by these fields of the values.
     - `overwrite`: True replaces an earlier output once the new one is complete; "partitions"
-      replaces only the folders that get rows.
+      replaces only the folders that get rows. Texts such as "1" and "yes" count as True, and "",
+      "0" and "no" as False.
     - `append`: add the job's files to those of earlier jobs.
 
     **What tasks get** (docs/guides/jobs.md)
@@ -229,10 +230,8 @@ class Job:
         self.requirements = requirements
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
-        if isinstance(overwrite, str) and overwrite != "partitions":
-            raise JobError(f'overwrite must be True, False or "partitions", not {overwrite!r}')
         self.overwrite_partitions = overwrite == "partitions"
-        self.overwrite = False if isinstance(overwrite, str) else overwrite
+        self.overwrite = not self.overwrite_partitions and _overwrites(overwrite)
         self.append = append
         self.partition_by = (
             partition_by if isinstance(partition_by, str) else ",".join(partition_by)
@@ -428,6 +427,17 @@ class Job:
             python=loading.PYTHON,
             **{**values, "output_format": output_format},
         )
+
+
+def _overwrites(given: object) -> bool:
+    """A text may come from an environment variable. A misspelled "partitions" is refused, as it
+    would delete the other partitions."""
+    if not isinstance(given, str):
+        return bool(given)
+    is_yes = given.lower() in ("1", "true", "yes", "y", "on")
+    if not is_yes and given.lower() not in ("", "0", "false", "no", "n", "off"):
+        raise JobError(f'overwrite must be True, False or "partitions", not {given!r}')
+    return is_yes
 
 
 def _dependencies(given: object) -> tuple[Dependency, ...]:

@@ -58,6 +58,15 @@ def test_lines_are_appended_to_an_output_without_partitions(table):
     assert read(table) == ["a", "a", "b"]
 
 
+@pytest.mark.parametrize(("no", "yes"), [("", "1"), (None, "yes"), ("0", "True")])
+def test_overwrite_may_come_from_an_environment_variable(table, no, yes):
+    load(table, [{"day": 1, "n": 1}], overwrite=no)
+    with pytest.raises(JobError, match="exists"):
+        load(table, [{"day": 2, "n": 2}], overwrite=no)
+    load(table, [{"day": 3, "n": 3}], overwrite=yes)
+    assert read(table) == [{"day": 3, "n": 3}]
+
+
 def test_only_the_innermost_partitions_are_replaced(table):
     rows = [{"n": 0, "day": 1, "shop": shop} for shop in "ab"]
     load(table, rows, partition_by=["day", "shop"])
