@@ -10,6 +10,8 @@ of_program   the program's side: it takes the checksums
 comparison   the side of tasks: they compare theirs
 env_reads    the environment variables that a module reads when it is imported
 
+`second_import` is how the runner "inline" imports modules that the program already has.
+
 Setting the values that differ would be a guess: workers would get the laptop's paths and devices,
 and a flag "this library is set up" would arrive without the setup.
 """

@@ -21,6 +21,7 @@ from mapreduce.executor.child import describe
 from mapreduce.executor.loaded_code import Loaded, comparison_for, with_requirements
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
 from mapreduce.outcomes import FullResult
+from mapreduce.own_modules.second_import import has_mock, imported_anew
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
@@ -30,7 +31,6 @@ from mapreduce.usercode.isolation import pools, randomness
 from mapreduce.usercode.isolation.taskcode import TaskCode
 from mapreduce.usercode.shipping import loading, sidefiles, stored_code
 from mapreduce.usercode.shipping.loading import Program
-from mapreduce.usercode.shipping.ownership import imported_anew
 from mapreduce.usercode.shipping.sidefiles import SideFiles
 
 _ENOUGH = Capacity(cpus=1 << 30, memory_bytes=1 << 60, gpus=1 << 30)
@@ -50,9 +50,10 @@ def run(
 
     `limit` is the most input records to map, for a first test. `program` is the program in `code`
     if this process already has it. Tasks run that, unless it uses modules that are sent as files:
-    then they import the user's modules anew, as with the runner "local".
+    then they import the user's modules anew, as with the runner "local", if these have no mocks.
     """
-    imports_anew = program is not None and bool(spec.code.compared.locations)
+    used = spec.code.compared
+    imports_anew = program is not None and bool(used.locations) and not has_mock(used)
     program = None if imports_anew else program
     with tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder:
         work = Path(folder)

@@ -29,6 +29,7 @@ from mapreduce.usercode.isolation.sharing import (
     Pickler,
     SavedPickle,
     Unpickler,
+    is_mock,
     is_shared,
 )
 from mapreduce.usercode.shipping.loading import Program
@@ -245,7 +246,7 @@ class CodeState:
     def _follow(self, value: Any) -> None:
         """Save the names of a class or function, and of the code that it refers to."""
         match value:
-            case FunctionType():
+            case FunctionType() if not is_mock(value):
                 self._follow_function(value)
             case type() if is_own(value.__module__):
                 write = functools.partial(type.__setattr__, value)

@@ -36,10 +36,16 @@ def is_shared(value: Any) -> bool:
     if type(value) is BuiltinFunctionType:
         owner = value.__self__  # a method of a list belongs to that list
         return owner is None or isinstance(owner, ModuleType | type) or type(owner) in PLAIN
-    # Mocks are shared, so that a test can read the calls that they got.
-    mock = sys.modules.get("unittest.mock")
-    shared = (*_SHARED, mock.NonCallableMock) if mock else _SHARED
-    return issubclass(type(value), (*CODE, *shared))
+    return issubclass(type(value), (*CODE, *_SHARED)) or is_mock(value)
+
+
+def is_mock(value: Any) -> bool:
+    """Mocks are shared, so that a test can read the calls that they got. That of a function with
+    `autospec` is a function too."""
+    if (mock := sys.modules.get("unittest.mock")) is None:
+        return False
+    inner = getattr(value, "mock", None) if type(value) is FunctionType else value
+    return issubclass(type(inner), mock.NonCallableMock)
 
 
 def same(identity: int) -> Any:

@@ -8,7 +8,7 @@ import sys
 import sysconfig
 import threading
 import traceback
-from collections.abc import Iterable, Iterator, Set
+from collections.abc import Iterable, Set
 from pathlib import Path
 from types import ModuleType
 
@@ -43,24 +43,6 @@ def forget_modules(known: Set[str]) -> set[str]:
     """Remove the user's modules from `sys.modules`, so that they are imported again. `known`
     modules stay. Returns the names of the removed ones."""
     return unload(name for name in sys.modules.keys() - known if is_own(name))
-
-
-@contextlib.contextmanager
-def imported_anew() -> Iterator[None]:
-    """During the block, `import` runs the user's modules again. Then the program has its own."""
-
-    def own() -> dict[str, ModuleType]:
-        modules = {name: one for name, one in sys.modules.copy().items() if one is not main}
-        return {name: one for name, one in modules.items() if one and is_own(name)}
-
-    main = sys.modules["__main__"]
-    of_program = own()
-    unload(of_program)
-    try:
-        yield
-    finally:
-        unload(own())
-        sys.modules.update(of_program)
 
 
 def unload(names: Iterable[str]) -> set[str]:
