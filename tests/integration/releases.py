@@ -24,6 +24,7 @@ class Release:
     """The packages in the folder `sources`."""
 
     def __init__(self, sources: Path) -> None:
+        self.examples = sources / "examples"
         self._environment = {**os.environ, "PYTHONPATH": str(sources)}
 
     def run(self, folder: Path, program: str, *arguments: object) -> subprocess.CompletedProcess:
@@ -46,7 +47,7 @@ def earlier(commit: str, folders: pytest.TempPathFactory) -> Release:
     """The release of `commit`. Skips the test if this checkout does not have it."""
     sources = folders.getbasetemp() / f"release-{commit}"
     if not sources.exists():
-        command = ["git", "-C", ROOT, "archive", commit, "cli", "dynamo", "mapreduce"]
+        command = ["git", "-C", ROOT, "archive", commit, "cli", "dynamo", "mapreduce", "examples"]
         try:
             archive = subprocess.run(command, capture_output=True, check=True)
         except (subprocess.CalledProcessError, FileNotFoundError) as error:

@@ -1,0 +1,212 @@
+"""Records pipelines as the installed release pickles them, with their inputs and results.
+
+Run it with Python 3.11 in an empty folder, and keep what it prints here:
+
+    python - < record.py > COMMIT.json.xz
+
+It fails if an operation of that release is in no pickle. Then add a pipeline to `ACTIONS`.
+"""
+
+import base64
+import itertools
+import json
+import lzma
+import operator
+import pickletools
+import sys
+import tempfile
+from pathlib import Path
+from unittest import mock
+
+import msgspec
+import pandas
+
+import mapreduce
+from mapreduce import Dataset
+from mapreduce.dataset.operations import Operation
+from mapreduce.runners.local import inline
+
+# Each group is for the releases that have this method. A line that is no action is collected.
+ACTIONS = {
+    "map": """
+        lines.flat_map(str.split).filter(lambda word: word != "or").map(str.upper).count_by()
+        lines.sort()
+        numbers.sort(operator.neg, reverse=True, reducers=2)
+        numbers.union(numbers).distinct()
+        numbers.distinct(lambda n: n % 3)
+        numbers.sample(1.0).top(3, operator.neg)
+        numbers.group_by(lambda n: n % 2).map_values(sum)
+        numbers.map_batches(lambda batch: [-n for n in batch], size=2)
+        numbers.map(later)
+        numbers.count(**HERE)
+        numbers.sort().union(numbers.sort(reverse=True)).take(12, **HERE)
+        pairs.group_by_key()
+        pairs.map_groups(lambda key, values: [(key, *values)], sort=True)
+        pairs.reduce_by_key(operator.mul)
+        union(pairs.reduce_by_key(name) for name in ("sum", "min", "max", "mean", "count"))
+        union(pairs.join(names, how, broadcast=True) for how in ("inner", "left"))
+        union(pairs.join(names, how, broadcast=False) for how in ("inner", "left", "outer"))
+        table.map_batches(same, format="arrow")
+        Dataset.read("book.txt", format="pairs")
+        rows.map_batches(same, format="arrow").write("tables", format="parquet", **HERE)
+        rows.write("by-shop", format="csv", partition_by="shop", **HERE)
+        rows.write("json", format="jsonlines", **HERE)
+        lines.write("text", **HERE)
+        Dataset.from_pandas(FRAME.astype({"shop": pandas.CategoricalDtype(ordered=True)}))
+        pairs.persist(**HERE).reduce_by_key("sum")
+        rows.persist(**HERE).map(lambda row: row["cents"])
+        numbers.map(Point).persist(**HERE).map(lambda point: type(point) is Point)
+        Dataset.read(numbers.write("pickles", format="pickle", **HERE).output, format="pickle")
+    """,
+    "aggregate": """
+        rows.aggregate("shop", n="count", **folds("sum", "mean", "min", "max"))
+        rows.sort(["shop", "cents"]).count_by("shop")
+        union(table.map_batches(same, format=kind) for kind in ("pandas", "numpy"))
+        rows.schema(**HERE)
+        table.map_batches(same, format="arrow").schema(**HERE)
+        [action("cents", **HERE) for action in (rows.sum, rows.mean, rows.min, rows.max)]
+        numbers.reduce(operator.add, **HERE)
+        numbers.limit(4).zip_with_index().repartition(2)
+        numbers.shuffle(1).repartition(1)
+        numbers.sample(0.5, seed=2)
+        numbers.split([0.5, 0.5])[1]
+        numbers.map_batches(Same).map_batches(Later).map_batches(Each)
+        union(pairs.join(names, how) for how in ("right", "semi", "anti"))
+        rows.write("sized", format="jsonlines", file_size="1M", **HERE)
+        Dataset.read("sales.csv", types={"cents": int})
+        list(numbers.iter_batches(4, **HERE))
+    """,
+    "select": """
+        table.select("shop", "cents").rename({"shop": "town"}).drop("cents").distinct()
+        rows.aggregate("shop", q=("cents", "quantile", 0.25), **folds("std", "median"))
+        table.aggregate("shop", **folds("count_distinct"))
+        rows.sort(["shop", "cents"], reverse=[False, True])
+        union(rows.join(shops, how, on="shop") for how in ("inner", "left", "outer", "semi"))
+        table.join(shops, "right", on="shop", broadcast=False)
+        Dataset.read("sales.csv", types={"cents": int}, nulls=["7"], on_error="reject")
+        Dataset.read("json", format="jsonlines", columns=["cents"], on_error="reject")
+        Dataset.read("by-shop", format="csv", partitions={"shop": "b"})
+    """,
+}
+OF_EARLIER_RELEASES = {"Keys"}
+"""Operations that remain only for stored jobs."""
+HERE = {"runner": "inline"}
+FRAME = pandas.DataFrame({"shop": list("abab"), "cents": [5, 7, 11, 2]})
+
+
+class Point(int):
+    pass
+
+
+class Same:
+    def __call__(self, batch):
+        return batch
+
+
+class Later:
+    async def __call__(self, batch):
+        return batch
+
+
+class Each:
+    async def __call__(self, batch):
+        for item in batch:
+            yield item
+
+
+def same(batch):
+    return batch
+
+
+async def later(item):
+    return item
+
+
+def union(datasets):
+    return Dataset.union(*datasets)
+
+
+def folds(*names):
+    return {name: ("cents", name) for name in names}
+
+
+def sources():
+    Path("book.txt").write_text("to be or not to be\nthat is it\n")
+    FRAME.to_csv("sales.csv", index=False)
+    FRAME.to_parquet("sales.parquet")
+    return {
+        "lines": Dataset.read("book.txt"),
+        "numbers": Dataset.range(10, per_task=5),
+        "pairs": Dataset.from_items([("a", 2), ("b", 3), ("a", 5)], per_task=2),
+        "names": Dataset.from_items([("a", "Ann"), ("c", "Cy")]),
+        "rows": Dataset.from_items(FRAME.to_dict("records"), per_task=2),
+        "shops": Dataset.from_items([{"shop": "a", "town": "Oslo"}, {"shop": "c", "town": "Rome"}]),
+        "table": Dataset.read("sales.parquet"),
+        "operator": operator,
+    }
+
+
+def text(data):
+    return base64.b64encode(data).decode()
+
+
+def item_of(record):
+    """The results of the first release with datasets show the key that stands for none."""
+    return record[1] if type(record) is tuple and record[0] == b"\0mapreduce item" else record
+
+
+def without_paths(code):
+    """Tracebacks would show the package's folder. A text of equal length keeps the pickle valid."""
+    folder = bytes(Path(mapreduce.__file__).parents[1])
+    return code.replace(folder, b"_" * len(folder))
+
+
+class Recorder:
+    """Notes each job that the runner "inline" gets, and the files that exist by then."""
+
+    def __init__(self):
+        self.files, self.jobs, self.names = {}, {}, set()
+        self._run, self._mkdtemp, self._numbers = inline.run, tempfile.mkdtemp, itertools.count()
+
+    def record(self, action, names):
+        self._jobs = self.jobs[action] = []
+        with (
+            mock.patch.object(inline, "run", self.run),
+            mock.patch("tempfile.mkdtemp", self.folder),
+        ):
+            if isinstance(result := eval(action, names), Dataset):
+                result.collect(**HERE)
+
+    def folder(self, *args, **options):
+        """Temporary results get relative paths, which hold on any machine."""
+        if options.get("prefix") != "mapreduce-out-":
+            return self._mkdtemp(*args, **options)
+        Path(name := f"result-{next(self._numbers)}").mkdir()
+        return name
+
+    def run(self, spec, code, **options):
+        files = filter(Path.is_file, Path().rglob("*"))
+        self.files |= {str(file): text(file.read_bytes()) for file in files}
+        self.names |= {value for _, value, _ in pickletools.genops(code) if isinstance(value, str)}
+        result = self._run(spec, code, **options)
+        stored = {"spec": text(msgspec.msgpack.encode(spec)), "code": text(without_paths(code))}
+        self._jobs.append(stored | {"records": [repr(item_of(one)) for one in result]})
+        return result
+
+
+def unrecorded(kind, names):
+    """The names of `kind` and its subclasses that no pickle has, but for base classes."""
+    if subclasses := kind.__subclasses__():
+        return {name for one in subclasses for name in unrecorded(one, names)}
+    return {kind.__name__} - names
+
+
+if __name__ == "__main__":
+    recorder, names = Recorder(), globals() | sources()
+    for method, actions in ACTIONS.items():
+        for action in actions.strip().splitlines() if hasattr(Dataset, method) else ():
+            recorder.record(action.strip(), names)
+    if missing := unrecorded(Operation, recorder.names | OF_EARLIER_RELEASES):
+        sys.exit(f"no pipeline has the operations {sorted(missing)}")
+    recorded = json.dumps({"files": recorder.files, "jobs": recorder.jobs}, indent=1)
+    sys.stdout.buffer.write(lzma.compress(recorded.encode()))
