@@ -6,6 +6,7 @@ SEED ?= 1
 SEEDS ?= 1
 # SHORT=1 chooses the short runs of test-python and fuzz-core, which CI has.
 SHORT :=
+TESTS :=
 EXAMPLES ?= $(if $(SHORT),25,20000)
 MINUTES ?= 60
 # Test processes. Three suit two cores, because many tests wait.
@@ -84,7 +85,7 @@ docs: $(SPHINX)  ## The manual as a site with search, in build/site; a warning o
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist worksteal
 QUICK := not slow and not faults and not systems and not long
 
-test: $(DEVELOPERS)  ## The quick tests, in two minutes (PROCESSES=n)
+test: $(DEVELOPERS)  ## The quick tests, in two to five minutes (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
 test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)
@@ -101,8 +102,8 @@ test-lowest: $(DEVELOPERS)  ## The quick tests with the lowest versions that pyp
 		--config-settings editable_mode=compat --editable '.[dev,ui]'
 	$(subst $(BIN),build/lowest/bin,$(PYTEST)) -m '$(QUICK)'
 
-test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out
-	$(PYTEST) -m '(slow or faults or systems) and not long'
+test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out (TESTS=folder)
+	$(PYTEST) -m '(slow or faults or systems) and not long' $(TESTS)
 
 test-all: $(LARGE)  ## Both in one run
 	$(PYTEST) -m 'not long'
