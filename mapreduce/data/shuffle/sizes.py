@@ -3,10 +3,17 @@
 Sizes are those of the objects, not of their pickles: a pair of 12 bytes in a block takes 150 bytes
 in memory. Equal objects in the same order give equal estimates, so a task that runs again spills at
 the same points.
+
+Python can't see the memory of some objects, such as arrays and data frames. So an object of an
+unknown class counts at least the bytes of its pickle.
 """
 
+import contextlib
+import pickle
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from itertools import islice
 from typing import Any
 
@@ -17,13 +24,16 @@ LIST_BYTES = 104
 OBJECT_FACTOR = 10
 """Objects take up to about ten times the memory of their pickles."""
 _LEAVES = (str, bytes, int, float, type(None))
+_SMALL = frozenset([date, datetime, time, timedelta, Decimal])
+"""Common classes that hide nothing, so they need no pickle."""
 _SAMPLED = 64
 """The size of a long container is estimated from this number of elements."""
 _DEPTH = 8
 
 
-def deep_size(value: Any, depth: int = _DEPTH) -> int:
-    """The approximate memory use of an object and everything it refers to, in bytes.
+def deep_size(value: Any, depth: int = _DEPTH, is_attribute: bool = False) -> int:
+    """The approximate memory use of an object and everything it refers to, in bytes. With
+    `is_attribute` it is not pickled, because its owner is.
 
     >>> deep_size(["x" * 1000] * 3) > 3000
     True
@@ -32,23 +42,37 @@ def deep_size(value: Any, depth: int = _DEPTH) -> int:
     if isinstance(value, _LEAVES) or depth == 0:
         return size
     if isinstance(value, dict):
-        return size + _sizes(value, depth) + _sizes(value.values(), depth, len(value))
+        return (
+            size + _sizes(value, depth, is_attribute) + _sizes(value.values(), depth, is_attribute)
+        )
     if isinstance(value, list | tuple | set | frozenset):
-        return size + _sizes(value, depth)
+        return size + _sizes(value, depth, is_attribute)
     attributes = getattr(value, "__dict__", None)
     slots = getattr(type(value), "__slots__", ())
     names = (slots,) if isinstance(slots, str) else slots
-    return (
-        size
-        + deep_size(attributes, depth - 1) * (attributes is not None)
-        + sum(deep_size(getattr(value, name, None), depth - 1) for name in names)
-    )
+    size += deep_size(attributes, depth - 1, True) * (attributes is not None)
+    size += sum(deep_size(getattr(value, name, None), depth - 1, True) for name in names)
+    return size if is_attribute or type(value) in _SMALL else max(size, _pickled_bytes(value))
 
 
-def _sizes(values: Iterable[Any], depth: int, count: int | None = None) -> int:
-    sizes = [deep_size(value, depth - 1) for value in islice(values, _SAMPLED)]
-    total = len(values) if count is None else count  # type: ignore[arg-type]
-    return sum(sizes) * total // max(len(sizes), 1)
+class _CountingFile:
+    size_bytes = 0
+
+    def write(self, data: Any) -> None:
+        self.size_bytes += memoryview(data).nbytes
+
+
+def _pickled_bytes(value: Any) -> int:
+    """Large buffers reach the file without a copy."""
+    file = _CountingFile()
+    with contextlib.suppress(Exception):  # an object's own methods may raise anything
+        pickle.dump(value, file, protocol=5)
+    return file.size_bytes
+
+
+def _sizes(values: Collection[Any], depth: int, is_attribute: bool) -> int:
+    sizes = [deep_size(value, depth - 1, is_attribute) for value in islice(values, _SAMPLED)]
+    return sum(sizes) * len(values) // max(len(sizes), 1)
 
 
 def sampled_size(values: Sequence[Any], samples: int = 8) -> int:
