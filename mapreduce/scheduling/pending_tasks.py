@@ -22,6 +22,8 @@ class PendingTasks:
     def __init__(self) -> None:
         self.at_node: dict[str, Queue] = {}
         self.at_host: dict[str, Queue] = {}
+        self.failed: Queue = OrderedDict()
+        """The tasks that have failed before. They are in the other queues too."""
         self.host_from = math.inf
         """The earliest `host_from` of any task."""
         self._anywhere: list[tuple[float, int, Task]] = []
@@ -39,6 +41,8 @@ class PendingTasks:
         self._last_number += 1
         self._count += 1
         task.queue_number, task.hosts, task.host_from = self._last_number, hosts, host_from
+        if task.failures:
+            self.failed[task.id.index] = task
         for node in task.nodes:
             self.at_node.setdefault(node, OrderedDict())[task.id.index] = task
         for host in hosts:
@@ -53,6 +57,7 @@ class PendingTasks:
             return
         task.queue_number = 0
         self._count -= 1
+        self.failed.pop(task.id.index, None)
         _leave(self.at_node, task.nodes, task)
         _leave(self.at_host, task.hosts, task)
         if not self._count:

@@ -7,6 +7,9 @@ It does not wait for a level that has no live worker.
 
 In the paper the job waits, so short tasks near the data can renew its wait while other workers are
 idle (SPARK-18886). Here each task has its own wait.
+
+A task that has failed goes before all others, and does not wait for a near worker: if the job is
+going to fail, its user should learn that early.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -60,16 +63,24 @@ def choose(
     first = next(free(), None)
     if first is None:
         return None
-    if not stage.waiting.at_node:  # no task has a location, so most take the first worker
+    if not (stage.waiting.at_node or stage.waiting.failed):  # so most take the first worker
         for task in stage.waiting.for_any_worker(now):
             if not (task.failed_on or task.unread_on):
                 return task, first
     avoids = partial(avoids_worker, job, workers=workers, now=now, policy=policy)
     return (
-        _at_node(stage.waiting, workers, free, avoids)
+        _retried(stage.waiting, free, avoids)
+        or _at_node(stage.waiting, workers, free, avoids)
         or _on_host(stage.waiting, workers, free, avoids, now)
         or _anywhere(stage.waiting, free, avoids, now)
     )
+
+
+def _retried(waiting: PendingTasks, free: Free, avoids: Avoids) -> Pair | None:
+    for task in _first(waiting.failed):
+        if accepted := [worker for worker in free() if not avoids(task, worker)]:
+            return task, next((one for one in accepted if one.node in task.nodes), accepted[0])
+    return None
 
 
 def _at_node(waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids) -> Pair | None:
