@@ -72,7 +72,8 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     """A path -> its version. A relative path begins in the folder of the job's tasks."""
     written: tuple[str, ...] = ()
     context: dict[str, str] = {}
-    """The fields `job`, `run` and `task` of its context, if it has read them."""
+    """The fields `job`, `run` and `task` of its context, if it has read them. Also the job's
+    limits, if it has skipped records."""
     never: str = ""
     """Why they are not all known."""
 

@@ -132,7 +132,7 @@ def _rewrite(host: Host, subjob: SubjobSpec, task: RewriteTask) -> FullResult:
 
 def _select(host: Host, subjob: SubjobSpec, task: SelectedTask) -> FullResult:
     selection = SomeRecords(task)
-    result = selection.completed(_map_or_reduce(host, subjob, task.task, selection))
+    result = selection.completed(_map_or_reduce(host, subjob, task.task, selection), subjob.spec)
     return masking.result(result, subjob.spec.env)
 
 

@@ -248,7 +248,9 @@ class TaskPrints:
             version = self._between[writer].get(name, "")
             return version and f"{writer} {name} {version}"
         file = self._files.get(part.path)
-        return file.version if file and file.planned == part.version else ""
+        if file is None or file.planned != part.version:
+            return ""
+        return file.blocks.get(part.start, file.version)
 
 
 def _extent(part: Slice) -> tuple[object, ...]:

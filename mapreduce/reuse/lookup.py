@@ -22,6 +22,7 @@ from mapreduce.reuse.contract import Wanted
 from mapreduce.reuse.ingredients import Recipe, TaskPrints, digest
 from mapreduce.reuse.reads import Checker
 from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.reuse.rewritten import Rewritten
 from mapreduce.runs import effects as run_effects
 from mapreduce.runs.listings import Listed
 from mapreduce.runs.procedures import Steps
@@ -89,10 +90,12 @@ class Lookup:
         self._run = run = using.run
         self._listed: Listed = {}
         """A step that runs may list its inputs again; one that is reused has read these."""
-        self._files = [
+        files = [
             versions.of_step(using.store, run, step, using.began_ns, self._listed)
             for step in range(len(code))
         ]
+        self._rewritten = Rewritten(using)
+        self._files = [self._rewritten.with_first_versions(*one) for one in enumerate(files)]
         self.checker = Checker(using, code)
         self.whole_reads: dict[Subjob, Reads] = {}
         """Those of the records that were found or written."""
@@ -139,6 +142,7 @@ class Lookup:
         run, whole, read = self._run, {}, {self._run.last}
         if number is not None:
             self.checker.renew()
+            self._rewritten.save()
         for subjob in () if run.spec.reuse_check else reversed(run.subjobs.values()):
             if found := self._whole(subjob, number, is_read=subjob in read):
                 whole[subjob] = found

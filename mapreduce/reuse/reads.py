@@ -19,6 +19,7 @@ from mapreduce.reuse.code.messages import COPIED, MOST_READ, TOO_MANY
 from mapreduce.reuse.ingredients import digest
 from mapreduce.reuse.requests import Resources
 from mapreduce.runs.run import Run
+from mapreduce.skipping.selection import LIMITS, limits_of
 
 MOST_PATHS = 100_000
 """Of one code's record. Tasks that have read other files run again."""
@@ -147,8 +148,9 @@ class Checker:
 _OF_CONTEXT = {
     "job": "the job's name changed",
     "run": "the code reads `context.run`, which names another run",
+    LIMITS: "records were skipped, and a limit changed",
 }
 
 
 def _context(run: Run) -> dict[str, str]:
-    return {"job": run.spec.name, "run": run.id}
+    return {"job": run.spec.name, "run": run.id, LIMITS: limits_of(run.spec)}

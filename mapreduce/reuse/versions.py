@@ -9,7 +9,9 @@ that of a sealed file (`dynamo.files`): a task reads the bytes that it stands fo
 
 import functools
 import hashlib
+import os
 import re
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,9 +19,10 @@ from dynamo.files.manifest import SEALED
 from dynamo.store import Store
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, Slice, uploads
-from mapreduce.data.locations import is_url, links
+from mapreduce.data.locations import ITEMS, SUCCESS, is_url, links
 from mapreduce.data.slices import Source
 from mapreduce.jobs import provenance
+from mapreduce.reuse import item_versions
 from mapreduce.runs.listings import Listed
 from mapreduce.runs.run import Run
 
@@ -36,6 +39,10 @@ class FileVersion(NamedTuple):
     """Includes the path, which user code can see. "" if a change would not show."""
     planned: str
     """The `version` of its slices, unless it has changed since."""
+    blocks: Mapping[int, str] = {}
+    """For `Items`: the start of a slice -> a version of that slice alone."""
+    is_output: bool = False
+    """True for a local file that a job has written: see `mapreduce.reuse.rewritten`."""
 
 
 def of_step(
@@ -69,9 +76,18 @@ def of_step(
     def is_shared(given: InputSpec, source: Source) -> bool:
         return bool(provenance.shared_store(store, run.spec.owner, given.path, source))
 
+    @functools.cache
+    def is_output(folder: Path) -> bool:
+        has_mark = os.path.lexists(folder / SUCCESS)
+        return has_mark or (folder != folder.parent and is_output(folder.parent))
+
     found = {}
     for path, part in slices.items():
         file = _of_file(own[part.input], part, began_ns)
+        if part.source == "range" and path.startswith(ITEMS):
+            file = file._replace(blocks=item_versions.of_blocks(store, run, path))
+        elif part.source == "local" and not own[part.input].is_copy:
+            file = file._replace(is_output=is_output(Path(path).parent))
         is_safe = _is_sealed(part) or not is_shared(own[part.input], part.source)
         found[path] = file if is_safe else file._replace(version="")
     return found
@@ -95,7 +111,7 @@ def _stamp(part: Slice) -> str:
 def _of_file(given: InputSpec, part: Slice, began_ns: int | None) -> FileVersion:
     if given.is_copy and (part.source == "local" or part.version.startswith(SEALED)):
         name = Path(part.path).name
-        content = _content_digest(part) if part.source == "local" else part.version
+        content = content_digest(part.path) if part.source == "local" else part.version
         return FileVersion(name, f"{name} {content}", part.version)
     name = _UPLOADED.sub("", part.path).encode(errors="backslashreplace").decode()
     if local := _local_path(part):
@@ -126,6 +142,6 @@ def change_stamp(path: str, began_ns: int | None) -> str:
     return "" if is_later else f"{status.st_ino}:{status.st_ctime_ns}"
 
 
-def _content_digest(part: Slice) -> str:
-    with Path(part.path).open("rb") as file:
+def content_digest(path: str) -> str:
+    with Path(path).open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

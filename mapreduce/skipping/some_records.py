@@ -10,7 +10,7 @@ from mapreduce.data.formats import Batch
 from mapreduce.data.shuffle import Group
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.outcomes import FullResult, Skipped
-from mapreduce.skipping.selection import SelectedTask
+from mapreduce.skipping.selection import LIMITS, SelectedTask, limits_of
 from mapreduce.tasks.attempt_context import ALL_RECORDS, Selection
 
 
@@ -40,12 +40,15 @@ class SomeRecords(Selection):
         self._probe = task.probe
         self._without = task.without
 
-    def completed(self, result: FullResult) -> FullResult:
+    def completed(self, result: FullResult, spec: JobSpec) -> FullResult:
         """The attempt's result with the skipped records. That of a probe has only their number."""
         if not self.keeps_output:
             return FullResult(records=self.records)
-        counted = {"skipped_records": len(self.skipped)} if self.skipped else {}
-        return replace(result, counters=result.counters | counted, skipped=tuple(self.skipped))
+        if not self.skipped:
+            return result
+        counters = result.counters | {"skipped_records": len(self.skipped)}
+        reads = replace(result.reads, context=result.reads.context | {LIMITS: limits_of(spec)})
+        return replace(result, counters=counters, reads=reads, skipped=tuple(self.skipped))
 
     @property
     def is_done(self) -> bool:

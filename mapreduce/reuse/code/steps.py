@@ -14,7 +14,7 @@ from mapreduce.api import Mapper, Step, TaskObject
 from mapreduce.data import shuffle
 from mapreduce.data.locations import ITEMS
 from mapreduce.jobs.plan import Plan
-from mapreduce.jobs.specs import JobSpec
+from mapreduce.jobs.specs import OUR_FILES, JobSpec
 from mapreduce.outcomes import CodePrint, StepPrints
 from mapreduce.reuse.code import dependencies, libraries, named, sent, settings, unclaimed
 from mapreduce.reuse.code.mentions import Mentions
@@ -186,7 +186,8 @@ class _Job:
             ingredients["`sys.argv`"] = ascii(sys.argv[1:])
         sees_task = bool(_TASK & reach.words or _TASK_PROPERTY.search(properties))
         sees_task |= self._spec.steps[stage.step].max_splits > 0  # `take` marks the last output
-        local = (file.path for file in self._spec.files if file.path and not file.digest)
+        users = (file for file in self._spec.files if not file.name.startswith(OUR_FILES))
+        local = (file.path for file in users if file.path and not file.digest)
         return CodePrint(
             ingredients,
             sees_task=sees_task,
