@@ -5,6 +5,7 @@ import copy
 import dataclasses
 import functools
 import glob
+import inspect
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
@@ -528,8 +529,10 @@ def _check_tables(mapper: Any, input_format: str) -> None:
 
 def _refuse(unknown: Iterable[str]) -> None:
     """Programs catch `JobError` for a misspelled argument, where Python would raise `TypeError`."""
-    if names := ", ".join(sorted(unknown)):
-        raise JobError(f"a job has no {names}; its step has {sorted(Step.__dataclass_fields__)}")
+    if names := sorted(unknown):
+        meant = options.suggestion(names[0], inspect.signature(Job).parameters.keys() - {"unknown"})
+        of_step = sorted(Step.__dataclass_fields__)
+        raise JobError(f"a job has no {', '.join(names)}; its step has {of_step}{meant}")
 
 
 def _steps(steps: Sequence[Step] | None, arguments: Mapping[str, Any]) -> tuple[Step, ...]:

@@ -12,6 +12,7 @@ from mapreduce.dataset.nodes import Node, Source, in_order
 from mapreduce.dataset.operations import Operation
 from mapreduce.errors import JobError
 from mapreduce.job import Job
+from mapreduce.jobs.options import suggestion
 from mapreduce.runners.result import RunResult, report
 from mapreduce.usercode.current import REJECTED
 
@@ -45,8 +46,11 @@ def job_of(
     if options.pop("rejects", False):
         options["outputs"] = {**(options.get("outputs") or {}), REJECTED: "jsonlines:keys=no"}
     if wrong := sorted(options.keys() - _OF_JOB):
+        meant = suggestion(
+            wrong[0], {*_OF_JOB, *_OF_RUN, *_OF_WRITE, "format", "times"} - {wrong[0]}
+        )
         raise JobError(
-            f"an action has no option {wrong[0]}: reducers, cpus and the like belong to an "
+            f"an action has no option {wrong[0]}{meant}: reducers, cpus and the like belong to an "
             f"operation, and format to write; its options are {', '.join(sorted(_OF_JOB))}, "
             f"times, {', '.join(_OF_RUN)}"
         )

@@ -11,6 +11,7 @@ from mapreduce.dataset.operations import Operation
 from mapreduce.dataset.remembered import Remember
 from mapreduce.errors import JobError
 from mapreduce.runners.result import data_frame
+from mapreduce.terminal import safe_name
 
 CELL_CHARACTERS = 60
 
@@ -60,13 +61,14 @@ def text_of(items: Sequence[Any]) -> str:
     """
     rows = list(map(as_row, items))
     names = list(dict.fromkeys(name for row in rows for name in row))
-    lines = [list(map(str, names)), *([_cell(row.get(name)) for name in names] for row in rows)]
+    header = [safe_name(str(name)) for name in names]
+    lines = [header, *([_cell(row.get(name)) for name in names] for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines)]
     return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
 
 
 def _cell(value: Any) -> str:
-    text = repr(value) if isinstance(value, str) else " ".join(str(value).split())
+    text = repr(value) if isinstance(value, str) else safe_name(" ".join(str(value).split()))
     return text if len(text) <= CELL_CHARACTERS else f"{text[: CELL_CHARACTERS - 3]}..."
 
 

@@ -11,7 +11,7 @@ import functools
 import numbers
 import re
 import typing
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
@@ -324,3 +324,16 @@ def check_range(name: str, value: Any, least: float, most: float) -> None:
     is_number = isinstance(value, numbers.Real)
     if not (is_number and least <= value <= most):
         raise JobError(f"{name} must be from {least} to {most:,}, not {value!r}")
+
+
+def suggestion(name: str, known: Iterable[str]) -> str:
+    """For the error about an unknown option.
+
+    >>> suggestion("overwite", ["overwrite", "reuse"]), suggestion("colour", ["reuse"])
+    (' (did you mean overwrite?)', '')
+    """
+    import difflib  # only errors need it
+
+    return "".join(
+        f" (did you mean {one}?)" for one in difflib.get_close_matches(name, known, 1, 0.75)
+    )

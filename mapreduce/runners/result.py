@@ -19,16 +19,18 @@ import msgspec
 from mapreduce.api import Pair
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.pickled import unpacked
+from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.errors import JobError
 from mapreduce.jobs.notes import Note
 from mapreduce.outcomes import HotLine
 from mapreduce.own_modules import OWN_MODULES
-from mapreduce.report.summary import Summary
+from mapreduce.report.summary import SkippedRecord, Summary
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.terminal import safe_name
 from mapreduce.usercode.current import REJECTED_COUNTER
 
+FILES_SHOWN = 3
 ROWS_SHOWN = 10
 ROW_CHARACTERS = 200
 """Longer pairs are cut where the first ones are shown."""
@@ -197,19 +199,26 @@ def warn_of_modules(result: RunResult) -> None:
 
 
 def warn(result: RunResult) -> None:
-    """Print the other warnings and the repeated loads, at the end of a dataset's action."""
+    """Print the other warnings, repeated loads and skipped records, at the end of an action."""
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
     _say(str(note) for note in others if note.topic == "warning" or _is_repeated(note))
+    if count := result.counters.get("skipped_records"):
+        _say([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
+
+
+def _origins(skipped: Sequence[SkippedRecord]) -> str:
+    files = list(dict.fromkeys(one.input for one in skipped if one.input and one.step == 1))
+    files = [file for file in files if not file.startswith((ITEMS, RANGE))]
+    shown = ", ".join(files[:FILES_SHOWN] + ["..."] * (len(files) > FILES_SHOWN))
+    error = f"; the first error: {skipped[0].error}" if skipped else ""
+    return error + (f"; in {shown}" if shown else "")
 
 
 def report(result: RunResult) -> None:
-    """`warn`, and print what was skipped or rejected and the profile, for a caller that hands on
+    """`warn`, and print what was rejected and the profile, for a caller that hands on
     only the items of a result."""
     warn(result)
     lines = []
-    if count := result.counters.get("skipped_records"):
-        errors = (f"; the first error: {one.error}" for one in result._summary.skipped)
-        lines.append(f"warning: skipped records: {count:,}{next(errors, '')}")
     if rejected := result.rejected:
         lines.append("rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items()))
     lines += (f"profile: {line}" for line in result.profile[:ROWS_SHOWN])

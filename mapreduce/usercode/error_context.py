@@ -62,6 +62,11 @@ def with_error_context(
                 f"{str(error.filename)!r} is a side file, which is not in the task's folder: "
                 "mapreduce.context().file(name) is its path"
             )
+        if is_users:
+            from mapreduce.usercode import package_data  # only errors need it
+
+            if remedy := package_data.remedy(error):
+                error.add_note(remedy)
         raise error
 
 
