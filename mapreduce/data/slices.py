@@ -83,6 +83,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     delta_columns: tuple[str, ...] | None = None
     """For a file of a Delta table, the table's columns that begin with _. Other columns with such
     names are internal."""
+    name: str = ""
+    """Only for the format "files": the key of its record. Such a file is not decompressed."""
 
     def shows(self, column: str) -> bool:
         """False for a column of the file that is not one of its table."""

@@ -70,7 +70,7 @@ def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Oper
     if name.startswith("pickle"):
         unpack = UnpackStored if source.runs_with else UnpackFiles
         return Input(origin, name), unpack(("__main__", *source.modules))
-    if name.startswith(("pairs", "whole")) or getattr(read_format, "pairs", False):
+    if name.startswith(("pairs", "whole", formats.FILES)) or getattr(read_format, "pairs", False):
         return Input(origin, name), Pairs()
     if source.rejects_invalid and hasattr(read_format, "invalid") and ":invalid=" not in name:
         name += ":invalid=bytes"

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dynamo.store import Store
 from mapreduce.data import inputs, outputs, sampling
 from mapreduce.data.formats import hive
+from mapreduce.data.inputs import overlooked
 from mapreduce.data.outputs import turns
 from mapreduce.data.outputs.parts import is_part
 from mapreduce.jobs import auto_reducers, provenance, store_keys
@@ -31,6 +32,18 @@ def plan_first(store: Store, run: Run) -> None:
 
 def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
     """The tasks of a subjob. Raises `InputMissing` and `OutputChanged`."""
+    with overlooked.collected() as hidden:
+        splits = _splits(store, run, subjob)
+    warnings = hidden.warnings(part.path for split in splits for part in split.slices)
+    run.driver_notes += [Note(topic="warning", text=text) for text in warnings]
+    splits = splits[: run.spec.steps[subjob.step].max_splits or None]
+    partitions = _partitions(run, subjob, splits)
+    if subjob.sampling:  # one partition has no split points, so nothing is read for them
+        splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)
+    return layout_of(store, run, subjob, splits, partitions)
+
+
+def _splits(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
     spec, step, writers = run.spec, run.spec.steps[subjob.step], run.plan.input_steps(subjob.step)
     reads_files = None in writers
     of_steps = {index for index, writer in enumerate(writers) if writer is not None}
@@ -55,11 +68,7 @@ def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
         stable_inputs=of_steps if step.stable_splits else (),
     )
     run.check_sizes(subjob.step, splits)
-    splits = splits[: step.max_splits or None]
-    partitions = _partitions(run, subjob, splits)
-    if subjob.sampling:  # one partition has no split points, so nothing is read for them
-        splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)
-    return layout_of(store, run, subjob, splits, partitions)
+    return splits
 
 
 def _partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split]) -> int:

@@ -119,6 +119,10 @@ def _reading(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
         from mapreduce.usercode.shipping.items import ReadItems
 
         return ReadItems(task.environment.side_files.find)
+    if name == formats.FILES and part.source != "range":
+        from mapreduce.data.formats.files import ReadCopies
+
+        return ReadCopies(task.environment.scratch, task.context.ending)
     return inputs.reading(part, name)
 
 

@@ -34,6 +34,7 @@ from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import JobError
 
 __all__ = [
+    "FILES",
     "Batch",
     "BlockEncoder",
     "Encoder",
@@ -47,6 +48,9 @@ __all__ = [
     "table_reader",
     "writing",
 ]
+
+FILES = "files"
+"""The format whose records are files. It has no options."""
 
 TableReader = Callable[[Slice, Reader], Iterator[TableBatch]]
 
@@ -69,6 +73,7 @@ INPUT_FORMATS: Mapping[str, type[ReadFormat]] = Formats(
     json="json.json_documents.ReadJson",
     pickle="pickled.ReadPickle",
     whole="whole.ReadWhole",
+    files="files.ReadFiles",
     fixed="fixed.ReadFixed",
     parquet="parquet.ReadParquet",
     auto="by_ending.ReadByEnding",

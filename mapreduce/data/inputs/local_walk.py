@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from dynamo.files.publishing import above
-from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_unless_hidden, select
+from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_as_data, fits_unless_hidden, select
 from mapreduce.data.inputs.publishing import watching
 from mapreduce.errors import JobError
 
@@ -48,7 +48,7 @@ def real_path(file: Path) -> str:
 
 
 def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None]) -> list[str]:
-    """The paths of the matching files, relative to `root`."""
+    """The paths of the matching files, relative to `root`, and of those that `select` warns of."""
     files: list[str] = []
     seen: set[tuple[str, _Parts]] = set()
     waiting = deque([("", pattern)])
@@ -63,7 +63,11 @@ def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None])
         if first == "**":
             waiting.appendleft((prefix, rest))  # it also matches no folder
             first, rest = "*", parts
-        for name in _matching(folder, first, fits):
+        for name in _matching(folder, first, fnmatchcase):
+            if not fits(name, first):
+                if not rest and fits_as_data(name, first):
+                    files.append(prefix + name)
+                continue
             path = folder / name
             if is_link := path.is_symlink():
                 _check_link(path, root, is_recursive="**" in rest)

@@ -17,6 +17,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from fnmatch import fnmatchcase
 
+import mapreduce.data.inputs.overlooked as overlooked
 from mapreduce.data.locations import SUCCESS
 from mapreduce.errors import InputMissing
 
@@ -80,6 +81,7 @@ def select(
         selected = [name for name in names if not is_hidden(name)]
     is_empty_output = SUCCESS in names and all(name.startswith("_") for name in names)
     if selected or (is_empty_output and not pattern):
+        overlooked.note(path, pattern, _overlooked(set(names).difference(selected), parts))
         return selected
     if hidden := next((n for n in names if _matches(n.split("/"), parts, fnmatchcase)), None):
         raise InputMissing(
@@ -88,6 +90,18 @@ def select(
             "read only if the input names them, as in /out/_*",
         )
     raise InputMissing(path, remedy)
+
+
+def _overlooked(left_out: Iterable[str], pattern: Sequence[str]) -> list[str]:
+    paths = (name.split("/") for name in sorted(left_out))
+    data = (path for path in paths if overlooked.looks_like_data(path[-1]))
+    return ["/".join(path) for path in data if _matches(path, pattern, fits_as_data)]
+
+
+def fits_as_data(name: str, part: str) -> bool:
+    """Like `fits_unless_hidden`, but a name that looks like data does not count as hidden."""
+    fits = fnmatchcase if overlooked.looks_like_data(name) else fits_unless_hidden
+    return fits(name, part)
 
 
 def may_name(pattern: str, name: str) -> bool:

@@ -125,7 +125,7 @@ class AnyReader:
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         codec = codec_of(file_name(part.path))
-        if codec is None:
+        if codec is None or part.name:
             return self._read(part, start, stop)
         # A compressed file is returned completely for `start` 0: see `Reader.read`.
         return iter(()) if start else decompress(codec, self._read(part, 0, part.stop), part.path)

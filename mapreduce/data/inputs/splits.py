@@ -103,7 +103,7 @@ def plan(
 
     def divide(sizes: Sizes) -> list[Split]:
         named = [
-            (found.name, _slice(found, start, stop))
+            (found.name, _slice(found, start, stop, inputs[found.input].format))
             for found in files
             for start, stop in _ranges(
                 found, None if task_per_file else sizes, keeps_apart, found.input in stable_inputs
@@ -234,8 +234,8 @@ def _ranges(
     return cut(found.name, size_bytes, sizes)
 
 
-def _slice(found: _Found, start: int, stop: int) -> Slice:
-    file = found.file
+def _slice(found: _Found, start: int, stop: int, input_format: str) -> Slice:
+    file, is_named = found.file, input_format == formats.FILES
     return Slice(
         file.path,
         start,
@@ -251,6 +251,7 @@ def _slice(found: _Found, start: int, stop: int) -> Slice:
         in_ranges=file.in_ranges,
         table_format=file.table_format,
         delta_columns=file.delta_columns,
+        name=(file.name or file_name(file.path).rpartition("/")[2]) if is_named else "",
     )
 
 

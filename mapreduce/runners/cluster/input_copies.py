@@ -88,7 +88,7 @@ def find(
     """Find the inputs, and read the local ones to name their copies, with a progress bar if
     `shown`. There is one path for each input. The copies have what the `readings` need, by
     default everything."""
-    groups = {text: local_inputs.group(text) for text in local_inputs.among(store, given)}
+    groups = local_inputs.groups(local_inputs.among(store, given))
     unnamed = _unnamed_copies(groups, readings or [Reading(given)])
     digests = _digests([one for one in unnamed.values() if uploads.is_stored(one.missing)], shown)
     paths: dict[str, str] = {}

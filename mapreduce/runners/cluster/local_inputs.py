@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from dynamo.errors import RequestError
 from dynamo.store import Store
-from mapreduce.data.inputs import lake_tables
+from mapreduce.data.inputs import lake_tables, overlooked
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.store import paths_of
@@ -75,6 +75,15 @@ def _is_in(store: Store, path: str) -> bool:
         return bool(paths_of(store, path))
     except InputMissing:
         return False
+
+
+def groups(given: Iterable[str]) -> dict[str, Group]:
+    """The `group` of each input. Warns of hidden files, which the cluster will never see."""
+    with overlooked.collected() as hidden:
+        found = {text: group(text) for text in given}
+    for text in hidden.warnings(str(file) for one in found.values() for file in one.files.values()):
+        log.warning("%s", text)
+    return found
 
 
 def group(given: str) -> Group:

@@ -1,0 +1,61 @@
+"""The format "files": each file is one record, with its bytes as they are stored.
+
+    read:     key: the file's name below the input's folder; value: the path of a private copy.
+
+Local files are copied too: through a link, `image.save(path)` would destroy the original.
+"""
+
+import contextlib
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path, PosixPath
+from typing import ClassVar, NoReturn, Self
+
+from mapreduce.data.formats.contract import Batch, ReadFormat
+from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import JobError
+
+
+class TaskPath(PosixPath):
+    """A path that is valid until its task ends, so it can't be pickled."""
+
+    def __reduce__(self) -> NoReturn:
+        raise JobError(
+            f"the file {self.name!r} exists only in the task that reads it: pass on its name or "
+            "path.read_bytes(), or str(path) to a process of the same task"
+        )
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, memo: object) -> Self:
+        return self
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReadFiles(ReadFormat):
+    """(name, bytes), outside of a task. Tasks read with `ReadCopies`."""
+
+    splittable: ClassVar[bool] = False
+    keeps_archives: ClassVar[bool] = True
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        yield Batch([(part.name or part.path, b"".join(reader.read(part, 0, part.stop)))])
+
+
+class ReadCopies(ReadFormat):
+    """(name, path). Each copy is alone in a folder below `scratch`, which `ending` deletes."""
+
+    keeps_archives = True
+
+    def __init__(self, scratch: Path, ending: contextlib.ExitStack) -> None:
+        self._scratch = scratch
+        self._ending = ending
+
+    def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        folder = tempfile.TemporaryDirectory(dir=self._scratch, ignore_cleanup_errors=True)
+        path = TaskPath(self._ending.enter_context(folder), part.name.rpartition("/")[2])
+        with path.open("wb") as copy:
+            copy.writelines(reader.read(part, 0, part.stop))
+        yield Batch([(part.name, path)])
