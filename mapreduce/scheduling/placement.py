@@ -69,16 +69,24 @@ def choose(
                 return task, first
     avoids = partial(avoids_worker, job, workers=workers, now=now, policy=policy)
     return (
-        _retried(stage.waiting, free, avoids)
+        _retried(job, stage.waiting, workers, free, avoids)
         or _at_node(stage.waiting, workers, free, avoids)
         or _on_host(stage.waiting, workers, free, avoids, now)
         or _anywhere(stage.waiting, free, avoids, now)
     )
 
 
-def _retried(waiting: PendingTasks, free: Free, avoids: Avoids) -> Pair | None:
+def _retried(
+    job: ScheduledSubjob, waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
+) -> Pair | None:
+    """A worker on which a task has failed may be broken. So the task goes first there only if it
+    has failed on all that could run it."""
     for task in _first(waiting.failed):
-        if accepted := [worker for worker in free() if not avoids(task, worker)]:
+        has_untried = any(
+            one.name not in task.failed_on for one in reservations.capable(job, workers)
+        )
+        shunned = task.failed_on if has_untried else ()
+        if accepted := [one for one in free() if not (one.name in shunned or avoids(task, one))]:
             return task, next((one for one in accepted if one.node in task.nodes), accepted[0])
     return None
 

@@ -54,8 +54,14 @@ class TestBackOff:
         s = with_workers("w1", policy=Policy(set_aside_after=99))
         s.handle(started(2), 0.0)
         fail(s, map_attempt(0), "w1")
-        fail(s, map_attempt(1), "w1")
-        assert runs(fail(s, map_attempt(0, 2), "w1")) == [("w1", map_attempt(1, 2))]
+        assert runs(fail(s, map_attempt(0, 2), "w1")) == [("w1", map_attempt(1))]
+
+    def test_a_retry_goes_before_tasks_that_have_waited_longer(self):
+        s = with_workers("w1", "w2", policy=AT_ONCE)
+        s.handle(started(50), 0.0)
+        assert runs(fail(s, map_attempt(0), "w1")) == [("w1", map_attempt(2))]
+        assert runs(fail(s, map_attempt(1), "w2")) == [("w2", map_attempt(0, 2))]
+        assert runs(fail(s, map_attempt(0, 2), "w2")) == [("w2", map_attempt(0, 3))]
 
 
 class TestSetAside:
