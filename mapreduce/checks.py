@@ -13,6 +13,7 @@ from mapreduce.jobs import options, store_keys
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.scheduling.resources import Capacity, what_they_have
+from mapreduce.usercode.current import REJECTED
 
 STEPS_LIMIT = 1_000
 _OF_OLD_OUTPUT = "overwrite", "overwrite_partitions", "append"
@@ -116,10 +117,32 @@ def _check_update(spec: JobSpec) -> None:
         raise JobError("merged writes one file, and a table has many: leave out merged")
 
 
+def _check_files(spec: JobSpec) -> None:
+    if formats.FILES in spec.outputs.values():
+        raise JobError("the format files is for the main output: give named outputs another")
+    if spec.updates_table:
+        raise JobError(
+            "an output of files is replaced as a whole: to convert only new files, use overwrite "
+            "and reuse instead of append or partitions"
+        )
+    if spec.partition_by or spec.outputs.keys() - {REJECTED}:
+        raise JobError(
+            "the format files takes neither partition_by nor named outputs: put folders into the "
+            "names, as in 'may/a.png'"
+        )
+    if is_url(spec.output) and not spec.output.startswith("file://"):
+        raise JobError(
+            f"the format files can't be written to a URL such as {spec.output}: write to a local "
+            "folder or to the cluster's store, and copy the files from there"
+        )
+
+
 def _check_outputs(spec: JobSpec) -> None:
     written = formats.writing(spec.output_format)
     if spec.output.startswith(KEYS):
         _check_keys(spec)
+    if formats.FILES in (spec.output_format, *spec.outputs.values()):
+        _check_files(spec)
     if spec.updates_table:
         _check_update(spec)
     if spec.changes_output and is_url(spec.output) and (paths := paths_in_store(spec.output)):

@@ -29,6 +29,7 @@ from mapreduce.api import (
 from mapreduce.checks import check_spec
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
+from mapreduce.data.inputs.naming import is_hidden
 from mapreduce.data.locations import KEYS, RANGE
 from mapreduce.data.outputs.parts import tag_in
 from mapreduce.environments import masking, variables
@@ -509,6 +510,8 @@ def _path_and_format(
         return lists[result], INTERMEDIATE_FORMAT
     if not isinstance(result, Result):
         return str(given.path), given.format or input_format
+    if result.output_format == formats.FILES and result.parts:
+        return _folder_of_files(result), given.format or formats.FILES
     # Not the whole folder: named outputs are there too, in formats of their own.
     is_partitioned = any("/" in name for name in result.parts)
     tag = tag_in(result.parts[0]) if result.parts else ""  # a table has parts of other jobs too
@@ -519,6 +522,15 @@ def _path_and_format(
     return path, given.format or formats.reading_back(
         result.output_format, is_partitioned=is_partitioned
     )
+
+
+def _folder_of_files(result: Result) -> str:
+    if hidden := next(filter(is_hidden, result.parts), None):
+        raise JobError(
+            f"the result has the hidden file {hidden!r}, which would not be read: give its folder "
+            f"{result.output!r} and a glob for the hidden files as inputs, with the format files"
+        )
+    return result.output
 
 
 def _check_tables(mapper: Any, input_format: str) -> None:

@@ -154,9 +154,9 @@ def _default_text(declared: Declared) -> str:
 
 _OF_FILES = (
     JobOption("--input-format", topic=options.FILES, metavar="FORMAT",
-              help="text, pairs, tsv, csv, jsonlines, json, whole, pickle, parquet, fixed:size=N; "
-                   "with options as in text:errors=replace: docs/reference/formats.md.  "
-                   "[default: text]"),
+              help="text, pairs, tsv, csv, jsonlines, json, whole, files, pickle, parquet, "
+                   "fixed:size=N; with options as in text:errors=replace: "
+                   "docs/reference/formats.md.  [default: text]"),
     JobOption("--input-for", "own_inputs", topic=options.FILES, nargs=2, multiple=True,
               metavar="CLASS PATH", help="Another input with its own mapper in SOURCE, for joins."),
     JobOption("--file", "files", topic=options.CODE, multiple=True, metavar="PATH",

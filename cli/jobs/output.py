@@ -15,6 +15,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from dynamo.files import Progress
 from mapreduce.data import formats, merging, outputs
+from mapreduce.data.outputs.listed import FILES
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.report.record import of_reply
 from mapreduce.runners.bars import copy_bar
@@ -57,6 +58,9 @@ def output(
     listing = master.output(name)
     start = len(listing["path"]) + 1
     sizes = {file["path"][start:]: file["size_bytes"] for file in listing["files"]}
+    if FILES in sizes and not named:
+        command = f"dynamo get -r {listing['path']} -o DIR"
+        raise RequestError(f"job {name} has written separate files: `{command}` downloads them")
     chosen = _chosen(name, sizes, named)
     if any("/" in part for part in chosen):
         raise RequestError(

@@ -24,11 +24,13 @@ from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs.folder import FolderOutput
+from mapreduce.data.outputs.listed import FILES
 from mapreduce.environments import masking
 from mapreduce.environments.masked_output import data_output, masked_output
 from mapreduce.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import local_inputs, outages
 from mapreduce.runners.cluster.connections import Connections
+from mapreduce.runs import named_files
 from mapreduce.scheduling.tasknames import parse_task
 from mapreduce.terminal import safe_text
 
@@ -341,9 +343,13 @@ def _fetch(to: Connections, name: str, target: Path) -> None:
         names = [download.target.relative_to(new) for download in downloads]
         with ending.held_back():
             local = FolderOutput(target)
+            if Path(FILES) in names:
+                named_files.check_folder(local, list(map(str, names)))
             local.mark()
             local.remove_files()
-            for file in sorted(names, key=lambda file: file == Path(SUCCESS)):
+            for file in sorted(
+                names, key=lambda file: (file == Path(SUCCESS), file != Path(FILES))
+            ):
                 (target / file).parent.mkdir(parents=True, exist_ok=True)
                 (new / file).replace(target / file)
             local.unmark()

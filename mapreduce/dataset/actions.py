@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
-from mapreduce.data.formats import by_ending
+from mapreduce.data.formats import FILES, by_ending
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset import compiler, layout, records, results, sizes, time_forms, writers
 from mapreduce.dataset.nodes import Node, Source, in_order
@@ -59,6 +59,10 @@ def job_of(
         output_format = "text" if output.startswith(KEYS) else by_ending.format_for(output)
         if is_partitioned and output_format == "text":
             output_format = "parquet"
+    if output_format == FILES and files != layout.Layout():
+        raise JobError(
+            "the format files writes a file for each item: leave out files=N and file_size"
+        )
     writer, written = writers.writer_for(output_format, output, is_partitioned)
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:

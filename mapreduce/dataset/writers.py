@@ -96,7 +96,8 @@ def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[O
     form: Any = formats.writing(output_format)
     if name == "pickle":
         return Pack(), output_format
-    if output.startswith(KEYS) or "keys=yes" in options or getattr(form, "key_fields", 1) > 1:
+    needs_pairs = output.startswith(KEYS) or name == formats.FILES
+    if needs_pairs or "keys=yes" in options or getattr(form, "key_fields", 1) > 1:
         return ExpectPairs("write()"), output_format
     if getattr(form, "header", None) in ("", "no") and not form.dicts:
         options.append("dicts=yes")

@@ -92,8 +92,8 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of a job as a whole. Sizes are in bytes."""
 
     output_format: Annotated[str, Option(
-        FILES, "text (key TAB value), tsv, csv, jsonlines, pickle, raw, parquet; with options as "
-        "in text:compress=gzip.", metavar="FORMAT",
+        FILES, "text (key TAB value), tsv, csv, jsonlines, pickle, raw, parquet, files; with "
+        "options as in text:compress=gzip.", metavar="FORMAT",
     )] = "text"
     outputs: Annotated[dict[str, str], Option(
         FILES, "Further outputs with their formats, for context.emit(..., to=NAME).",

@@ -12,6 +12,7 @@ from dynamo.errors import UNDECODABLE
 from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.data.outputs import Output, Part
+from mapreduce.data.outputs.parts import USER_NAMED
 from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import SubjobSpec
@@ -83,10 +84,7 @@ def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
     return replace(
         result,
         pieces=result.pieces and replace(result.map_output, map_index=index, attempt=number),
-        parts=tuple(
-            replace(part, name=_TASK_NUMBER.sub(f"{index:05d}", part.name, 1))
-            for part in result.parts
-        ),
+        parts=tuple(_renumbered(part, index) for part in result.parts),
         notes=tuple(note for note in result.notes if note.topic == "warning"),
         usage=Usage(),
         profile=(),
@@ -94,6 +92,12 @@ def as_reused(result: FullResult, wanted: Wanted) -> FullResult:
         reused_as=wanted.fingerprint,
         despite_changes=False,
     )
+
+
+def _renumbered(part: Part, index: int) -> Part:
+    if part.name.startswith(USER_NAMED):  # the digits of IMG_20240501.jpg are not a task's
+        return part
+    return replace(part, name=_TASK_NUMBER.sub(f"{index:05d}", part.name, 1))
 
 
 def _restore_split_points(using: Resources, wanted: Wanted) -> bool:

@@ -31,7 +31,7 @@ from mapreduce.reuse.reuser import Reuser
 from mapreduce.runners.local.errands import in_a_process
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.runs import effects, lifecycle, requests, schemas, tables, tracker
+from mapreduce.runs import effects, lifecycle, named_files, requests, schemas, tables, tracker
 from mapreduce.runs.procedures import Request, carry_out
 from mapreduce.runs.run import Run
 from mapreduce.runs.tracker import RunEvent, TaskScheduler, Tracker
@@ -228,6 +228,8 @@ class Driver:
                 return proposal
             case requests.FindDropped(parts):
                 return tables.dropped_partitions(self._output, parts)
+            case requests.CheckNames(names):
+                named_files.check(self._store, self.run, names)
             case requests.UnifySchemas(parts):
                 return msgspec.msgpack.encode({part.name: part for part in self._unified(parts)})
             case requests.ReadRewritten(rewritten):

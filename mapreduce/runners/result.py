@@ -17,7 +17,7 @@ from typing import Any, overload
 import msgspec
 
 from mapreduce.api import Pair
-from mapreduce.data.formats import hive
+from mapreduce.data.formats import FILES, hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.errors import JobError
@@ -113,7 +113,7 @@ class RunResult:
         return unpacked(self._pairs()) if is_pickled else self._pairs()
 
     def _pairs(self) -> Iterator[Pair]:
-        partition_columns = hive.types_in(self.parts)
+        partition_columns = hive.types_in(() if self.output_format == FILES else self.parts)
         for name in self.parts:
             pairs = self._decoder.pairs(name, self._read_part(name))
             yield from hive.added(pairs, name, partition_columns) if partition_columns else pairs

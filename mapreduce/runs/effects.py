@@ -9,11 +9,10 @@ from mapreduce.data import inputs, outputs, sampling
 from mapreduce.data.formats import hive
 from mapreduce.data.inputs import overlooked
 from mapreduce.data.outputs import turns
-from mapreduce.data.outputs.parts import is_part
 from mapreduce.jobs import auto_reducers, provenance, store_keys
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.runs import piece_deletion, tables
+from mapreduce.runs import named_files, piece_deletion, tables
 from mapreduce.runs.requests import Publish
 from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Layout, Subjob
@@ -101,12 +100,16 @@ def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False
     folder.on_progress = lambda done, total: setattr(run, "written_keys", (done, total))
     folder.on_wait = lambda reason: setattr(run, "commit_waits_for", reason)
     parts, summary, merged = request.parts, request.summary, request.merged
+    if is_last and run.writes_files:
+        parts = named_files.prepared(folder, parts)
     if is_last and run.update:
         tables.commit(store, run, folder, parts, summary, sandboxed=sandboxed)
         return
     folder.check_distinct(part.name for part in parts)
     if is_last and run.replaces_output:
-        check = functools.partial(run.listings.check_unchanged, store, is_part)
+        check = functools.partial(
+            run.listings.check_unchanged, store, named_files.replaced_in(folder)
+        )
         with turns.replacing(folder, run.unique_id, check):
             folder.replace(run.unique_id, parts, summary, merged, of_any_job=run.spec.overwrite)
     else:

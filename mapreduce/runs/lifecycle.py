@@ -317,6 +317,8 @@ class Lifecycle:
             proposal = Commit({"job": self.run.spec.name}, entries)
             if subjob is self.run.last:
                 parts, rewritten = self.run.output_parts(), b""
+                if self.run.writes_files:
+                    yield from requests.CheckNames([part.name for part in parts])
                 yield from self._look_at_old_output(parts)
                 if self.run.update or schemas.differing(parts):
                     rewritten = yield from self._unify_schemas(parts)

@@ -104,6 +104,13 @@ class FindDropped(Request[list[Note]]):
 
 
 @dataclass(eq=False)
+class CheckNames(Request[None]):
+    """Raise `JobError` if the names that the user has given to parts collide."""
+
+    names: Sequence[str]
+
+
+@dataclass(eq=False)
 class UnifySchemas(Request[bytes]):
     """Rewrite the parts whose schema is not the common one. Returns what `ReadRewritten` needs to
     find the new parts; b"" if there are none."""

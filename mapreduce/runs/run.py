@@ -15,7 +15,7 @@ from mapreduce.data import formats, outputs
 from mapreduce.data.inputs import Files, InputSpec, Split
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import Part
-from mapreduce.data.outputs.parts import tag_for, tagged
+from mapreduce.data.outputs.parts import final_name, tag_for, tagged
 from mapreduce.data.outputs.updates import KnownFiles
 from mapreduce.errors import OutputChanged
 from mapreduce.jobs.notes import Note
@@ -307,6 +307,10 @@ class Run:
         """See `Output.update`."""
         return self.unique_id if self.spec.updates_table else ""
 
+    @property
+    def writes_files(self) -> bool:
+        return self.spec.output_format == formats.FILES
+
     def open_output(self, store: Store, folder: str = "") -> outputs.Output:
         """One of the folders that the run writes; by default the job's output."""
         path, owner = folder or self.spec.output, self.spec.owner
@@ -333,7 +337,8 @@ class Run:
         names = [
             part.name for part in self.published(self.last.parts()) if outputs.is_main(part.name)
         ]
-        return sorted(names) if self.spec.partition_by else names
+        is_sorted = self.spec.partition_by or self.writes_files
+        return sorted(map(final_name, names)) if is_sorted else names
 
     @property
     def merged_name(self) -> str:

@@ -16,13 +16,14 @@ from mapreduce.data.batching import Batcher
 from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import StepEncoder, WritePickle
 from mapreduce.data.locations import KEYS
-from mapreduce.data.outputs import Output, Part, PartWriter, partitions
+from mapreduce.data.outputs import Output, Part, PartWriter, listed, partitions
+from mapreduce.data.outputs.parts import USER_NAMED
 from mapreduce.data.shuffle import Copies, Files, LinePairs, Lines, Results, TextLines
 from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.snapshots import snapshot, taken
-from mapreduce.usercode import calling
+from mapreduce.usercode import calling, returned_files
 
 _MakeEncoder = Callable[[], formats.Encoder]
 
@@ -64,6 +65,9 @@ class AttemptOutput:
             # As plain pairs, because lines would bypass the encoder.
             pairs = itertools.chain(pairs)
             make_encoder = functools.partial(keys.encoder, self._subjob.output)
+        elif self._subjob.output_format == formats.FILES:
+            self._write_each(pairs)
+            return
         elif columns := self._subjob.spec.partition_by:
             for folder, rows in partitions.divided(pairs, columns, written, self._scratch):
                 self._write_part(f"{folder}/{name}", rows, make_encoder)
@@ -73,6 +77,12 @@ class AttemptOutput:
             self._write_files(pairs, make_encoder)
             return
         self._write_part(name, pairs, make_encoder)
+
+    def _write_each(self, pairs: Iterable[Pair]) -> None:
+        """A file for each pair. It is read at once, as user code may go on to delete it."""
+        for key, content in map(calling.checked, pairs):
+            blocks = returned_files.blocks_of(name := listed.checked(key), content)
+            self._closed.append(self._folder.write(USER_NAMED + name, str(self._attempt), blocks))
 
     def _write_files(self, files: Files, make_encoder: _MakeEncoder | None) -> None:
         index = self._attempt.task.index

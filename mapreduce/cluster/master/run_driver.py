@@ -32,7 +32,7 @@ from mapreduce.reuse.cluster.fingerprinting import Fingerprinter
 from mapreduce.reuse.cluster.keeper import CacheKeeper
 from mapreduce.reuse.cluster.store_cache import StoreCache
 from mapreduce.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
-from mapreduce.runs import effects, requests, schemas
+from mapreduce.runs import effects, named_files, requests, schemas
 from mapreduce.runs.procedures import Request
 from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Subjob, SubjobResult
@@ -137,6 +137,8 @@ class RunDriver:
                 return leader.table_turns.take(run)
             case requests.FindDropped(parts):
                 return self._call(runs.find_dropped, parts)
+            case requests.CheckNames(names):
+                return self._call(named_files.check, names)
             case requests.UnifySchemas(parts):
                 return self._unify_schemas(parts)
             case requests.ReadRewritten(rewritten):

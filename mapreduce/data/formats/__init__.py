@@ -84,6 +84,7 @@ OUTPUT_FORMATS: Mapping[str, type[WriteFormat]] = Formats(
     tsv="delimited.tab_separated.WriteTsv",
     jsonlines="json.json_lines.WriteJsonLines",
     pickle="pickled.WritePickle",
+    files="files.WriteFiles",
     raw="raw.WriteRaw",
     parquet="parquet.WriteParquet",
 )
@@ -135,7 +136,7 @@ def reading_back(output_format: str, *, is_partitioned: bool = False) -> str:
     'csv:header=yes:pairs=yes'
     """
     read_format: Any = writing(output_format).reads_back()
-    if is_partitioned:
+    if is_partitioned and output_format != FILES:
         read_format = dataclasses.replace(read_format, hive=True)
     return name_of(read_format, INPUT_FORMATS)
 

@@ -1,6 +1,7 @@
 """The format "files": each file is one record, with its bytes as they are stored.
 
     read:     key: the file's name below the input's folder; value: the path of a private copy.
+    written:  key: the file's name below the output; value: bytes, or the `Path` of a file.
 
 Local files are copied too: through a link, `image.save(path)` would destroy the original.
 """
@@ -12,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path, PosixPath
 from typing import ClassVar, NoReturn, Self
 
-from mapreduce.data.formats.contract import Batch, ReadFormat
+from mapreduce.data.formats.contract import Batch, ReadFormat, WriteFormat
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import JobError
 
@@ -59,3 +60,17 @@ class ReadCopies(ReadFormat):
         with path.open("wb") as copy:
             copy.writelines(reader.read(part, 0, part.stop))
         yield Batch([(part.name, path)])
+
+
+@dataclass(frozen=True, kw_only=True)
+class WriteFiles(WriteFormat):
+    """Nothing is encoded: a task writes a part for each pair."""
+
+    mergeable: ClassVar[bool] = False
+    extension: ClassVar[str] = ""
+
+    def encoder(self, first_part: bool = True) -> NoReturn:
+        raise JobError("the format files writes a file for each pair, not several pairs into one")
+
+    def reads_back(self) -> ReadFormat:
+        return ReadFiles()

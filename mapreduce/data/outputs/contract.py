@@ -17,10 +17,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
+import mapreduce.data.outputs.listed as listed
 import mapreduce.data.outputs.ownership as ownership
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import PUBLISHING, SUCCESS
-from mapreduce.data.outputs.parts import Choice, Part, is_part
+from mapreduce.data.outputs.parts import Choice, Part, is_part, made_by_commit
 from mapreduce.errors import OutputExists
 
 
@@ -47,6 +48,8 @@ class Output(ABC):
     update = ""
     """The run, if it updates the folder as a table (`updates`). Then other runs may write there at
     the same time."""
+    file_list = b""
+    """If the user has named the files: the `_FILES` that a commit writes before them."""
 
     def locked(self) -> contextlib.AbstractContextManager[bool]:
         """A block in which no other process commits here; it gives False if the place can't ensure
@@ -71,13 +74,35 @@ class Output(ABC):
             self.check_absent()
             return []
         entries = self.entries()
-        ownership.check(str(self), entries, is_table=bool(self.update))
+        own = self.listed_names() if listed.FILES in entries else None
+        entries = entries if own is None else self.all_entries()
+        ownership.check(str(self), entries, is_table=bool(self.update), listed=own)
         self.check_writable()
         return entries
 
     @abstractmethod
     def entries(self) -> list[str]:
         """`names`, and what else is there: folders, or the output itself if it is a file."""
+
+    def all_entries(self) -> list[str]:
+        """`entries`, with the files of all folders where the format "files" can be written."""
+        return self.entries()
+
+    def listed_names(self) -> set[str] | None:
+        """The names in `_FILES`; None if there is no such list."""
+        has_list = self.exists(listed.FILES)
+        return listed.decoded(b"".join(self.read(listed.FILES))) if has_list else None
+
+    def made(self, is_chosen: Choice = is_part) -> list[str]:
+        """The files that a commit has made, in the order in which to remove them."""
+        names = self.names()
+        if listed.FILES not in names or (own := self.listed_names()) is None:
+            return made_by_commit(names, is_chosen)
+        success = [SUCCESS] if SUCCESS in names else []
+        return [*success, *sorted(own.intersection(self.all_entries())), listed.FILES]
+
+    def keep_times(self, parts: Iterable[Part]) -> None:  # noqa: B027 - few places can
+        """Give parts the times of the visible files that have their names and their bytes."""
 
     @abstractmethod
     def open(self, name: str, attempt: str) -> PartWriter:

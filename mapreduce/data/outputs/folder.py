@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+import filecmp
 import itertools
 import os
 import posixpath
@@ -14,6 +15,8 @@ from pathlib import Path
 from typing import BinaryIO
 
 import mapreduce.data.outputs.folder_lock as folder_lock
+from mapreduce.data.outputs.listed import folders_around, is_reserved
+from mapreduce.data.outputs.parts import Part
 from mapreduce.data.outputs.tree import MOVES_AT_ONCE, TreeOutput, partitions_around
 from mapreduce.errors import JobError
 
@@ -41,6 +44,24 @@ class FolderOutput(TreeOutput):
             return [str(self._folder.absolute())] if self._folder.exists() else []
         others = (one.name for one in self._folder.iterdir() if not one.is_file())
         return [*self.names(), *(name for name in others if "=" not in name)]
+
+    def all_entries(self) -> list[str]:
+        return sorted(self._entries_in("")) if self._folder.is_dir() else []
+
+    def _entries_in(self, folder: str) -> Iterator[str]:
+        for entry in list(os.scandir(self._folder / folder)):
+            if entry.is_dir(follow_symlinks=False) and not is_reserved(entry.name):
+                yield from self._entries_in(f"{folder}{entry.name}/")
+            else:
+                yield folder + entry.name
+
+    def keep_times(self, parts: Iterable[Part]) -> None:
+        for part in parts:
+            old, new = self._folder / part.name, self._folder / self.written(part)
+            with contextlib.suppress(OSError):
+                status = old.stat()
+                if filecmp.cmp(old, new, shallow=False):
+                    os.utime(new, ns=(status.st_atime_ns, status.st_mtime_ns))
 
     def check_writable(self) -> None:
         above = self._folder.absolute()
@@ -97,15 +118,15 @@ class FolderOutput(TreeOutput):
     def move(self, name: str, to: str) -> None:
         (self._folder / to).parent.mkdir(parents=True, exist_ok=True)
         (self._folder / name).replace(self._folder / to)
-        self._remove_empty_partitions(name)
+        self._remove_empty_folders(name)
 
     def remove(self, name: str) -> None:
         (self._folder / name).unlink(missing_ok=True)
-        self._remove_empty_partitions(name)
+        self._remove_empty_folders(name)
 
-    def _remove_empty_partitions(self, name: str) -> None:
+    def _remove_empty_folders(self, name: str) -> None:
         with contextlib.suppress(OSError):
-            for folder in partitions_around(name):
+            for folder in partitions_around(name) if is_reserved(name) else folders_around(name):
                 (self._folder / folder).rmdir()
 
     def remove_folder(self, name: str) -> None:

@@ -2,6 +2,7 @@
 
 A file is a job's if it has the name of a part (`parts`). People choose names such as merged.csv
 too, so only `part-*` speaks for itself; the others need a sign that a job has written the folder.
+If the user has named the files, their list decides instead (`listed`).
 Hidden files are neither deleted nor in the way.
 """
 
@@ -16,19 +17,28 @@ _HIDDEN = re.compile(r"([^/=]+=[^/]*/)*[._]")
 _DELTA_LOG = re.compile(r"([^/=]+=[^/]*/)*_delta_log(/|\Z)")
 
 
-def check(folder: str, entries: Collection[str], *, is_table: bool) -> None:
-    """Raise `JobError` unless a job may change a folder with these `Output.entries`."""
+def check(
+    folder: str, entries: Collection[str], *, is_table: bool, listed: Collection[str] | None = None
+) -> None:
+    """Raise `JobError` unless a job may change a folder with these `Output.entries`.
+    `listed` are the names in its `_FILES`."""
     if any(map(_DELTA_LOG.match, entries)):
         raise JobError(
             f"the output {folder} holds a Delta table, whose readers see only the files in its "
             "_delta_log: write to another folder, and add the rows with deltalake or Spark"
         )
-    if other := next(foreign(entries), None):
+    if is_table and listed is not None:
+        raise JobError(f"the output {folder} has the format files, so it is no table: name another")
+    if other := next(foreign(entries) if listed is None else _unlisted(entries, listed), None):
         does = "a table has only" if is_table else "overwrite replaces only"
         raise JobError(
             f"{does} what a job has written, and the output {folder} has {other!r}: name another "
             "output, or remove that yourself if no other program needs it"
         )
+
+
+def _unlisted(entries: Collection[str], listed: Collection[str]) -> Iterator[str]:
+    return (one for one in entries if one not in listed and not re.search("(^|/)[._]", one))
 
 
 def foreign(entries: Collection[str]) -> Iterator[str]:

@@ -9,6 +9,7 @@
     merged.csv              replaces all parts of the main output: their concatenation
     _SUCCESS                the summary as JSON; it marks the output as complete
     _PUBLISHING             empty; it exists while a commit changes the folder
+    _FILES                  lists the files if the user has named them (`listed`)
     _UPDATE                 names the commit that is in progress (`turns`)
     _LOCK                   locked by the process that commits to a local folder (`folder_lock`)
 
@@ -33,6 +34,9 @@ _NAMED = re.compile(r"(_?[A-Za-z0-9][A-Za-z0-9_]*)(-\d+)?-[mr]-\d{5,}" + _ENDING
 _MERGED = re.compile("merged" + _ENDING)
 _TAG = re.compile(r"-\d{5,}\.(u[0-9a-f]{16})(\.[^/]*)?$")
 _OUTPUT_NAME = re.compile(r"_?[A-Za-z0-9][A-Za-z0-9_]{0,99}")
+
+USER_NAMED = "./"
+"""Until it is published, this begins the name of a part that the user has named."""
 
 Choice = Callable[[str], bool]
 """Chooses parts by their names."""
@@ -116,7 +120,12 @@ def is_main(name: str) -> bool:
     >>> is_main("part-00003.csv"), is_main("errors-m-00003.csv"), is_main("merged.csv")
     (True, False, False)
     """
-    return _MAIN.fullmatch(name) is not None
+    return name.startswith(USER_NAMED) or _MAIN.fullmatch(name) is not None
+
+
+def final_name(name: str) -> str:
+    """The name of a part in the output folder."""
+    return name.removeprefix(USER_NAMED)
 
 
 def holds_output(name: str) -> bool:

@@ -13,7 +13,16 @@ from dynamo.files.catalog import calls, contents
 from dynamo.store import Store
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.contract import Output, as_json
-from mapreduce.data.outputs.parts import Choice, Part, is_main, is_part, made_by_commit, tag_for
+from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.parts import (
+    Choice,
+    Part,
+    final_name,
+    is_main,
+    is_part,
+    made_by_commit,
+    tag_for,
+)
 from mapreduce.data.outputs.store_backup import StoreBackup
 from mapreduce.data.parallel import in_parallel
 from mapreduce.errors import JobError, OutputExists
@@ -73,6 +82,8 @@ class StoreOutput(Output):
                 for name, manifest in manifests.items()
             }
             self.mark()
+            if self.file_list:
+                self.mark(FILES, self.file_list)
             files.publish_new(self._store, visible)
         files.publish_new(self._store, {self._path(SUCCESS): success})
         self.unmark()
@@ -96,9 +107,9 @@ class StoreOutput(Output):
     def retract(self, late: Iterable[str] = ()) -> None:
         """Deletes without a context make late puts lose, also of files that are not there yet."""
         self._store.delete(self._path(SUCCESS))
-        for name in made_by_commit(self.names()):
+        for name in self.made():
             self.remove(name)
-        self._store.multi_delete(map(self._path, late))
+        self._store.multi_delete(map(self._path, map(final_name, late)))
         self.unmark()
 
     def recover(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
@@ -109,11 +120,12 @@ class StoreOutput(Output):
         return self._backup(run).is_complete()
 
     def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
-        names = made_by_commit(self.names() if old is None else old)
+        names = self.made() if old is None else made_by_commit(old)
         self._backup(run).take(names, lambda: self.is_replaced_by(run))
 
     def restore_backup(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
-        self._backup(run).restore(made_by_commit({*self.names(), *late}, is_new))
+        coming = map(final_name, made_by_commit(late, is_new))
+        self._backup(run).restore({*self.made(is_new), *coming})
 
     def drop_backup(self, run: str) -> None:
         self._backup(run).drop()

@@ -7,7 +7,7 @@ No old file leaves the folder before the backup is complete.
 """
 
 import functools
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from dynamo import files
 from dynamo.files.catalog import sharing, trash
@@ -15,6 +15,7 @@ from dynamo.files.catalog.calls import raise_failed
 from dynamo.files.manifest import among
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import SUCCESS
+from mapreduce.data.outputs.listed import FILES
 from mapreduce.data.parallel import in_parallel
 
 
@@ -39,13 +40,15 @@ class StoreBackup:
         saved = self._read(self._prefix, visible)
         self._unlink({n: visible[n] for n, one in saved.items() if one.value in visible[n].values})
 
-    def restore(self, names: Iterable[str]) -> None:
+    def restore(self, names: Collection[str]) -> None:
         """Put the old files in the place of the files `names`, `_SUCCESS` last. Those are deleted
         without a context, so that puts of a former leader lose if they arrive later."""
         saved = {self._folder + name: one.values[0] for name, one in self._saved().items()}
         if self.is_complete():
             self._store.delete(self._folder + SUCCESS)
-            self._store.multi_delete(self._folder + name for name in names)
+            self._store.multi_delete(self._folder + name for name in names if name != FILES)
+            if FILES in names:
+                self._store.delete(self._folder + FILES)
             success = saved.pop(self._folder + SUCCESS, None)
             self._store.multi_put(saved)
             if success is not None:
@@ -91,5 +94,7 @@ class StoreBackup:
         }
         if SUCCESS in deletes:
             deletes.pop(SUCCESS)()
+        delete_list = deletes.pop(FILES, lambda: None)
         if deletes:
             in_parallel(*deletes.values())
+        delete_list()

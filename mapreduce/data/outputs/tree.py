@@ -21,6 +21,7 @@ from typing import Any, BinaryIO
 
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
+from mapreduce.data.outputs.listed import FILES, folders_around, is_valid
 from mapreduce.data.outputs.parts import Choice, Part, is_main, is_part, made_by_commit, tag_for
 from mapreduce.errors import JobError, OutputExists
 
@@ -117,11 +118,14 @@ class TreeOutput(Output):
         to_move = [part for part in parts if not (merged and is_main(part.name))]
         self.mark()
         try:
+            if self.file_list:
+                self._write(FILES, [self.file_list])
+                self._sync_if_replacing([""])
             with ThreadPoolExecutor(MOVES_AT_ONCE, thread_name_prefix="commit") as threads:
                 list(threads.map(self._publish, to_move))
             if merged:
                 self._merge(to_merge, merged)
-            self._sync_if_replacing({""}.union(*(partitions_around(one.name) for one in to_move)))
+            self._sync_if_replacing({""}.union(*(folders_around(one.name) for one in to_move)))
             self._write(SUCCESS, [success])
             self._sync_if_replacing([""])
         except BaseException:
@@ -146,7 +150,7 @@ class TreeOutput(Output):
     def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
         backup = _backup(run)
         with self.locked():
-            names = made_by_commit(self.names() if old is None else old)
+            names = self.made() if old is None else made_by_commit(old)
             if self.exists(f"{backup}/{_COMPLETE}") or self.is_replaced_by(run):
                 return
             if not self.has_backup(run):
@@ -164,8 +168,8 @@ class TreeOutput(Output):
             if self.exists(f"{backup}/{_COMPLETE}"):
                 self.remove_files(is_new)
                 self.remove(f"{backup}/{_COMPLETE}")
-            for name in reversed(made_by_commit(json.loads(self._content(f"{backup}/{_NAMES}")))):
-                if self.exists(f"{backup}/{name}"):
+            for name in reversed(json.loads(self._content(f"{backup}/{_NAMES}"))):
+                if (name in (SUCCESS, FILES) or is_valid(name)) and self.exists(f"{backup}/{name}"):
                     self.check_leader()
                     self.move(f"{backup}/{name}", name)
 
@@ -175,7 +179,7 @@ class TreeOutput(Output):
 
     def remove_files(self, is_chosen: Choice = is_part) -> None:
         """Delete the files that a commit creates, `_SUCCESS` first. The mark stays."""
-        for name in made_by_commit(self.names(), is_chosen):
+        for name in self.made(is_chosen):
             self.check_leader()
             self.remove(name)
 
@@ -237,6 +241,9 @@ class TreeOutput(Output):
                 if self.exists(part.name):
                     self.check_leader()
                     self.move(part.name, self.written(part))
+        with contextlib.suppress(Exception):
+            if self.file_list and not any(self.exists(part.name) for part in parts):
+                self.unmark(FILES)
 
 
 class TreePartWriter:

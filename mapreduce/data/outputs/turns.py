@@ -14,7 +14,7 @@ import msgspec
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import SUCCESS, UPDATE
 from mapreduce.data.outputs.contract import Output
-from mapreduce.data.outputs.parts import is_part, tag_for, tag_in
+from mapreduce.data.outputs.parts import tag_for, tag_in
 from mapreduce.errors import JobError
 
 _Run = Annotated[str, msgspec.Meta(pattern=r"\A[^/:]*\Z")]
@@ -112,4 +112,4 @@ def recover(folder: Output, run: str, late: Iterable[str] = ()) -> None:
 
 
 def _is_half(folder: Output) -> bool:
-    return not folder.exists(SUCCESS) and any(map(is_part, folder.names()))
+    return not folder.exists(SUCCESS) and bool(folder.made())

@@ -16,6 +16,7 @@ from mapreduce.cluster.connection import Record
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
+from mapreduce.data.formats import FILES
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs.parts import tag_for, tag_in
 from mapreduce.errors import JobFailed
@@ -25,6 +26,7 @@ from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.runners.output_decoder import decoder_for
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runs import named_files
 from mapreduce.scheduling.events import JobState
 from mapreduce.scheduling.status import JobStatus
 from mapreduce.usercode.shipping import sidefiles
@@ -132,7 +134,10 @@ class JobHandle:
         if record.state != JobState.SUCCEEDED:
             raise JobFailed(self.name, record.state, record.error)
         output = outputs.open_output("store", record.output, self._store)
-        parts = record.output_parts or list(filter(outputs.holds_output, output.names()))
+        if record.output_format == FILES:
+            parts = record.output_parts or named_files.main_files(output)
+        else:
+            parts = record.output_parts or list(filter(outputs.holds_output, output.names()))
         if record.updates_table:
             parts = [name for name in parts if tag_in(name) == tag_for(record.run)]
         decoder = decoder_for(self._store, record, self._to.person, trust)

@@ -25,7 +25,7 @@ from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import JobSpec, TaskResult
 from mapreduce.reuse.cluster import eviction
 from mapreduce.reuse.cluster.entries import has_cached
-from mapreduce.runs import effects, tables
+from mapreduce.runs import effects, named_files, tables
 from mapreduce.runs.requests import Publish
 from mapreduce.runs.run import Run
 from mapreduce.runs.subjob import Subjob, TaskTables
@@ -158,7 +158,8 @@ def retract(store: Store, run: Run, reason: str) -> None:
 
 def _published_names(run: Run) -> list[str]:
     """The files that the commit of any leader may have made visible, or may still."""
-    return [*filter(None, [run.merged_name]), *(part.name for part in run.visible)]
+    added = named_files.FILE_LIST if run.writes_files else run.merged_name
+    return [*filter(None, [added]), *(part.name for part in run.visible)]
 
 
 def _restore(store: Store, run: Run, reason: str) -> None:

@@ -172,6 +172,9 @@ class FaultyTree(TreeOutput):
     def entries(self) -> list[str]:
         return self._tree.entries()
 
+    def all_entries(self) -> list[str]:
+        return self._tree.all_entries()
+
     def occupied(self) -> bool:
         return self._tree.occupied()
 

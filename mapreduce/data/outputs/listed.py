@@ -1,0 +1,90 @@
+"""Outputs of the format "files", whose names the user chooses.
+
+No pattern tells such files from a user's own, so the output lists them:
+
+    _FILES    {"files of a job": [NAME, ...]}
+
+The list is written before the first file and removed after the last, so it also covers a commit
+that has stopped halfway. Anybody may edit it: only valid names in it count, and no link is followed
+to them.
+"""
+
+import json
+import os
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+
+from mapreduce.errors import JobError
+
+FILES = "_FILES"
+REJECTED = "_rejected-"
+"""Begins the files of the only named output that such a job may have."""
+_KEY = "files of a job"
+_NAME_BYTES = 255
+_RESERVED = re.compile(
+    r"_(SUCCESS|PUBLISHING|UPDATE|FILES|names|complete|lock|temporary|(temporary|backup|lock)-.*)",
+    re.IGNORECASE,
+)
+_INVALID = re.compile("[\0\ud800-\udfff]")
+
+
+def is_reserved(name: str) -> bool:
+    """True for the files and folders that commits need for themselves, and for all in them."""
+    return any(map(_RESERVED.fullmatch, name.split("/")))
+
+
+def is_valid(name: str) -> bool:
+    """
+    >>> [is_valid(name) for name in ("may/_DSC1.jpg", "../a", "/a", "a/_SUCCESS")]
+    [True, False, False, False]
+    """
+    return not (_INVALID.search(name) or is_reserved(name)) and all(
+        one not in ("", ".", "..") and len(one.encode()) <= _NAME_BYTES for one in name.split("/")
+    )
+
+
+def checked(key: object) -> str:
+    """The name for the key of a pair. Raises `JobError`."""
+    name = os.fspath(key) if isinstance(key, os.PathLike) else key
+    if not (isinstance(name, str) and is_valid(name)) or name.startswith(REJECTED):
+        raise JobError(
+            f"{name!r:.300} can't name a file of the output: give a relative path such as "
+            f"'a/b.png', without '..', markers such as _SUCCESS, or names over {_NAME_BYTES} bytes"
+        )
+    return name
+
+
+def encoded(names: Iterable[str]) -> bytes:
+    return json.dumps({_KEY: sorted(names)}, indent=0).encode() + b"\n"
+
+
+def decoded(content: bytes) -> set[str] | None:
+    """The names in a list; None if no job has written it."""
+    try:
+        return set(filter(is_valid, json.loads(content)[_KEY]))
+    except (ValueError, KeyError, TypeError):
+        return None
+
+
+def folders_around(name: str) -> Iterator[str]:
+    """From the innermost."""
+    while name := name.rpartition("/")[0]:
+        yield name
+
+
+def check_room(folder: str, names: Collection[str], staying: Iterable[str]) -> None:
+    """Raise `JobError` unless each name can be a file of its own beside the files that stay."""
+    counts, others = Counter(names), set(staying)
+    folders = {one for name in counts for one in folders_around(name)}
+    taken = others.union(*map(folders_around, others))
+    for name in names:
+        if counts[name] > 1:
+            raise JobError(f"{counts[name]} items have the name {name!r}: give each its own")
+        if name in folders:
+            raise JobError(f"{name!r} names both a file and a folder of the output: rename one")
+        if name in taken or not others.isdisjoint(folders_around(name)):
+            raise JobError(
+                f"{name!r} can't be written to {folder}, because a file that no job has written "
+                "is in its way: remove that file, or name another output"
+            )

@@ -1,0 +1,30 @@
+"""Reads the contents that user code returns for the format "files".
+
+A file that is opened in this package counts as one that the user's code has read (`frames`).
+"""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from mapreduce.data.formats.contract import shown
+from mapreduce.errors import JobError
+
+_BLOCK_BYTES = 1 << 20
+
+
+def blocks_of(name: str, content: object) -> Iterator[tuple[bytes, int]]:
+    """For `Output.write`: the file is one record."""
+    yield b"", 1
+    if isinstance(content, bytes | bytearray | memoryview):
+        data = bytes(content)
+        yield from ((data[at : at + _BLOCK_BYTES], 0) for at in range(0, len(data), _BLOCK_BYTES))
+    elif isinstance(content, os.PathLike):
+        with Path(content).open("rb") as file:
+            while block := file.read(_BLOCK_BYTES):
+                yield block, 0
+    else:
+        raise JobError(
+            f"the content of {name!r} must be bytes or a pathlib.Path, not {shown(content)}: "
+            "return text.encode() for a text, or Path(file) for a file"
+        )

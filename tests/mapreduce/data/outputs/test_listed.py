@@ -1,0 +1,49 @@
+"""Wherever the commit of named files stops, the old files or the new ones are left."""
+
+from itertools import count
+
+import pytest
+
+from dynamo.errors import DynamoError
+from mapreduce.data.outputs import listed
+from tests.mapreduce.data.outputs.places import place_of
+from tests.mapreduce.data.outputs.test_replace import SUMMARY, written
+
+OLD = {"a/b.png": b"old", "c": b"old", "same": b"old"}
+NEW = {"a": b"new", "c/_d.png": b"new", "same": b"new"}
+
+
+def is_cut(place, number, method, *arguments):
+    """Call a method of the output, whose writes fail from `number` on."""
+    faults = place.faulty(number, forever=True)
+    place.output.file_list = listed.encoded(NEW)
+    try:
+        getattr(place.output, method)(*arguments)
+    except (OSError, DynamoError):
+        assert faults.seen
+    place.healed()
+    return faults.seen
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("then", ["repeat", "recover"])
+@pytest.mark.parametrize("kind", ["store", "folder"])
+def test_a_failure_of_any_write_loses_nothing(kind, then, tmp_path):
+    for number in count():
+        place = place_of(kind, tmp_path / str(number))
+        place.output.file_list = listed.encoded(OLD)
+        place.output.commit(written(place, OLD), SUMMARY)
+        place.output.mark(".mine", b"mine")
+        replace = "replace", "run", written(place, NEW), SUMMARY
+        was_cut = is_cut(place, number, *replace)
+        expected = NEW if then == "repeat" or place.output.is_replaced_by("run") else OLD
+        call = replace if then == "repeat" else ("recover", "run")
+        next(n for n in count() if not is_cut(place, n, *call))
+        (output := place.output).abandon()
+        assert set(output.all_entries()) == {*expected, ".mine", "_FILES", "_SUCCESS"}
+        assert {name: b"".join(output.read(name)) for name in output.listed_names()} == expected
+        output.retract()
+        assert output.all_entries() == [".mine"]
+        if not was_cut:
+            break
+    assert number > 8
