@@ -6,12 +6,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 import click
+from msgspec import structs
 
 from dynamo import files
 from dynamo.cli.options import config_option, open_store
 from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.file_counter import counting
-from dynamo.cli.store.folder_states import Restoration, Versions, is_success, restoration
+from dynamo.cli.store.folder_states import Kept, Restoration, Versions, is_success, restoration
+from dynamo.cli.store.table_states import table_of
 from dynamo.cli.views import node_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, FileMissing, IsAFolder, RequestError
@@ -25,6 +27,8 @@ from dynamo.values.wording import listed
 from mapreduce.data.locations import SUCCESS
 from mapreduce.terminal import safe_name
 
+EARLIER_S = 10.0
+NAMES_SHOWN = 10
 _PLAIN_VALUE = Manifest(0, 0.0, ())
 """Stands for a value at a path that is no file."""
 
@@ -52,7 +56,7 @@ def delete_files(
                 click.confirm(question, abort=True, err=True)
             _log(store, path, len(readings), size_bytes, purge)
         trash.drop(store, dict(older))
-        purged = _delete(store, readings, purge)
+        purged = _delete(store, readings, purge, path.rstrip("/") + "/" if recursive else "")
         if purge:
             manifests = [one for reading in readings.values() for one in among(reading.values)]
             _report_kept_space(store, config, manifests + [record.manifest for _, record in older])
@@ -96,7 +100,7 @@ def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> N
         click.echo("warning: no node has logged this delete", err=True)
 
 
-def _delete(store: Store, readings: Mapping[str, Reading], purge: bool) -> int:
+def _delete(store: Store, readings: Mapping[str, Reading], purge: bool, folder: str) -> int:
     """Returns how many files were purged. All get one time, so they are one state of a folder."""
     purged, now = 0, time.time()
     with counting("deleted") as counter:
@@ -104,7 +108,7 @@ def _delete(store: Store, readings: Mapping[str, Reading], purge: bool) -> int:
         others, successes = successes_last(readings)
         for batch in (*calls.in_batches(successes), *calls.in_batches(others)):
             some = {path: readings[path] for path in batch}
-            gone, failed = naming.remove(store, some, purge=purge, deleted_at=now)
+            gone, failed = naming.remove(store, some, purge=purge, deleted_at=now, folder=folder)
             calls.raise_failed("delete", batch, failed)
             purged += len(gone)
             counter.relative_update(len(batch))
@@ -134,7 +138,8 @@ def undelete(
 
     They are kept for keep_deleted_s of cluster.ini, unless space runs out. A file that is at PATH
     now is replaced, and kept in turn. Of a folder, the files come back that were there together
-    before its last delete; a job's output never gets the parts of two runs.
+    before its last delete; a job's output never gets the parts of two runs, nor a partition of a
+    table those of two loads.
 
     \b
     Examples:
@@ -154,10 +159,11 @@ def undelete(
         paths.check_writable(store, restored)
         replaced = list(dict(calls.read_all(store, restored))) if replace else []
         _remove_outputs(store, plan.removed)
+        records = _renewed(plan)
         with counting("restored") as counter:
             counter.set_size(len(restored))
             for is_last in False, True:  # `_SUCCESS` only appears beside all its parts
-                some = [one for one in plan.restored if is_success(one[1].path) == is_last]
+                some = [one for one in records if is_success(one[1].path) == is_last]
                 moves.undelete(store, some, counter.relative_update)
     removed = sorted(set(plan.removed).difference(restored))
     if as_json:
@@ -172,6 +178,31 @@ def undelete(
     ):
         if names:
             click.echo(note.format(show.number_of(len(names), unit)), err=True)
+    _name_earlier(plan)
+
+
+def _renewed(plan: Restoration) -> list[Kept]:
+    """The records to restore: see `Restoration.renewed`."""
+    now = time.time()
+
+    def renew(record: trash.Deleted) -> trash.Deleted:
+        return structs.replace(record, manifest=structs.replace(record.manifest, modified_at=now))
+
+    return [(key, renew(one) if one.path in plan.renewed else one) for key, one in plan.restored]
+
+
+def _name_earlier(plan: Restoration) -> None:
+    """Files that went one by one all return, though some may have been deleted on purpose."""
+    last_at = max((record.deleted_at for _, record in plan.restored), default=0.0)
+    names = [one.path for _, one in plan.restored if one.deleted_at < last_at - EARLIER_S]
+    if names:
+        more = f" and {len(names) - NAMES_SHOWN:,} more" * (len(names) > NAMES_SHOWN)
+        click.echo(
+            f"warning: restored {show.number_of(len(names), 'file')} deleted more than "
+            f"{EARLIER_S:.0f} s before the last one, perhaps on purpose: "
+            f"{', '.join(map(safe_name, names[:NAMES_SHOWN]))}{more}",
+            err=True,
+        )
 
 
 def _restoration(
@@ -201,7 +232,10 @@ def _present(store: Store, found: Versions, path: str, replace: bool) -> dict[st
     marks = {f"{folder}/{SUCCESS}" for folder in folders}
     marks = {name for name in marks if not replace or paths.is_below(name, path.rstrip("/"))}
     outputs = (marks & found.keys()) | dict(calls.read_all(store, sorted(marks))).keys()
-    beside = (name for mark in outputs for name in store.list(mark.removesuffix(SUCCESS)))
+    prefixes = {mark.removesuffix(SUCCESS) for mark in outputs}
+    tables = set(map(table_of, found)) - {""}
+    prefixes |= {max(table, path.rstrip("/"), key=len) + "/" for table in tables}
+    beside = (name for prefix in prefixes for name in store.list(prefix))
     readings = calls.read_all(store, sorted({*found, *beside}))
     return {name: next(iter(among(one.values)), _PLAIN_VALUE) for name, one in readings}
 

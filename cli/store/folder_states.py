@@ -2,11 +2,11 @@
 
 A file was at its path from its upload, or from the end of the file before it, until it was deleted
 or replaced. Going back from the latest deletion, all files belong to one state until one is met
-that was gone before another of them came.
+that was gone before another of them came, or before a folder around it was deleted as a whole.
 
 Files that are there now stay, except in a job's output: `_SUCCESS` promises that all parts beside
 it are of one run. A commit gives all its files the same time, which identifies the run. A table
-that jobs have updated has parts of many runs, so it counts as a plain folder.
+that jobs have updated has parts of many runs, so there the rule is that of `table_states`.
 """
 
 import math
@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import NamedTuple
 
+from dynamo.cli.store.table_states import Tables
 from dynamo.files import paths
 from dynamo.files.catalog import trash
 from dynamo.files.manifest import Manifest
@@ -37,6 +38,8 @@ class Restoration(NamedTuple):
     """Paths that are not restored because of newer files."""
     earlier: list[str]
     """Paths whose deleted files belong to other states."""
+    renewed: frozenset[str] = frozenset()
+    """Restored parts that replace a later load. They get a new time, as they now come after it."""
 
 
 class _Stay(NamedTuple):
@@ -48,6 +51,16 @@ class _Stay(NamedTuple):
     ended_at: float
     kept: Kept | None
 
+    @property
+    def folder(self) -> str:
+        """See `trash.Deleted`."""
+        return self.kept[1].folder if self.kept else ""
+
+    def was_gone_before(self, folders: set[str]) -> bool:
+        """True if it was in one of the `folders` that were deleted later, unless an interrupted
+        delete of the same folder has removed it."""
+        return self.folder not in folders and self.path.startswith(tuple(folders))
+
 
 def restoration(
     found: Versions, present: Mapping[str, Manifest], version: int, replace: bool
@@ -57,7 +70,13 @@ def restoration(
     stays = [stay for path in {*found, *present} for stay in _stays(path, found, present)]
     outputs = _Outputs(stays)
     gone = [stay for stay in stays if stay.kept]
-    free = [s for s in gone if replace or not (s.path in present or outputs.is_outdated(s))]
+    tables = Tables((record for kept in found.values() for _, record in kept), present)
+
+    def is_superseded(stay: _Stay) -> bool:
+        is_reloaded = bool(stay.kept and tables.successors(stay.kept[1]))
+        return stay.path in present or outputs.is_outdated(stay) or is_reloaded
+
+    free = [stay for stay in gone if replace or not is_superseded(stay)]
     periods = list(_periods(free))
     if version > len(periods):
         has_version = version <= max(1, len(list(_periods(gone)))) and not free
@@ -66,6 +85,8 @@ def restoration(
     candidates = free + [stay for stay in stays if not stay.kept]
     state, removed = outputs.of_one_run(_state(candidates, first_at, last_at))
     restored = _without_clashes(stay.kept for stay in state if stay.kept)
+    successors = {record.path: tables.successors(record) for _, record in restored}
+    removed = removed.union(*set(successors.values()))
     restorable = {stay.path for stay in free}
     unchanged = found.keys() - {record.path for _, record in restored}
     return Restoration(
@@ -73,6 +94,7 @@ def restoration(
         sorted(removed) if replace else [],
         sorted(unchanged - restorable),
         sorted(unchanged & restorable),
+        frozenset(path for path, later in successors.items() if later),
     )
 
 
@@ -91,16 +113,18 @@ def _stays(path: str, found: Versions, present: Mapping[str, Manifest]) -> Itera
 
 def _periods(gone: Iterable[_Stay]) -> Iterator[tuple[float, float]]:
     """For each state, the latest first: the times of its first and of its last deletion."""
-    began_at: dict[float, float] = defaultdict(lambda: -math.inf)
+    ended: dict[float, list[_Stay]] = defaultdict(list)
     for stay in gone:
-        began_at[stay.ended_at] = max(began_at[stay.ended_at], stay.began_at)
-    times = sorted(began_at)
+        ended[stay.ended_at].append(stay)
+    times = sorted(ended)
     while times:
-        first_at = last_at = times.pop()
-        complete_at = began_at[first_at]
+        last_at, complete_at, folders = times[-1], -math.inf, set[str]()
         while times and times[-1] > complete_at:
+            if any(stay.was_gone_before(folders) for stay in ended[times[-1]]):
+                break
             first_at = times.pop()
-            complete_at = max(complete_at, began_at[first_at])
+            complete_at = max(complete_at, *(stay.began_at for stay in ended[first_at]))
+            folders |= {stay.folder for stay in ended[first_at] if stay.folder}
         yield first_at, last_at
 
 

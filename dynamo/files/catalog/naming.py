@@ -154,14 +154,19 @@ def _in_doubt(path: str, why: str) -> DynamoError:
 
 
 def remove(
-    store: Store, readings: Mapping[str, Reading], *, purge: bool = False, deleted_at: float = 0.0
+    store: Store,
+    readings: Mapping[str, Reading],
+    *,
+    purge: bool = False,
+    deleted_at: float = 0.0,
+    folder: str = "",
 ) -> tuple[set[str], calls.Errors]:
     """Delete the files that were read. Returns the paths that were not kept as deleted files,
-    because of `purge` or of full disks, and the errors of those that failed. `deleted_at` is as
-    in `trash.keep`."""
+    because of `purge` or of full disks, and the errors of those that failed. `deleted_at` and
+    `folder` are as in `trash.Deleted`."""
     refused = folders.refusals(store, readings, adding=False)
     files = {p: manifests_in(p, reading) for p, reading in readings.items() if p not in refused}
-    records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at)
+    records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at, folder)
     failed = refused | {path: error for path, error in unkept.items() if not _is_full(error)}
     written, errors = calls.delete_read(
         store, {path: one for path, one in readings.items() if path not in failed}

@@ -22,6 +22,8 @@ class Deleted(msgspec.Struct, frozen=True, array_like=True):
     manifest: Manifest
     is_settled: bool = False
     """True once the file is known to have left its path. The record is written before that."""
+    folder: str = ""
+    """The folder that was deleted as a whole with the file, if any; it ends with a slash."""
 
 
 Records = dict[str, Deleted]
@@ -29,7 +31,7 @@ Records = dict[str, Deleted]
 
 
 def keep(
-    store: Store, files: Mapping[str, Iterable[Manifest]], deleted_at: float = 0.0
+    store: Store, files: Mapping[str, Iterable[Manifest]], deleted_at: float = 0.0, folder: str = ""
 ) -> tuple[Records, calls.Errors]:
     """Record the files that are about to leave their paths. The errors are by path.
 
@@ -38,7 +40,7 @@ def keep(
     """
     deleted_at = deleted_at or time.time()
     kept = (path for path in files if not path.endswith(f"/{MARKER}"))
-    made = (Deleted(path, deleted_at, one) for path in kept for one in files[path])
+    made = (Deleted(path, deleted_at, one, folder=folder) for path in kept for one in files[path])
     records = {keys.deleted(one.path, msgspec.msgpack.encode(one)): one for one in made}
     values = {key: msgspec.msgpack.encode(record) for key, record in records.items()}
     _, failed = calls.attempt(partial(store.multi_put, values), values)

@@ -1,0 +1,52 @@
+"""Keeps `dynamo undelete` from mixing two loads of a table that jobs have updated.
+
+The files of each load have their own names, so a part that returns replaces none of them.
+"""
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+
+from dynamo.files.catalog import trash
+from dynamo.files.manifest import Manifest
+from dynamo.files.publishing import above
+from mapreduce.data.locations import SUCCESS
+from mapreduce.data.outputs.parts import holds_output, tag_in
+
+
+def table_of(path: str) -> str:
+    """The folder above the partitions of a part; "" for other files.
+
+    >>> table_of("/sales/day=1/part-00000.csv"), table_of("/sales/notes.txt")
+    ('/sales', '')
+    """
+    folder, name = posixpath.split(path)
+    return [folder, *above(folder)][-1] if holds_output(name) else ""
+
+
+class Tables:
+    """The tables among some `deleted` and `present` files."""
+
+    def __init__(self, deleted: Iterable[trash.Deleted], present: Mapping[str, Manifest]) -> None:
+        known = [*((one.path, one.manifest) for one in deleted), *present.items()]
+        tables = {table_of(path) for path, _ in known if tag_in(path)} - {""}
+        written = {(path, one.modified_at) for path, one in known}
+        self._parts: dict[str, dict[float, list[str]]] = defaultdict(lambda: defaultdict(list))
+        """The present ones, by the folder that their load may have replaced, and by its time."""
+        for path, one in present.items():
+            if (table := table_of(path)) in tables:
+                is_whole = not tag_in(path) and (f"{table}/{SUCCESS}", one.modified_at) in written
+                folder = table if is_whole else posixpath.dirname(path)
+                self._parts[folder][one.modified_at].append(path)
+        self._later: dict[tuple[str, float], frozenset[str]] = {}
+
+    def successors(self, deleted: trash.Deleted) -> frozenset[str]:
+        """The present parts that have taken the place of a deleted one, or were added since."""
+        if not (table := table_of(deleted.path)):
+            return frozenset()
+        key = posixpath.dirname(deleted.path), deleted.deleted_at
+        if key not in self._later:
+            loads = (one for folder in {table, key[0]} for one in self._parts[folder].items())
+            later = (paths for written_at, paths in loads if written_at >= deleted.deleted_at)
+            self._later[key] = frozenset().union(*later)
+        return self._later[key]
