@@ -81,7 +81,7 @@ class Round(msgspec.Struct, frozen=True, array_like=True, gc=False):
     ballot: int
     """0 for a read that only looks whether a majority agrees."""
     first_ballot: int
-    """That of the call's first try."""
+    """That of the call's first try that may have proposed its write."""
     call: int
     """The same in all tries of one call."""
     clock: float
@@ -112,7 +112,7 @@ class Put(Request, frozen=True):
     first_try: bool = False
     """The coordinator is to reject overtaken items: their writer can tell that no other try has
     written them. Whoever sends a put again that a node may have written, or hands it to a node
-    again, must clear this: see `repeated`."""
+    again, must clear this: see `repeated`. With a `round`, each ballot has its own first try."""
     round: Round | None = None
 
     @property
@@ -123,6 +123,11 @@ class Put(Request, frozen=True):
     def key(self) -> str:
         """The first key, which determines the owners of all."""
         return self.items[0].key
+
+
+def is_first_try(message: Request | Reply) -> bool:
+    """True for a put that no node has had before."""
+    return isinstance(message, Put) and message.first_try
 
 
 def repeated(message: _AnyMessage) -> _AnyMessage:
@@ -190,7 +195,7 @@ class Verdict(StrEnum):
     UNKNOWN = "unknown"
     """So many others have written since the first try that nobody knows whether that has won."""
     AGAIN = "again"
-    """The round has not ended. Its proposal may be chosen all the same."""
+    """The round has not ended. Its proposal may be chosen all the same, unless `is_unwritten`."""
 
 
 class RoundReply(Reply, frozen=True):
@@ -201,6 +206,8 @@ class RoundReply(Reply, frozen=True):
     """For a get; after `NO` with empty values."""
     promised: int = 0
     """With `AGAIN`: the ballot that the next try must exceed."""
+    is_unwritten: bool = False
+    """With `AGAIN`, as in `ErrorReply`: nothing was proposed under this ballot, or ever will be."""
 
 
 class ListKeys(Request, frozen=True):
@@ -294,6 +301,9 @@ class ErrorReply(Reply, frozen=True):
     """The request is the first try of a put, which this node has not written and never will."""
     dots: dict[str, Dot] = {}
     """With `OVERDUE`: for `Item.dot`, by key."""
+    is_disk_full: bool = False
+    """A round, or a vote in one, has failed because disks are full or read-only. The reason is not
+    `READ_ONLY`, for which clients of 0.2.0 would raise another error than their programs expect."""
 
     @property
     def concerns_one_key(self) -> bool:
@@ -580,6 +590,8 @@ class Vote(Reply, frozen=True):
 
     copy: Siblings = EMPTY
     accepted: Proposal = Proposal()
+    read_only: str = ""
+    """After a look: why the acceptor's disk would refuse a round, if it would."""
 
 
 class Outbid(Reply, frozen=True):
@@ -688,7 +700,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def decline(self, reason: ErrorReason, detail: str) -> "Envelope":
         """The error reply to a request for which this node has done nothing, and will do
         nothing."""
-        is_unwritten = isinstance(self.message, Put) and self.message.first_try
+        is_unwritten = is_first_try(self.message)
         return self.reply(ErrorReply(self.message.id, reason, detail, is_unwritten=is_unwritten))
 
     def refuse(self, reason: ErrorReason, detail: str = "") -> list["Envelope"]:

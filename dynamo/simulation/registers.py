@@ -1,5 +1,6 @@
 """Clients that compare and set a few keys, under the faults of a plan. Their histories must be
-linearizable, and in the end no record of a round may be left."""
+linearizable. Once the faults are over a lone caller must succeed, and in the end no record of a
+round may be left."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
@@ -7,7 +8,16 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 
 from dynamo.disk.contract import COPIES, key_of_copy
-from dynamo.protocol.messages import Envelope, Get, Item, KeyRequest, Put, RoundReply, Verdict
+from dynamo.protocol.messages import (
+    Envelope,
+    ErrorReply,
+    Get,
+    Item,
+    KeyRequest,
+    Put,
+    RoundReply,
+    Verdict,
+)
 from dynamo.protocol.node import Node
 from dynamo.protocol.paxos.caller import Call, Doubts
 from dynamo.simulation.faults import Faults, Losses
@@ -22,6 +32,9 @@ from dynamo.values.ring import RECORDS
 TIMEOUT_S = 2.0
 REAPING_EVERY = 10
 """One seed in this many reaps records while its clients work."""
+WRONG_CLOCK_S = 300.0
+CALM_S = 10.0
+"""After this time without faults no message is late any more, and no node abstains."""
 
 
 @dataclass
@@ -60,9 +73,11 @@ class RegisterClient:
         """The version of each key that this client has learned last."""
         self.left = 0
         """Random calls that are still to be made."""
+        self.timeout_s, self.patience_s = TIMEOUT_S, world.plan.patience_s
+        """Of a call, and of each try."""
         self._world, self._seen = world, seen
         self._random = world.plan.stream(f"register client {name}")
-        self._skew_s = self._random.uniform(-1, 1) * world.plan.clock_skew_s
+        self.skew_s = self._random.uniform(-1, 1) * world.plan.clock_skew_s
         self._doubts = Doubts()
         self._open: dict[str, list[Transition]] = defaultdict(list)
         """This client's writes with an unknown outcome."""
@@ -108,17 +123,20 @@ class RegisterClient:
             self._open[request.key].append(transition)
 
         def send() -> None:
-            if clock.now > transition.began_at + TIMEOUT_S:
+            if clock.now > transition.began_at + self.timeout_s:
+                if isinstance(request, Put) and not call.may_have_written:  # nobody may see it
+                    self._seen.histories[request.key].remove(transition)
                 self._end(Verdict.AGAIN)
                 return
             id = next(self._seen.ids)
             self._on_reply[id] = on_reply
             node = via or self._random.choice(self._world.running)
             self._world.network.send(Envelope(self.name, node, call.next_request(id)))
-            clock.after(self._world.plan.patience_s, self._answer, id, None)
+            clock.after(self.patience_s, self._answer, id, None)
 
         def on_reply(reply: object) -> None:
-            if isinstance(reply, RoundReply) and call.is_ended_by(reply):
+            is_ended = isinstance(reply, RoundReply | ErrorReply) and call.is_ended_by(reply)
+            if is_ended and isinstance(reply, RoundReply):
                 self._record(request, transition, reply)
                 self._end(reply.verdict)
             else:
@@ -163,7 +181,7 @@ class RegisterClient:
         return self._world.clock.now
 
     def _wall(self) -> float:
-        return self._world.wall + self._skew_s
+        return self._world.wall + self.skew_s
 
 
 def plan_of_seed(seed: int) -> Plan:
@@ -175,6 +193,8 @@ def plan_of_seed(seed: int) -> Plan:
         settings = replace(plan.settings, reap_after_s=3.0, anti_entropy_s=1.0)
         plan = replace(plan, settings=settings, faults_last_s=30.0, slow_links=0, lost_domains=0)
         return replace(plan, keys=4, clients=2, operations=8, pause_s=4.0, absent_disks=0)
+    if seed % 3:
+        plan = replace(plan, clock_skew_s=WRONG_CLOCK_S, full_disks=seed % 7 + 1)
     return replace(plan, keys=1 + seed % 2, clients=3, operations=12, pause_s=0.15)
 
 
@@ -192,6 +212,8 @@ def simulate(plan: Plan, node_type: NodeMaker = Node) -> tuple[Registers, list[s
 
     unread = [key for key in plan.lasting_names if not _is_read_at_last(world, clients[0], key)]
     problems = [f"seed {plan.seed}: {key} can't be read without faults" for key in unread]
+    if not _lone_caller_succeeds(world, seen, plan.lasting_names[0]):
+        problems.append(f"seed {plan.seed}: a lone caller fails without faults")
     if plan.settings.reap_after_s < CHANGES_S:
         clock.run(for_s=8 * plan.settings.reap_after_s)
         problems += [f"seed {plan.seed}: {left!r} is not reaped" for left in records_in(world)]
@@ -206,6 +228,23 @@ def _is_read_at_last(world: World, reader: RegisterClient, key: str) -> bool:
         if reader.verdict is Verdict.YES:
             return True
     return False
+
+
+def _lone_caller_succeeds(world: World, seen: Registers, key: str) -> bool:
+    """With the slowest clock, it frees a lock, takes it and frees it. It asks the first owner, as
+    the real client does."""
+    caller = RegisterClient("lone", world, seen)
+    caller.skew_s = -world.plan.clock_skew_s
+    caller.timeout_s = caller.patience_s = CALM_S
+    world.clock.run(for_s=CALM_S)
+    caller.read(key)
+    world.clock.run(until=lambda: caller.verdict is not None)
+    for value in None, b"lone", None:
+        caller.write(key, caller.versions[key], value, via=world.owners(key)[0])
+        world.clock.run(until=lambda: caller.verdict is not None)
+        if caller.verdict is not Verdict.YES:
+            return False
+    return True
 
 
 def records_in(world: World) -> list[str]:

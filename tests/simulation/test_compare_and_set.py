@@ -21,7 +21,7 @@ from dynamo.protocol.messages import (
     Verdict,
     Winner,
 )
-from dynamo.protocol.paxos import open_proposals
+from dynamo.protocol.paxos import open_proposals, proposer
 from dynamo.protocol.paxos import round as rounds
 from dynamo.protocol.paxos.acceptor import Acceptor
 from dynamo.protocol.paxos.caller import BALLOTS_PER_S, Call, Doubts
@@ -42,9 +42,10 @@ from tests import lengths
 KEY = "key1"
 
 
-@lengths.seeds(quick=2, in_ci=30, long=1000)
-def test_histories_are_linearizable_under_faults(seeds):
+@lengths.seeds(quick=2, in_ci=30, long=2000)
+def test_histories_are_linearizable_under_faults(seeds, monkeypatch):
     for seed in seeds:
+        monkeypatch.setattr(rounds, "WINNERS", (1, 2, 2, 64)[seed % 4])  # runs have few writes
         seen, problems = registers.simulate(registers.plan_of_seed(seed))
         assert not problems
         assert seen.verdicts[Verdict.YES]
@@ -234,6 +235,25 @@ def a_look_settles_a_doubt(patch):
     patch.setattr(Doubts, "ballot", lambda self, key: 0)
 
 
+def a_node_repeats_a_write_that_was_chosen():
+    """n1's disk fills in the middle of the round, and its next node gets the request again."""
+    stage = Stage()
+    stage.is_lost = lambda envelope: isinstance(envelope.message, Commit)
+    stage.ann.timeout_s = 0.0
+    stage.ann.write(KEY, ABSENT, b"A", via="n1")
+    stage.until(lambda: stage.machines["n2"].node.records.accepted(KEY).ballot)
+    stage.machines["n1"].fill_disk()
+    stage.until(lambda: stage.ann.verdict)
+    stage.is_lost = lambda envelope: False
+    stage.create(stage.bob, via="n2")
+    assert stage.read(stage.bob, via="n2") == b"A"
+    return stage
+
+
+def a_repetition_speaks_for_the_ballot(patch):
+    patch.setattr(proposer, "is_first_try", lambda request: True)
+
+
 @pytest.mark.parametrize(
     ("schedule", "mistake"),
     [
@@ -245,6 +265,7 @@ def a_look_settles_a_doubt(patch):
         (commits_are_lost, the_answer_precedes_the_commit),
         (the_answer_is_lost, no_winners),
         (only_the_proposer_accepts, a_look_settles_a_doubt),
+        (a_node_repeats_a_write_that_was_chosen, a_repetition_speaks_for_the_ballot),
     ],
 )
 def test_a_mistake_is_caught(schedule, mistake, monkeypatch):
@@ -356,6 +377,64 @@ def test_a_clock_that_is_far_ahead_ends_no_lease():
     stage.until(lambda: stage.ann.verdict)
     stage.machines["n2"].set_clock(86400.0)
     assert stage.create(stage.bob, via="n2") is Verdict.NO
+
+
+@pytest.mark.parametrize("is_forwarded", [False, True])
+def test_a_clock_that_was_ahead_does_not_block_a_lock(is_forwarded, monkeypatch):
+    monkeypatch.setattr(rounds, "WINNERS", 2)
+    stage = Stage(nodes=4)
+    via = next(one for one in stage.machines if (one in stage.world.owners(KEY)) != is_forwarded)
+    stage.ann.skew_s = 300.0
+    for client in stage.ann, stage.bob, stage.bob:
+        assert [stage.create(client, via) for _ in range(2)] == [Verdict.YES, Verdict.NO]
+        client.write(KEY, client.versions[KEY], None, via=via)
+        stage.until(partial(getattr, client, "verdict"))
+        assert client.verdict is Verdict.YES
+
+
+def test_a_caller_whose_version_is_still_there_has_not_won_before(monkeypatch):
+    monkeypatch.setattr(rounds, "WINNERS", 1)
+    stage = Stage()
+    stage.ann.skew_s = 300.0
+    stage.create(stage.ann, via="n1")
+    stage.is_lost = lambda envelope: True
+    stage.bob.write(KEY, stage.ann.versions[KEY], b"B", via="n1")
+    stage.is_lost = lambda envelope: False
+    stage.until(lambda: stage.bob.verdict)
+    assert stage.bob.verdict is Verdict.YES
+
+
+def fill(stage, *names):
+    for name in names:
+        stage.machines[name].crash()
+        stage.machines[name].fill_disk(has_reserve=True)
+        stage.machines[name].start()
+    stage.wait()
+
+
+@pytest.mark.parametrize("full", [2, 3])
+def test_every_node_reads_a_lock_on_full_disks_and_says_why_it_cannot_write(full):
+    stage = Stage(nodes=4)
+    stage.create(stage.ann, via="n1")
+    stage.wait()
+    fill(stage, *stage.world.owners(KEY)[:full])
+    for id, via in enumerate(stage.machines, 1):
+        assert (stage.read(stage.bob, via), stage.bob.verdict) == (b"A", Verdict.YES)
+        call = Call(
+            Put(0, (Item(KEY, None),), 0.0), "", id, Doubts(), lambda: stage.world.wall, float
+        )
+        refusal = ask(stage, via, call.next_request(id))
+        assert refusal.is_disk_full and refusal.is_unwritten and "is full" in refusal.detail
+
+
+def test_a_look_passes_over_the_disk_that_was_full_first():
+    stage = Stage()
+    first, second, third = stage.world.owners(KEY)
+    fill(stage, first)
+    assert stage.create(stage.ann, via=first) is Verdict.YES
+    fill(stage, second, third)
+    for via in second, third:
+        assert (stage.read(stage.bob, via), stage.bob.verdict) == (b"A", Verdict.YES)
 
 
 # Open proposals -----------------------------------------------------------------------------------

@@ -19,9 +19,11 @@ from dynamo.protocol.messages import (
     Envelope,
     ErrorReply,
     Get,
+    KeyRequest,
     Message,
     Put,
     PutReply,
+    Round,
     repeated,
     with_dots,
 )
@@ -132,6 +134,11 @@ class Operation:
         return isinstance(request, Get) and len(request.keys) > 1
 
     @property
+    def round(self) -> Round | None:
+        """Set for one try of a compare-and-set, or of its read: see `dynamo.net.client.rounds`."""
+        return self.request.round if isinstance(self.request, KeyRequest) else None
+
+    @property
     def may_race(self) -> bool:
         """True if a second node may get the request while the first still has it. The slower one
         may carry it out at any later time, which only reads and blind puts don't mind: a put with
@@ -141,7 +148,7 @@ class Operation:
         if len(self.asked) != 1 or self.is_moving or self.overtaken or self.weight > RACING_BYTES:
             return False
         if not isinstance(request, Put):
-            return not (isinstance(request, Get) and request.round)  # a ballot is for one proposer
+            return not self.round  # a ballot is for one proposer
         return not request.condition and all(item.context is None for item in request.items)
 
     def leave_race(self, node: str, last: Message | None) -> None:
@@ -238,10 +245,11 @@ class Call(Generic[Result]):
     def settle(self, operation: Operation, outcome: Outcome) -> None:
         """Record the outcome of one operation; the last one completes the future.
 
-        An error reply becomes an exception, unless other keys of the batch may succeed alone.
+        An error reply becomes an exception, unless other keys of the batch may succeed alone, or
+        it ends a round, whose caller decides.
         """
         if isinstance(outcome, ErrorReply) and not (
-            outcome.concerns_one_key and operation.has_many_keys
+            operation.round or (outcome.concerns_one_key and operation.has_many_keys)
         ):
             outcome = failure(outcome, operation.name, operation.key)
         self._outcomes[operation.request.id] = outcome

@@ -19,13 +19,13 @@ import msgspec
 
 import dynamo.keyfiles as keyfiles
 import dynamo.net.client.paging as paging
-import dynamo.net.client.rounds as rounds
 import dynamo.people as people
 from dynamo.addresses import check_all
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly, windows
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
+from dynamo.net.client.round_errors import NAME
 from dynamo.net.client.router import Router
 from dynamo.net.client.session import Session, Sessions
 from dynamo.net.transport import probe
@@ -303,7 +303,7 @@ class Client(Store):
             expires_at=options.expires_at(now),
             condition=Condition.UNCHANGED,
         )
-        return self._rounds(rounds.NAME, put, version, options.timeout_s).version
+        return self._rounds(NAME, put, version, options.timeout_s).version
 
     def _rounds(
         self,
@@ -313,12 +313,15 @@ class Client(Store):
         timeout_s: float | None,
         settle: bool = False,
     ) -> RoundReply:
-        def begin(one: KeyRequest, left_s: float) -> "Future[Message]":
-            is_strict = bool(timeout_s) or self._is_strict
-            left_s = round(left_s, 3)  # messages show it
-            return self._begin(name, [(one.key, one)], left_s if is_strict else None, _only)
+        limit_s, is_strict = timeout_s or self._timeout_s, bool(timeout_s) or self._is_strict
+        tried: set[str] = set()
 
-        limit_s = timeout_s or self._timeout_s
+        def begin(one: KeyRequest, left_s: float) -> "Future[Message]":
+            left_s = round(left_s, 3) if is_strict else limit_s  # messages show it
+            operation = Operation(name, one.key, one, left_s, is_strict=is_strict)
+            operation.tried = tried  # after a failure, the next try goes to another node
+            return self._dispatch(Call([operation], _only))
+
         return self._sessions.here().rounds.call(request, version, begin, limit_s, settle)
 
     def _read_many(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Reading]:
@@ -448,7 +451,9 @@ class Client(Store):
             Operation(name, key, request, limit_s, began_at, keeps_time, is_strict)
             for key, request in requests
         ]
-        call = Call(operations, finish, is_async)
+        return self._dispatch(Call(operations, finish, is_async))
+
+    def _dispatch(self, call: Call[Result]) -> "Future[Result]":
         session = self._sessions.here()
         session.hub.post(partial(session.router.dispatch, call))
         return call.future

@@ -11,6 +11,15 @@ SPILL_OVER_AT = 200
 """Requests queued for one node before another owner of the key is used instead."""
 
 
+def _keeps_order(operation: Operation) -> bool:
+    """True if all clients ask the owners in the same order. Then one node sees conflicting puts,
+    and runs rounds in turn that would outbid each other. A look may go to any owner at first; after
+    a failure it follows the rounds of its call, so that each owner is asked."""
+    if operation.round:
+        return bool(operation.round.ballot or operation.tried)
+    return isinstance(operation.request, Put) and bool(operation.request.condition)
+
+
 def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) -> list[str]:
     """The nodes that can still be asked, in the order of preference: the owners of the key, or
     if none is left and with `forwards`, the others."""
@@ -26,7 +35,7 @@ def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) 
     if not isinstance(request, KeyRequest):
         return usable
     owners = ring.preference_list(operation.key, request.n or n)
-    if isinstance(request, Put) and request.condition:
+    if _keeps_order(operation):
         candidates = [node for node in owners if node in usable]
     else:
         candidates = [node for node in usable if node in owners]
@@ -52,8 +61,7 @@ def choose(
     operation.may_return = len(candidates) > 1
     if not candidates:
         return None
-    if isinstance(request, Put) and request.condition:
-        # All clients ask the owners in the same order, so that one node sees conflicting puts.
+    if _keeps_order(operation):
         # Only that node knows whether it is overdue at this moment.
         return candidates[0]
     candidates = second.quick(candidates, now) or candidates

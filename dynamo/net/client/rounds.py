@@ -7,17 +7,17 @@ from concurrent.futures import Future
 from threading import Lock
 from typing import cast
 
-from dynamo.errors import Conflict, DynamoError, OutcomeUnknown, Overloaded, RequestError
-from dynamo.protocol.messages import KeyRequest, Message, Put, RoundReply, Verdict
+from dynamo.errors import Conflict, DynamoError, OutcomeUnknown, RequestError
+from dynamo.net.client.round_errors import NAME, Setbacks
+from dynamo.protocol.messages import ErrorReply, KeyRequest, Message, RoundReply, Verdict
 from dynamo.protocol.paxos.caller import Call, Doubts
 from dynamo.protocol.paxos.round import WINNERS
 
-NAME = "compare-and-set"
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.001, 0.25
 """A pause before each further try is random, up to a time that doubles from one to the other."""
 
 Begin = Callable[[KeyRequest, float], Future[Message]]
-"""Sends a request, given the seconds that are left."""
+"""Sends a request, given the seconds that are left. An `ErrorReply` is a result, not raised."""
 
 _random = secrets.SystemRandom()
 
@@ -54,33 +54,39 @@ class Rounds:
     def _verdict(
         self, call: Call, request: KeyRequest, begin: Begin, timeout_s: float
     ) -> RoundReply:
-        deadline, pause_s, tries = time.monotonic() + timeout_s, FIRST_PAUSE_S, 0
+        deadline, pause_s = time.monotonic() + timeout_s, FIRST_PAUSE_S
+        setbacks = Setbacks(request)
         while True:
-            with self._lock:
-                next_request = call.next_request(self._next_id())
-            answer: Future[Message] | None = None
-            try:
-                answer = begin(next_request, max(deadline - time.monotonic(), 0.001))
-                reply = cast(RoundReply, answer.result())
-            except DynamoError as error:
-                failure, is_refused = error, answer is None or isinstance(error, RequestError)
-                if is_refused and not tries:
-                    with self._lock:
-                        call.withdraw()
-                    raise
-            else:
+            outcome = self._try(call, begin, max(deadline - time.monotonic(), 0.001))
+            if isinstance(outcome, RoundReply) and outcome.verdict is not Verdict.AGAIN:
+                return outcome
+            setbacks.add(outcome)
+            if is_refused := isinstance(setbacks.latest, RequestError):
                 with self._lock:
-                    if call.is_ended_by(reply):
-                        return reply
-                is_refused = False
-                failure = Overloaded(
-                    f"other callers of {request.key!r} have interrupted {tries + 1} tries in "
-                    f"{timeout_s:g} s; use fewer callers, or a longer timeout"
-                )
-            tries += 1
-            if is_refused or time.monotonic() + pause_s >= deadline:
-                if isinstance(request, Put):
-                    raise OutcomeUnknown(NAME, request.key, reason=str(failure)) from failure
-                raise failure
+                    call.withdraw()
+            lacks_disks = setbacks.full and call.needs_round and not call.may_have_written
+            if is_refused or lacks_disks or time.monotonic() + pause_s >= deadline:
+                setbacks.raise_error(call.may_have_written)
             time.sleep(_random.uniform(0.0, pause_s))
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+
+    def _try(
+        self, call: Call, begin: Begin, left_s: float
+    ) -> RoundReply | ErrorReply | DynamoError:
+        with self._lock:
+            request = call.next_request(self._next_id())
+        try:
+            answer = begin(request, left_s)
+        except DynamoError as error:  # the client is closed
+            with self._lock:
+                call.withdraw()
+            if call.may_have_written:
+                raise OutcomeUnknown(NAME, request.key, reason=str(error)) from error
+            raise
+        try:
+            reply = cast(RoundReply | ErrorReply, answer.result())
+        except DynamoError as error:
+            return error
+        with self._lock:
+            call.is_ended_by(reply)
+        return reply

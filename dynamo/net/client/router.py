@@ -6,6 +6,9 @@
     takes unusually long          also goes to a second owner, if it `may_race`
     is overloaded                 is sent again after a pause, and its timeout begins again
 
+After a lost reply or a missing quorum, a round of compare-and-set is not sent again: the promises
+of its own ballot would outbid it. It ends, and `dynamo.net.client.rounds` tries another ballot.
+
 Everything here runs in the client's hub; threads use `dynamo.net.client`.
 """
 
@@ -29,6 +32,8 @@ from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.client.second_requests import BURST, SecondRequests
 from dynamo.net.client.write_window import WriteWindow
 from dynamo.net.transport.connection import KeyRefused
+from dynamo.net.transport.failures import closest
+from dynamo.net.transport.link import NotSent
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import (
     ClientRequest,
@@ -355,7 +360,8 @@ class Router:
         if error.reason in _DECLINED:
             self._second.avoid(node, now)
         if error.reason is ErrorReason.QUORUM:
-            error = operation.failed = _best(operation, error, now)
+            after_s = operation.timeout_s - (operation.deadline - now)
+            error = operation.failed = closest(operation.failed, error, after_s)
         operation.tried.add(node)
         if len(operation.asked) > 1:
             operation.leave_race(node, error)
@@ -363,7 +369,8 @@ class Router:
         operation.asked.clear()
         if error.reason in _DECLINED:
             return self._on_declined(operation, error, now)
-        if error.reason is ErrorReason.QUORUM and operation.deadline - now > RETRY_S:
+        may_repeat = not operation.round and operation.deadline - now > RETRY_S
+        if error.reason is ErrorReason.QUORUM and may_repeat:
             return [operation]
         self._settle(operation.request.id, error)
         return []
@@ -407,21 +414,11 @@ class Router:
             if isinstance(error, Overloaded):
                 operation.refusal = ErrorReply(id, ErrorReason.OVERLOADED, str(error))
                 self._postpone(operation, RETRY_S)
-            else:
+            elif not operation.round:
                 again.append(operation)
+            elif isinstance(error, NotSent):
+                operation.sent_at = 0.0
+                again.append(operation)
+            else:
+                self._settle(id, error)
         self._send(again)
-
-
-def _best(operation: Operation, failed: ErrorReply, now: float) -> ErrorReply:
-    """The error to report for an operation that several nodes could not carry out: that of the
-    attempt with the most replies from replicas, or else with the fewest silent ones. `failed` is
-    the latest."""
-    before = operation.failed
-    if before is not None and _success(before) > _success(failed):
-        failed = before
-    after_s = operation.timeout_s - (operation.deadline - now)
-    return msgspec.structs.replace(failed, after_s=after_s)
-
-
-def _success(failed: ErrorReply) -> tuple[int, int]:
-    return len(failed.answered), -len(failed.silent)

@@ -1,5 +1,7 @@
 """Turns error replies into exceptions."""
 
+import msgspec
+
 from dynamo.errors import (
     Conflict,
     CorruptData,
@@ -53,3 +55,10 @@ def failure(failed: ErrorReply, operation: str, key: str) -> DynamoError:
         case ErrorReason.BOOTSTRAPPING:
             cause = failed.detail or "the node is still copying its data from other nodes"
             return Unreachable(f"{what}: {cause}; see `dynamo status`")
+
+
+def closest(before: ErrorReply | None, latest: ErrorReply, after_s: float) -> ErrorReply:
+    """The quorum error to report after several attempts: that with the most replies from replicas,
+    or else with the fewest silent ones."""
+    best = max(latest, before or latest, key=lambda one: (len(one.answered), -len(one.silent)))
+    return msgspec.structs.replace(best, after_s=after_s)

@@ -70,6 +70,10 @@ class PeerStopped(Unreachable):
     """The node's process has ended, or nothing listens at its address."""
 
 
+class NotSent(Unreachable):
+    """The first connection of a link with `reach_s` has failed, so no request has left."""
+
+
 class Patience:
     """Estimates how long a node may be silent, as TCP's retransmission timer does (RFC 6298).
 
@@ -263,8 +267,16 @@ class Link:
             incarnation, number = self._connection_id
             self._connection_id = wire.ConnectionId(incarnation, number + 1)
             if self._reach_s and number == 0:
-                self._connection.reach(self._reach_s)
+                self._reach(self._connection)
         return self._connection
+
+    def _reach(self, connection: Connection) -> None:
+        try:
+            connection.reach(self._reach_s)
+        except Unreachable as error:
+            raise NotSent(str(error)) from error
+        if connection.lost is not None:
+            raise NotSent(connection.lost[1])
 
     def _exchange(self, batch: list[Envelope]) -> wire.Frame:
         connection = self._connected()

@@ -42,6 +42,9 @@ class Acceptor:
         self.handlers: Handlers = dict.fromkeys((Prepare, Accept, Commit), self._on_trip)
 
     def vote(self, trip: Trip) -> Vote | Outbid | ErrorReply:
+        is_look = isinstance(trip, Prepare) and not trip.ballot
+        if self.read_only and not is_look:
+            return ErrorReply(trip.id, ErrorReason.BOOTSTRAPPING, self.read_only, is_disk_full=True)
         if obstacle := self.obstacle(trip.key):
             return ErrorReply(trip.id, ErrorReason.BOOTSTRAPPING, obstacle)
         try:
@@ -58,7 +61,7 @@ class Acceptor:
     def _prepare(self, trip: Prepare) -> Vote | Outbid:
         copy = intact(self._replica.read(trip.key))
         if not trip.ballot:  # only a look
-            return Vote(trip.id, copy)
+            return Vote(trip.id, copy, read_only=self.read_only)
         # Never twice the same ballot: so only one round can use it, even if two callers pick it.
         if trip.ballot <= (promised := self._records.promised(trip.key)):
             return Outbid(trip.id, promised)
@@ -77,12 +80,15 @@ class Acceptor:
         self._replica.merge(trip.key, trip.copy, durable=True)
         return Vote(trip.id)
 
+    @property
+    def read_only(self) -> str:
+        """Why this node can't record a vote, or "". It still answers looks, which write nothing."""
+        return f"{self._view.me} is read-only" if self._staging.read_only else self._staging.full
+
     def obstacle(self, key: str) -> str:
-        """Why this node can't vote on `key`, or ""."""
+        """Why this node must not speak for `key`, not even in a look, or ""."""
         view, me = self._view, self._view.me
         partition = view.partition_of(key)
-        if self._staging.read_only or self._staging.full:
-            return self._staging.full or f"{me} is read-only"
         if me not in view.members or me not in view.replicas(partition):
             return f"{me} is not an owner of the key"
         if not self._knows_its_disk():

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from dynamo.protocol.messages import KeyRequest, Put, Round, RoundReply, Verdict
+from dynamo.protocol.messages import ErrorReply, KeyRequest, Put, Round, RoundReply, Verdict
 
 BALLOTS_PER_S = 1_000_000
 """A ballot is a time in microseconds, so that callers agree on the next one without asking."""
@@ -68,21 +68,27 @@ class Call:
         self._ballot = 0
         self._outbid: tuple[int, float] | None = None
         """The highest ballot of others that is known, and since when."""
-        # A look would miss a write of this client that is accepted and not committed.
-        self._may_look = not (settle or isinstance(request, Put) or doubts.ballot(request.key))
+        self.needs_round = bool(settle or isinstance(request, Put) or doubts.ballot(request.key))
+        """A look would miss a write of this client that is accepted and not committed."""
+        self._looks = not self.needs_round
+
+    @property
+    def may_have_written(self) -> bool:
+        return bool(self._first_ballot)
 
     def next_request(self, id: int) -> KeyRequest:
-        key, clock = self._request.key, self._wall()
-        if self._may_look:
-            self._may_look = False
-        else:
-            known = max(self._ballot, self._doubts.ballot(key), self._ballot_of_others())
-            self._ballot = max(round(clock * BALLOTS_PER_S), known + 1)
+        """The next try. Whoever sends it a second time must mark it as `repeated`."""
+        request, clock = self._request, self._wall()
+        if self._looks:
+            return msgspec.structs.replace(request, id=id, round=Round(0, 0, self._id, clock))
+        known = max(self._ballot, self._doubts.ballot(request.key), self._ballot_of_others())
+        self._ballot = max(round(clock * BALLOTS_PER_S), known + 1)
+        if isinstance(request, Put):
             self._first_ballot = self._first_ballot or self._ballot
-            if isinstance(self._request, Put):
-                self._doubts.add(key, self._id, self._ballot)
+            self._doubts.add(request.key, self._id, self._ballot)
+            request = msgspec.structs.replace(request, first_try=True)
         one = Round(self._ballot, self._first_ballot, self._id, clock, self._version)
-        return msgspec.structs.replace(self._request, id=id, round=one)
+        return msgspec.structs.replace(request, id=id, round=one)
 
     def _ballot_of_others(self) -> int:
         """Their clocks may be ahead of ours, and have gone on since we were outbid."""
@@ -92,13 +98,24 @@ class Call:
         return ballot + int((self._monotonic() - at) * BALLOTS_PER_S)
 
     def withdraw(self) -> None:
-        """The first request was refused, so this call leaves nothing to settle."""
-        self._doubts.remove(self._request.key, self._id)
+        """The latest try has proposed nothing. If no earlier one has, there is nothing to settle,
+        and no win that the key's later writers could push out of memory."""
+        if self._first_ballot == self._ballot:
+            self._first_ballot = 0
+            self._doubts.remove(self._request.key, self._id)
 
-    def is_ended_by(self, reply: RoundReply) -> bool:
+    def is_ended_by(self, reply: RoundReply | ErrorReply) -> bool:
         """Take the reply to the latest request. False if the call needs another."""
+        if reply.is_unwritten:
+            self.withdraw()
+        if isinstance(reply, ErrorReply):
+            self._looks = not self.needs_round  # that may work at another owner, on full disks too
+            return False
         if reply.verdict is not Verdict.AGAIN:
-            self._doubts.settle(self._request.key, self._ballot)
-        elif reply.promised > self._ballot_of_others():
+            if not self._looks:
+                self._doubts.settle(self._request.key, self._ballot)
+            return True
+        self._looks = False
+        if reply.promised > self._ballot_of_others():
             self._outbid = reply.promised, self._monotonic()
-        return reply.verdict is not Verdict.AGAIN
+        return False

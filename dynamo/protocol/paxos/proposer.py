@@ -18,13 +18,14 @@ from dynamo.protocol.messages import (
     ErrorReply,
     KeyRequest,
     Outbid,
+    Prepare,
     Put,
-    Reply,
     Round,
     RoundReply,
     Trip,
     Verdict,
     Vote,
+    is_first_try,
 )
 from dynamo.protocol.paxos import round as rounds
 from dynamo.protocol.paxos.acceptor import Acceptor
@@ -47,6 +48,9 @@ class _Pending:
         self.ring_version = ctx.view.table.ring_version
         self.votes: dict[str, Vote] = {}
         self.refusals: dict[str, str] = {}
+        self.full: set[str] = set()
+        """The owners that have refused because of their disks."""
+        self.has_proposed = False
         self.wake_at = math.inf
         self.has_ended = False
 
@@ -57,6 +61,25 @@ class _Pending:
 
     def missing(self, ring: Sequence[str]) -> int:
         return len(ring) // 2 + 1 - len(self.votes.keys() & ring)
+
+    def lacks_disks(self, ring: Sequence[str]) -> bool:
+        """True if the owners that can write are no majority."""
+        return 2 * len(self.full.intersection(ring)) >= len(ring)
+
+    def add(self, voter: str, reply: object) -> None:
+        """Count a vote or a refusal. A look passes over another copy on a full disk: no round could
+        update that copy, and the other owners may still agree."""
+        self.full.discard(voter)
+        if isinstance(reply, ErrorReply):
+            self.refusals[voter] = reply.detail
+            if reply.is_disk_full:
+                self.full.add(voter)
+        elif isinstance(reply, Vote):
+            if reply.read_only and reply.copy != self.votes.get(self.ctx.me, reply).copy:
+                self.refusals[voter] = reply.read_only
+                self.full.add(voter)
+            else:
+                self.votes[voter] = reply
 
 
 class Proposer(Requester):
@@ -74,17 +97,22 @@ class Proposer(Requester):
         self._held = self._held_bytes = 0
         self.idle_until = math.inf
 
-    def obstacle(self, key: str) -> str:
-        """Why this node can't coordinate a round, or "". It must be an owner that reads use."""
-        view = self._view
-        if view.me not in view.ring.preference_list(key, view.ring.n):
-            return f"{view.me} is not an owner of the key"
-        return self._acceptor.obstacle(key)
+    def refusal(self, request: KeyRequest, round: Round) -> ErrorReply | None:
+        """Why this node can't coordinate a round, or None. It must be an owner that reads use."""
+        view, is_full = self._view, False
+        if view.me not in view.ring.preference_list(request.key, view.ring.n):
+            detail = f"{view.me} is not an owner of the key"
+        elif round.ballot and self._acceptor.read_only:
+            detail, is_full = self._acceptor.read_only, True
+        elif not (detail := self._acceptor.obstacle(request.key)):
+            return None
+        reason, is_unwritten = ErrorReason.BOOTSTRAPPING, is_first_try(request)
+        return ErrorReply(0, reason, detail, is_unwritten=is_unwritten, is_disk_full=is_full)
 
     def begin(self, ctx: RequestContext, round: Round, now: float) -> list[Envelope]:
         if self._held >= WAITING_LIMIT or self._held_bytes >= self._settings.pending_bytes:
             detail = f"{self._held:,} compare-and-sets wait on {ctx.me}; use fewer callers"
-            return [ctx.answer(ErrorReply(0, ErrorReason.OVERLOADED, detail))]
+            return [ctx.request.decline(ErrorReason.OVERLOADED, detail)]
         pending = _Pending(ctx, ctx.request.message, round)  # type: ignore[arg-type]
         self._held += 1
         self._held_bytes += pending.size_bytes
@@ -107,7 +135,7 @@ class Proposer(Requester):
 
     def _start(self, pending: _Pending, now: float) -> list[Envelope]:
         key, round = pending.request.key, pending.round
-        if now >= pending.ctx.deadline or self.obstacle(key):  # after a wait
+        if now >= pending.ctx.deadline or self.refusal(pending.request, round):  # after a wait
             return self._end(pending, RoundReply(0, Verdict.AGAIN))
         # One clock that is far ahead deletes nothing.
         wall = min(self._wall(), round.clock + self._settings.clock_slack_s)
@@ -124,7 +152,8 @@ class Proposer(Requester):
     def _send(self, pending: _Pending, trip: Trip, now: float) -> list[Envelope]:
         """Begin a trip. This node votes first: see `dynamo.protocol.paxos.abstentions`."""
         pending.trip = trip = msgspec.structs.replace(trip, id=self._next_id())
-        pending.votes, pending.refusals = {}, {}
+        pending.votes, pending.refusals, pending.full = {}, {}, set()
+        pending.has_proposed = not isinstance(trip, Prepare)
         own = self._acceptor.vote(trip)
         if isinstance(own, ErrorReply):
             pending.refusals[self._view.me] = own.detail
@@ -146,10 +175,10 @@ class Proposer(Requester):
             waiting = self._waiting.get(pending.request.key, ())
             highest = max([reply.promised, *(one.round.ballot for one in waiting)])
             return self._end(pending, RoundReply(0, Verdict.AGAIN, promised=highest))
-        if isinstance(reply, ErrorReply):
-            pending.refusals[voter] = reply.detail
-        elif isinstance(reply, Vote):
-            pending.votes[voter] = reply
+        pending.add(voter, reply)
+        for ring in pending.rings:
+            if pending.lacks_disks(ring):
+                return self._fail(pending, ring, now)
         if any(pending.missing(ring) > 0 for ring in pending.rings):
             return []
         del self._running[pending.trip.id]
@@ -163,10 +192,14 @@ class Proposer(Requester):
         answered = tuple(owner for owner in ring if owner in pending.votes)
         silent = [owner for owner in ring if owner not in pending.votes]
         needed = len(ring) // 2 + 1
-        failure = pending.ctx.quorum_failed(needed, answered, silent, now, pending.refusals)
-        return self._end(pending, failure.message)  # type: ignore[arg-type]
+        failed = pending.ctx.quorum_failed(needed, answered, silent, now, pending.refusals).message
+        failed = msgspec.structs.replace(failed, is_disk_full=pending.lacks_disks(ring))
+        return self._end(pending, failed)  # type: ignore[arg-type]
 
-    def _end(self, pending: _Pending, reply: Reply) -> list[Envelope]:
+    def _end(self, pending: _Pending, reply: RoundReply | ErrorReply) -> list[Envelope]:
+        # Of a request that was repeated, another copy may have got further than this one.
+        if is_first_try(pending.request) and not pending.has_proposed:
+            reply = msgspec.structs.replace(reply, is_unwritten=True)
         if pending.rings:
             self._running.pop(pending.trip.id, None)
         pending.has_ended = True

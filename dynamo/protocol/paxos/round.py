@@ -63,8 +63,12 @@ def decide(request: KeyRequest, round: Round, found: Proposal) -> tuple[RoundRep
     for winner in found.winners:
         if winner.call == round.call:  # an earlier try of the same call
             return RoundReply(0, Verdict.YES, winner.version), found
-    if len(found.winners) == WINNERS and found.winners[0].ballot > round.first_ballot:
-        return RoundReply(0, Verdict.UNKNOWN), found  # an earlier try may have been forgotten
+    may_be_forgotten = (
+        len(found.winners) == WINNERS and found.winners[0].ballot > round.first_ballot
+    )
+    is_unchanged = version == round.version != register.ABSENT  # no other version ever returns
+    if may_be_forgotten and not is_unchanged:
+        return RoundReply(0, Verdict.UNKNOWN), found
     if version != round.version:
         return RoundReply(0, Verdict.NO, version, versions.without_values(found.copy)), found
     copy = register.written(found.copy, request.items[0].value, round.clock, request.expires_at)

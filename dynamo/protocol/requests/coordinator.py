@@ -181,13 +181,13 @@ class Coordinator(Requester):
         if not (1 if isinstance(request, Put) else 0) <= round.ballot <= highest:
             return envelope.refuse(ErrorReason.REQUEST, f"{round.ballot} is not a ballot")
         ctx = self._request_context(envelope, request.timeout_s, now)
-        obstacle = self._proposer.obstacle(request.key)
-        if not obstacle:
+        refusal = self._proposer.refusal(request, round)
+        if refusal is None:
             return self._proposer.begin(ctx, round, now)
         owners = self._view.ring.preference_list(request.key, self._view.ring.n)
         if detail := self._overload():
             return [envelope.decline(ErrorReason.OVERLOADED, detail)]
-        return self._forward(ctx, owners, ErrorReason.BOOTSTRAPPING, obstacle, now)
+        return self._forward(ctx, owners, refusal, now)
 
     def _refuse_puts(self, put: Put, only_one: bool) -> tuple[ErrorReason, str] | None:
         """Why this put can't have several keys, or None. If their owners differ, the client uses
@@ -231,13 +231,14 @@ class Coordinator(Requester):
             return [envelope.decline(ErrorReason.OVERLOADED, detail)]
         ctx = self._request_context(envelope, request.timeout_s, now)
         if self._read_only and self._cannot_store(request) and ctx.me in owners:
-            return self._forward(ctx, owners, ErrorReason.READ_ONLY, self._read_only, now)
+            refusal = ErrorReply(0, ErrorReason.READ_ONLY, self._read_only)
+            return self._forward(ctx, owners, refusal, now)
         complete = all(map(self._replica.has_complete, request.keys))
         if ctx.me in owners and complete:
             try:
                 return self._begin(ctx, coordinate(ctx), now)
             except CorruptData:  # the local copy is corrupt, and nothing has been written
-                return self._forward(ctx, owners, ErrorReason.CORRUPT, "", now)
+                return self._forward(ctx, owners, ErrorReply(0, ErrorReason.CORRUPT), now)
         others = tuple(owner for owner in owners if owner != ctx.me)
         obstacle = "" if complete else self._replica.obstacle(request.key)
         if not others or (not complete and envelope.sender in self._view.members):
@@ -252,12 +253,12 @@ class Coordinator(Requester):
         return not self._staging.full or not values <= self._settings.reserved_keys
 
     def _forward(
-        self, ctx: RequestContext, owners: Iterable[str], why: ErrorReason, detail: str, now: float
+        self, ctx: RequestContext, owners: Iterable[str], refusal: ErrorReply, now: float
     ) -> Iterable[Envelope]:
         """Forward a request that this node can't coordinate; fail if another node forwarded it."""
         others = tuple(owner for owner in self._up_first(owners) if owner != ctx.me)
         if not others or ctx.request.sender in self._view.members:
-            return [ctx.answer(ErrorReply(0, why, detail))]
+            return [ctx.answer(refusal)]
         return self._begin(ctx, PendingForward(ctx, others), now)
 
     def _on_list(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -271,7 +272,8 @@ class Coordinator(Requester):
             return envelope.refuse(ErrorReason.REQUEST, self._unmet("r", r, n))
         ctx = self._request_context(envelope, wanted.timeout_s, now)
         if ctx.me not in self._view.members:  # its ring state is not updated any more
-            return self._forward(ctx, self._view.members, ErrorReason.BOOTSTRAPPING, "", now)
+            refusal = ErrorReply(0, ErrorReason.BOOTSTRAPPING)
+            return self._forward(ctx, self._view.members, refusal, now)
         return self._begin(ctx, PendingListing(ctx, self._pages, n, r), now)
 
     def ring_reply(self, envelope: Envelope) -> Envelope:

@@ -14,6 +14,7 @@ from dynamo.protocol.messages import (
     ListKeysReply,
     PutReply,
     RoundReply,
+    is_first_try,
     repeated,
     with_dots,
 )
@@ -45,9 +46,11 @@ class PendingForward(PendingRequest):
         self._overdue: set[str] = set()
         """Owners that have given it back. A reply that waited for their commit is outdated."""
         self._sent = 0
-        """How often the request was sent, to any owner."""
+        """How often the request was sent to an owner that may have begun it."""
         self._refusals = {ctx.me: obstacle} if obstacle else {}
         """Owners whose partition is not complete, each with the reason."""
+        self._full: set[str] = set()
+        """Owners that have refused a round because of their disks."""
 
     def start(self, now: float) -> Iterable[Envelope]:
         if self._ctx.request.sender in self._view.members:
@@ -89,7 +92,7 @@ class PendingForward(PendingRequest):
             following = with_dots(request.message, message)
             self._ctx.request = msgspec.structs.replace(request, message=following)
             return self._ask_next(now) if envelope.sender == self._busy else []
-        if isinstance(message, ErrorReply) and self._sent > 1:  # it speaks of one try only
+        if isinstance(message, ErrorReply | RoundReply) and self._sent > 1:  # it is about one try
             message = msgspec.structs.replace(message, is_unwritten=False)
         if isinstance(message, PutReply) and message.rejected and self._sent > 1:
             return []  # a later try may write these keys; `on_wake` asks for its reply
@@ -97,18 +100,33 @@ class PendingForward(PendingRequest):
         if refused and self._asked < len(self._owners):
             return self._ask_next(now)
         if isinstance(message, ErrorReply) and message.reason is ErrorReason.BOOTSTRAPPING:
-            self._refusals[envelope.sender] = message.detail
-            return self.on_lost(envelope.sender, now)
+            return self._on_refusal(envelope.sender, message, now)
         return self._end(self._ctx.answer(message))
+
+    def _on_refusal(self, owner: str, refusal: ErrorReply, now: float) -> Iterable[Envelope]:
+        if refusal.is_unwritten and owner not in self._refusals:  # else it may be an old reply
+            self._sent = 0
+        self._refusals[owner] = refusal.detail
+        if refusal.is_disk_full:
+            self._full.add(owner)
+        return self._fail(now) if self._full.issuperset(self._owners) else self.on_lost(owner, now)
 
     def on_wake(self, now: float) -> Iterable[Envelope]:
         if now < self._ctx.deadline and not self._ctx.cannot_reach(1, self._owners, now):
             waits = self._busy in self._ctx.members.up and self._busy in self._owners
             return self._ask(now) if waits else self._ask_next(now)
+        return self._fail(now)
+
+    def _fail(self, now: float) -> list[Envelope]:
         # After a refusal, an owner that is up lacks the quorum too, and its error is on the way.
         up = self._ctx.members.up if self._refusals else ()
         silent = [owner for owner in self._owners if owner not in up]
-        return self._end(self._ctx.quorum_failed(1, (), silent, now, self._refusals))
+        failed = msgspec.structs.replace(
+            self._ctx.quorum_failed(1, (), silent, now, self._refusals).message,
+            is_unwritten=is_first_try(self._ctx.request.message) and not self._sent,
+            is_disk_full=self._full.issuperset(self._owners),
+        )
+        return self._end(self._ctx.request.reply(failed))
 
     def on_lost(self, member: str, now: float) -> Iterable[Envelope]:
         # Ask the next owner now. If all were asked, `on_wake` begins again with the first.

@@ -1,0 +1,105 @@
+"""The error of a compare-and-set, or of its read, that has got no verdict.
+
+The first base of each class here is the cause. The others are what 0.2.0 raised in that situation,
+so that the `except` clauses of its programs still apply.
+"""
+
+import time
+from typing import NoReturn
+
+from dynamo.errors import (
+    DynamoError,
+    OutcomeUnknown,
+    Overloaded,
+    QuorumFailed,
+    ReadOnly,
+    RequestError,
+    Unreachable,
+)
+from dynamo.net.transport.failures import closest, failure
+from dynamo.protocol.messages import ErrorReason, ErrorReply, KeyRequest, Put, RoundReply
+
+NAME = "compare-and-set"
+_ON_FULL_DISKS = "until there is room, a plain get reads a lock, and a plain delete releases it"
+
+
+class NoMajority(QuorumFailed, Overloaded):
+    """A read has reached too few owners."""
+
+    def __init__(self, key: str, last: ErrorReply) -> None:
+        super().__init__(
+            "get", key, last.needed, last.answered, last.silent, last.after_s, last.detail
+        )
+
+
+class NoRoomToSettle(ReadOnly, NoMajority, Unreachable):
+    """A read needs a round, and too few owners can record one."""
+
+    def __init__(self, key: str, last: ErrorReply) -> None:
+        NoMajority.__init__(self, key, last)
+        what = f"the current state of {key!r} can't be settled without a write"
+        self.args = (f"{what}: {last.detail}; {_ON_FULL_DISKS}",)
+
+
+class NoRoomToSet(ReadOnly, OutcomeUnknown):
+    """Too few owners can record a compare-and-set; nothing was written."""
+
+    def __init__(self, key: str, last: ErrorReply) -> None:
+        OutcomeUnknown.__init__(self, NAME, key)
+        what = f"{NAME} of {key!r} was refused, and nothing was written"
+        self.args = (f"{what}: {last.detail}; {_ON_FULL_DISKS}",)
+
+
+class Setbacks:
+    """Why the tries of one call have failed. The latest alone would mislead: it had little time."""
+
+    def __init__(self, request: KeyRequest) -> None:
+        self._key, self._is_write = request.key, isinstance(request, Put)
+        self._began_at = time.monotonic()
+        self._outbid = 0
+        self._has_run = False
+        """True once a node has answered a try with `AGAIN`."""
+        self._quorum: ErrorReply | None = None
+        self.full: ErrorReply | None = None
+        """The latest refusal because of full disks."""
+        self.latest = DynamoError()
+
+    def add(self, outcome: RoundReply | ErrorReply | DynamoError) -> None:
+        after_s = time.monotonic() - self._began_at
+        if isinstance(outcome, DynamoError):
+            self.latest = outcome
+        elif isinstance(outcome, RoundReply):
+            self._has_run = True
+            self._outbid += bool(outcome.promised)
+            self.latest = self._interruption(outcome, after_s)
+        else:
+            self.latest = failure(outcome, NAME if self._is_write else "get", self._key)
+            if outcome.is_disk_full:
+                self.full = outcome
+            if outcome.reason is ErrorReason.QUORUM:
+                self._quorum = closest(self._quorum, outcome, after_s)
+
+    def _interruption(self, again: RoundReply, after_s: float) -> Overloaded:
+        if again.promised:
+            return Overloaded(
+                f"other callers of {self._key!r} have interrupted {self._outbid} tries in "
+                f"{after_s:.1f} s; use fewer callers, or a longer timeout"
+            )
+        return Overloaded(
+            f"the owners of {self._key!r} have not finished in {after_s:.1f} s: a disk is slow, "
+            "many calls wait, or members change; see `dynamo status`, or use a longer timeout"
+        )
+
+    def raise_error(self, may_have_written: bool) -> NoReturn:
+        cause, key = self.latest, self._key
+        if isinstance(cause, RequestError):
+            # A node whose reply was lost has had the same reason to refuse.
+            if not (may_have_written and self._has_run):
+                raise cause
+        elif self.full and not may_have_written:
+            raise (NoRoomToSet if self._is_write else NoRoomToSettle)(key, self.full)
+        elif failed := self.full or self._quorum:
+            cause = failure(failed, NAME, key) if self._is_write else NoMajority(key, failed)
+        if self._is_write:
+            raise OutcomeUnknown(NAME, key, reason=str(cause)) from cause
+        raise cause
