@@ -2,8 +2,9 @@
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import chain
 
 import click
 from msgspec import structs
@@ -20,8 +21,9 @@ from dynamo.errors import DynamoError, FileMissing, IsAFolder, RequestError
 from dynamo.files import paths
 from dynamo.files.catalog import calls, keys, moves, naming, trash
 from dynamo.files.catalog.folders import check as check_rules
+from dynamo.files.catalog.spool import ByPath, Spool, batches_of
 from dynamo.files.manifest import Manifest, among
-from dynamo.files.publishing import successes_last
+from dynamo.files.outputs import successes_first
 from dynamo.store import Reading, Store
 from dynamo.values.wording import listed
 from mapreduce.data.locations import SUCCESS
@@ -38,14 +40,14 @@ def delete_files(
 ) -> None:
     """Delete the file `path`, or if `recursive` all files in that folder too."""
     with open_store(config) as store:
-        names = files.paths_under(store, path) if recursive else [path]
-        found = dict(calls.read_all(store, names))
-        readings = {name: one for name, one in found.items() if among(one.values)}
+        plain: dict[str, Reading] = {}
+        readings = Spool(_files_at(store, path, recursive, plain))
         kept = trash.under(store, path) if purge else ()
-        older = [(key, record) for key, record in kept if recursive or record.path == path]
-        if not found and not older:
+        older = Spool((key, record) for key, record in kept if recursive or record.path == path)
+        if not (readings or older or plain):
             raise _nothing_to_delete(store, path)
-        check_rules(store, [*readings, *(record.path for _, record in older)], adding=False)
+        for names in calls.in_batches(chain(readings, (one.path for _, one in older.items()))):
+            check_rules(store, names, adding=False)
         size_bytes = sum(files.newest(name, one).size_bytes for name, one in readings.items())
         if recursive:
             what = f"{show.number_of(len(readings), 'file')}, {show.size(size_bytes)}"
@@ -55,28 +57,46 @@ def delete_files(
                 question = f"Delete {safe_name(path)}{way_back} ({what})?"
                 click.confirm(question, abort=True, err=True)
             _log(store, path, len(readings), size_bytes, purge)
-        trash.drop(store, dict(older))
+        for records in batches_of(older):
+            trash.drop(store, records)
         purged = _delete(store, readings, purge, path.rstrip("/") + "/" if recursive else "")
         if purge:
-            manifests = [one for reading in readings.values() for one in among(reading.values)]
-            _report_kept_space(store, config, manifests + [record.manifest for _, record in older])
+            live = (one for _, reading in readings.items() for one in among(reading.values))
+            _report_kept_space(
+                store, config, chain(live, (one.manifest for _, one in older.items()))
+            )
     if recursive:
         click.echo(f"deleted {show.number_of(len(readings), 'file')}", err=True)
     if purged and not purge:
         lost = show.number_of(purged, "file")
         click.echo(f"warning: the disks are full, so {lost} can't be undeleted", err=True)
-    for name in sorted(found.keys() - readings.keys()):
-        files.manifests_in(name, found[name])  # it raises: a plain value is left alone
+    for name, reading in plain.items():
+        files.manifests_in(name, reading)  # it raises: a plain value is left alone
 
 
-def _report_kept_space(store: Store, config: ClusterConfig, purged: list[Manifest]) -> None:
+def _files_at(
+    store: Store, path: str, recursive: bool, plain: dict[str, Reading]
+) -> Iterator[tuple[str, Reading]]:
+    """The first value that is no file goes to `plain`."""
+    folder = path.rstrip("/")
+    names = chain(filter(None, [folder]), store.list(folder + "/")) if recursive else [path]
+    for name, reading in calls.read_all(store, names):
+        if among(reading.values):
+            yield name, reading
+        elif not plain:
+            plain[name] = reading
+
+
+def _report_kept_space(store: Store, config: ClusterConfig, purged: Iterable[Manifest]) -> None:
     """Say so if the chunks of purged files have marks, which leave them to the collector."""
     with suppress(DynamoError):  # the purge itself has succeeded
-        marks = sorted(keys.SHARED + upload for upload in keys.uploads_in(purged))
-        marked = {key.removeprefix(keys.SHARED) for key, _ in calls.read_all(store, marks)}
-        if not marked:
+        size_bytes = 0
+        for batch in calls.in_batches(purged):
+            marks = sorted(keys.SHARED + upload for upload in keys.uploads_in(batch))
+            marked = {key.removeprefix(keys.SHARED) for key, _ in calls.read_all(store, marks)}
+            size_bytes += sum(one.size_bytes for one in batch if keys.uploads_in([one]) & marked)
+        if not size_bytes:
             return
-        size_bytes = sum(one.size_bytes for one in purged if keys.uploads_in([one]) & marked)
         silent = node_view.silent(node_view.statuses(store, config))
         waits = f" It needs all nodes, and waits for {listed(silent)}." if silent else ""
         click.echo(
@@ -100,15 +120,13 @@ def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> N
         click.echo("warning: no node has logged this delete", err=True)
 
 
-def _delete(store: Store, readings: Mapping[str, Reading], purge: bool, folder: str) -> int:
+def _delete(store: Store, readings: ByPath[Reading], purge: bool, folder: str) -> int:
     """Returns how many files were purged. All get one time, so they are one state of a folder."""
     purged, now = 0, time.time()
     with counting("deleted") as counter:
         counter.set_size(len(readings))
-        others, successes = successes_last(readings)
-        for batch in (*calls.in_batches(successes), *calls.in_batches(others)):
-            some = {path: readings[path] for path in batch}
-            gone, failed = naming.remove(store, some, purge=purge, deleted_at=now, folder=folder)
+        for batch in chain.from_iterable(map(batches_of, successes_first(readings))):
+            gone, failed = naming.remove(store, batch, purge=purge, deleted_at=now, folder=folder)
             calls.raise_failed("delete", batch, failed)
             purged += len(gone)
             counter.relative_update(len(batch))

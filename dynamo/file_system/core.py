@@ -32,6 +32,7 @@ from dynamo.files import outputs, paths
 from dynamo.files.catalog import calls, moves
 from dynamo.files.catalog.folders import check as check_rules
 from dynamo.files.catalog.folders import rules_left_behind
+from dynamo.files.catalog.spool import Spool
 from dynamo.files.publishing import Marks, outputs_of, successes_last
 from dynamo.files.streams import CompressedWriter, FileReader, FileWriter
 from dynamo.net.client import Client
@@ -439,16 +440,14 @@ class DynamoFileSystem(FileTree):
         names = [name for name, kind in found.items() if kind == "file" or not recursive]
         check_rules(self.store, names, adding=False)
         try:
-            readings = dict(calls.read_all(self.store, names))
+            readings = Spool(calls.read_all(self.store, names))
             if readings and "directory" in found.values():
                 self._log_deletion(found, readings, purge)
             outputs.remove(self.store, readings, purge=purge)
         finally:
             self._forget(found)
 
-    def _log_deletion(
-        self, paths: Iterable[str], readings: dict[str, Reading], purge: bool
-    ) -> None:
+    def _log_deletion(self, paths: Iterable[str], readings: Spool[Reading], purge: bool) -> None:
         folder = posixpath.commonpath(list(paths))
         size_bytes = sum(files.newest(path, one).size_bytes for path, one in readings.items())
         store = self.store
@@ -461,7 +460,7 @@ class DynamoFileSystem(FileTree):
 class _Copies:
     """Copies that a transaction makes when it is committed."""
 
-    def __init__(self, fs: FileTree, links: dict[str, moves.Link], callback: Callback) -> None:
+    def __init__(self, fs: FileTree, links: Spool[moves.Link], callback: Callback) -> None:
         self._fs = fs
         self._links = links
         self._callback = callback

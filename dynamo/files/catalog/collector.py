@@ -83,13 +83,16 @@ class Collector:
 
     def _drop_deleted(self, is_short_of_space: bool) -> int:
         kept_since = time.time() - self._keep_deleted_s
-        old = {
-            key: record
+        old = (
+            (key, record)
             for key, record in trash.under(self._store)
             if is_short_of_space or record.deleted_at <= kept_since
-        }
-        trash.drop(self._store, old)
-        return len(old)
+        )
+        dropped = 0
+        for batch in calls.in_batches(old):
+            trash.drop(self._store, dict(batch))
+            dropped += len(batch)
+        return dropped
 
     def _end_silent_leases(self) -> int:
         beats, held = self._records(keys.BEATS), self._records(keys.LEASES)

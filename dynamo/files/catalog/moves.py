@@ -9,7 +9,7 @@ failed ones. Call `paths.check_writable` first.
 """
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -18,6 +18,7 @@ import msgspec
 from dynamo.errors import CorruptData, FileMissing, Unreachable
 from dynamo.files.catalog import calls, contents, folders, keys, naming, sharing, trash
 from dynamo.files.catalog.conditional import Condition
+from dynamo.files.catalog.spool import ByPath, Spool, batches_of
 from dynamo.files.manifest import Manifest, manifests_in, newest
 from dynamo.store import Reading, Store
 
@@ -52,19 +53,19 @@ def move(store: Store, sources: Mapping[str, str], progress: Progress = int) -> 
     link(store, moves_of(store, sources), progress, moving=True)
 
 
-def moves_of(store: Store, sources: Mapping[str, str]) -> dict[str, Link]:
+def moves_of(store: Store, sources: Mapping[str, str]) -> Spool[Link]:
     """The links that move the files as they are now."""
     folders.check(store, sources.values(), adding=False)
-    return _links(store, sources)
+    return Spool(_links(store, sources))
 
 
-def copies_of(store: Store, sources: Mapping[str, str]) -> dict[str, Link]:
+def copies_of(store: Store, sources: Mapping[str, str]) -> Spool[Link]:
     """The links that make copies of the files as they are now."""
     renewed = partial(msgspec.structs.replace, modified_at=time.time(), writer=store.person)
-    return {
-        target: one._replace(manifest=renewed(one.manifest))
-        for target, one in _links(store, sources).items()
-    }
+    return Spool(
+        (target, one._replace(manifest=renewed(one.manifest)))
+        for target, one in _links(store, sources)
+    )
 
 
 def undelete(
@@ -87,7 +88,7 @@ def undelete(
 
 def link(
     store: Store,
-    links: Mapping[str, Link],
+    links: ByPath[Link],
     progress: Progress = int,
     *,
     moving: bool = False,
@@ -95,16 +96,15 @@ def link(
 ) -> None:
     """Make `links`, which are given by target. A `condition` is for each target."""
     failed = _link_all(store, links, progress, moving, condition)
-    calls.raise_failed("move" if moving else "copy", links, failed)
+    calls.raise_failed("move" if moving else "copy", list(links), failed)
 
 
-def delete_sources(store: Store, links: Mapping[str, Link]) -> None:
+def delete_sources(store: Store, links: ByPath[Link]) -> None:
     """Turn copies that `link` has made into moves."""
     failed: calls.Errors = {}
-    for targets in calls.in_batches(links):
-        now = store.multi_get(targets, r=calls.majority(store))
-        failed |= _delete_sources(store, {target: links[target] for target in targets}, now)
-    calls.raise_failed("move", links, failed)
+    for batch in batches_of(links):
+        failed |= _delete_sources(store, batch, store.multi_get(batch, r=calls.majority(store)))
+    calls.raise_failed("move", list(links), failed)
 
 
 def join(store: Store, target: str, manifest: Manifest, sources: Mapping[str, Reading]) -> None:
@@ -124,30 +124,28 @@ def join(store: Store, target: str, manifest: Manifest, sources: Mapping[str, Re
         calls.raise_failed("join", [target], naming.unconfirmed(store, {target: manifest}, why))
 
 
-def _links(store: Store, sources: Mapping[str, str]) -> dict[str, Link]:
-    readings = dict(calls.read_all(store, sources.values()))
-    for source in sources.values():
-        if source not in readings:
-            raise FileMissing(source)
-    return {
-        target: Link(source, readings[source], newest(source, readings[source]))
-        for target, source in sources.items()
-        if target != source
-    }
+def _links(store: Store, sources: Mapping[str, str]) -> Iterator[tuple[str, Link]]:
+    for batch in batches_of(sources):
+        readings = dict(calls.read_all(store, batch.values()))
+        for target, source in batch.items():
+            if source not in readings:
+                raise FileMissing(source)
+            if target != source:
+                yield target, Link(source, readings[source], newest(source, readings[source]))
 
 
 def _link_all(
     store: Store,
-    links: Mapping[str, Link],
+    links: ByPath[Link],
     progress: Progress,
     moving: bool,
     condition: Condition | None = None,
 ) -> calls.Errors:
     failed = folders.refusals(store, links, adding=False)
-    for targets in calls.in_batches(links):
-        batch = {target: links[target] for target in targets if target not in failed}
-        failed |= _link_batch(store, batch, moving, condition)
-        progress(len(targets))
+    for batch in batches_of(links):
+        permitted = {target: one for target, one in batch.items() if target not in failed}
+        failed |= _link_batch(store, permitted, moving, condition)
+        progress(len(batch))
     return failed
 
 

@@ -206,7 +206,7 @@ class Run:
 
     def _copy(self):
         source, target = self._some_file(also=["/out/part-00000"]), self._new_path()
-        links = moves.copies_of(self.store, {target: source})
+        links = dict(moves.copies_of(self.store, {target: source}).items())
         is_sound = self._promised.get(source) in among(links[target].reading.values)
         moves.link(self.store, links)
         if is_sound:

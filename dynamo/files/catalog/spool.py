@@ -1,0 +1,77 @@
+"""Keeps what was read of many files in a temporary file.
+
+A delete or a move first reads all manifests, so that a refusal changes nothing, and so that it
+leaves alone what is written later. Manifests contain small files, and need not fit in memory.
+"""
+
+import os
+import pickle
+import shutil
+import tempfile
+import weakref
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from typing import IO, Generic, TypeAlias, TypeVar
+
+from dynamo.files.catalog import calls
+
+SPARED = 0.1
+"""The share of the disk that stays free: a node may have its data there."""
+
+Value = TypeVar("Value")
+
+
+class Spool(Generic[Value]):
+    """Like a dict that can only be read from its start. The keys of `items` must differ.
+
+    >>> spool = Spool((str(number), number) for number in range(2500))
+    >>> len(spool), sum(number for _, number in spool.items())
+    (2500, 3123750)
+    """
+
+    def __init__(self, items: Iterable[tuple[str, Value]]) -> None:
+        self._file: IO[bytes] | None = None
+        self._batches: list[bytes | range] = []
+        """Each as a pickle, or as the place of that in the file. The first needs no file."""
+        self._count = 0
+        for batch in calls.in_batches(items):
+            data = pickle.dumps(batch)
+            self._batches.append(self._spill(data) if self._batches else data)
+            self._count += len(batch)
+
+    def _spill(self, data: bytes) -> bytes | range:
+        """On a full disk the batch stays in memory: deletes must work then."""
+        with suppress(OSError):
+            disk = shutil.disk_usage(tempfile.gettempdir())
+            if disk.free - len(data) < SPARED * disk.total:
+                return data
+            if self._file is None:
+                self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+                weakref.finalize(self, self._file.close)
+            start = self._file.tell()
+            if self._file.write(data) == len(data):
+                return range(start, start + len(data))
+        return data
+
+    def _load(self, batch: bytes | range) -> bytes:
+        if isinstance(batch, bytes):
+            return batch
+        assert self._file
+        return os.pread(self._file.fileno(), len(batch), batch.start)
+
+    def items(self) -> Iterator[tuple[str, Value]]:
+        for batch in self._batches:
+            yield from pickle.loads(self._load(batch))
+
+    def __iter__(self) -> Iterator[str]:
+        return (key for key, _ in self.items())
+
+    def __len__(self) -> int:
+        return self._count
+
+
+ByPath: TypeAlias = Mapping[str, Value] | Spool[Value]
+
+
+def batches_of(by_path: ByPath[Value]) -> Iterator[dict[str, Value]]:
+    return map(dict, calls.in_batches(by_path.items()))
