@@ -30,7 +30,15 @@ class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """0: the key is valid."""
     revoked_by: str = ""
     access_key: str = ""
-    """For a person's second key, with which S3 gateways act for them: what clients call it."""
+    """For a person's second key, with which S3 gateways act for them: what clients call it.
+
+    A *tool* has only such a key, and its buckets follow, as in "DY.../models/runs". A separate
+    field would not do: 0.2.0 would drop that, and the tool could read everything."""
+
+    @property
+    def buckets(self) -> tuple[str, ...]:
+        """The only ones that a tool may use. Empty for a person, who may use all."""
+        return tuple(self.access_key.split("/")[1:])
 
     @property
     def can_write(self) -> bool:
@@ -67,15 +75,10 @@ def encode(people: People) -> bytes:
 
 def add(store: Store, key: KeyFile, by: str = "", access_key: str = "") -> None:
     """Accept `key`; `by` is the name of the administrator. Raises `RequestError` if its name has a
-    valid key already, unless this is the one for an `access_key`."""
+    valid key already, unless this is the one for a person's `access_key`."""
 
     def change(reading: Reading) -> bytes:
         people = decode(reading.values)
-        if _valid(people, key.name) and not access_key:
-            raise RequestError(
-                f"{key.name} has a key already: revoke it first (`mapreduce keys revoke "
-                f"{key.name}`), or choose another name"
-            )
         person = Person(
             name=key.name,
             role=key.role,
@@ -84,6 +87,11 @@ def add(store: Store, key: KeyFile, by: str = "", access_key: str = "") -> None:
             added_by=by,
             access_key=access_key,
         )
+        if _valid(people, key.name) and (person.buckets or not access_key):
+            raise RequestError(
+                f"{key.name} has a key already: revoke it first (`mapreduce keys revoke "
+                f"{key.name}`), or choose another name"
+            )
         return encode({**people, key.public: person})
 
     update(store, KEY, change)
@@ -103,12 +111,12 @@ def revoke(store: Store, name: str, by: str = "") -> None:
     update(store, KEY, change)
 
 
-def revoke_access_keys(store: Store, by: str = "") -> list[str]:
-    """Revoke the keys of all S3 credentials. Returns the names of their people."""
+def revoke_access_keys(store: Store, by: str = "") -> list[Person]:
+    """Revoke the keys of all S3 credentials, and return them."""
     revoked = [one for one in everyone(store) if one.access_key and not one.revoked_at]
     if revoked:
         update(store, KEY, lambda now: encode(decode(now.values) | _as_revoked(revoked, by)))
-    return sorted({one.name for one in revoked})
+    return revoked
 
 
 def _as_revoked(keys: Iterable[Person], by: str) -> People:

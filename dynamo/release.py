@@ -33,6 +33,9 @@ signatures of calls with a recorded copy for each number. Its failure names the 
 - the name, module or attributes of a class or function of ours that the pickle of a job can refer
   to, such as the operations of a `Dataset`, or the steps that a pipeline compiles to (`job`).
 
+An exception: `Person.access_key` got the buckets of tools without a new number. 0.2.0 stores that
+string unchanged and refuses its credentials, so a number would protect nothing.
+
 A new number only keeps running processes apart. Data that an earlier release has stored must still
 be readable.
 

@@ -30,12 +30,14 @@ ROLES = [role.value for role in (Role.READER, Role.USER, Role.ADMIN)]
 CELLS: show.Cells = {
     "name": lambda person: person.name + " (S3)" * bool(person.access_key),
     "role": lambda person: person.role,
+    "buckets": lambda person: ", ".join(person.buckets) or "(all)",
     "added": lambda person: show.minute(person.added_at),
     "revoked": lambda person: show.minute(person.revoked_at),
 }
 ACCEPTED_S = 10.0
 """How long `add` waits for servers to accept the new key."""
 POLL_S = 0.2
+STILL_OPEN = "the servers still serve everyone: call `mapreduce keys require`"
 NEXT_KEY = "next.key"
 NOTICE_POLL_S = 0.5
 CONTINUE_S = 10.0
@@ -92,7 +94,7 @@ def init(rolling: bool, config: ClusterConfig) -> None:
     )
 
 
-def _new_name(_context: click.Context, _parameter: click.Parameter, value: str) -> str:
+def _new_name(value: str) -> str:
     if value == Role.SERVER:
         raise click.BadParameter("the servers of the cluster have this name")
     try:
@@ -102,7 +104,7 @@ def _new_name(_context: click.Context, _parameter: click.Parameter, value: str) 
 
 
 @keys_group.command(short_help="Make a key for a person.")
-@click.argument("name", callback=_new_name)
+@click.argument("name", callback=lambda _context, _parameter, value: _new_name(value))
 @click.option("--role", type=click.Choice(ROLES), default=Role.USER.value, show_default=True,
               help="What the key permits.")  # fmt: skip
 @click.option("-o", "--output", "to", type=click.Path(path_type=Path), metavar="FILE",
@@ -144,28 +146,50 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
     )
 
 
-@keys_group.command(short_help="Print a person's credentials for S3 clients.")
+@keys_group.command(short_help="Print S3 credentials for a person, or for a tool.")
 @click.argument("name")
+@click.option("--bucket", "buckets", multiple=True, metavar="BUCKET",
+              help="A bucket for the tool NAME, which reaches no others. Repeatable.")  # fmt: skip
+@click.option("--role", type=click.Choice([Role.READER.value, Role.USER.value]),
+              help="With --bucket: a user may also write.  [default: reader]")  # fmt: skip
 @json_option
 @config_file_option
-def s3(name: str, as_json: bool, config: ClusterConfig) -> None:
-    """Print the credentials of the person NAME for S3 clients, and the gateway's address, as
-    commands for a shell. Needs the servers' key.
+def s3(
+    name: str, buckets: tuple[str, ...], role: str | None, as_json: bool, config: ClusterConfig
+) -> None:
+    """Print the credentials of NAME for S3 clients, and the gateway's address, as commands for a
+    shell. Needs the servers' key.
 
-    They permit what the key of NAME permits, and end when it is revoked or the servers' key is
-    changed. Until then each call prints the same ones. A cluster without keys has the same
-    credentials for everyone.
+    A person's credentials permit what their key permits, so they read all buckets. With --bucket,
+    NAME is a tool without a key file, which reaches those buckets and nothing else.
+
+    Credentials end when NAME is revoked or the servers' key is changed. Until then each call prints
+    the same ones. A cluster without keys has the same credentials for everyone.
 
     \b
     Examples:
-      mapreduce keys s3 ann
       eval "$(mapreduce keys s3 ann)"
+      mapreduce keys s3 charts --bucket reports
+      mapreduce keys s3 tracker --bucket models --bucket runs --role user
     """
+    if role and not buckets:
+        raise click.UsageError("--role needs --bucket: a person has the role of their key")
+    if buckets and config.keys is None:
+        raise RequestError(
+            f"{config.path} has no keys, so everyone can use every bucket; --bucket needs "
+            "`mapreduce keys init`"
+        )
     issued = credentials.OPEN
     if config.keys is not None:
         own = _own_key(config, Role.SERVER)
+        if buckets and own.plain_until:
+            raise RequestError(STILL_OPEN)
         with open_store(config) as store:
-            issued, key = credentials.issue(store, own, name)
+            if buckets:
+                tool, its_role = _new_name(name), Role(role or Role.READER)
+                issued, key = credentials.issue_for_tool(store, own, tool, its_role, buckets)
+            else:
+                issued, key = credentials.issue(store, own, name)
         nodes = inspect.answering(config.node_addresses.values(), own)
         wait_for(lambda: inspect.answering(nodes, key) == nodes, ACCEPTED_S, POLL_S)
     settings = gateway_view.settings(first_gateway(config), *issued)
@@ -179,7 +203,7 @@ def s3(name: str, as_json: bool, config: ClusterConfig) -> None:
 @json_option
 @config_option
 def list_keys(as_json: bool, config: ClusterConfig) -> None:
-    """List the keys of people, the oldest first, also those that were revoked.
+    """List the keys of people and tools, the oldest first, also those that were revoked.
 
     \b
     Example:
@@ -188,7 +212,15 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
     _own_key(config, Role.READER)
     with open_store(config) as store:
         found = people.everyone(store)
-    value = [{**msgspec.structs.asdict(one), "revoked_at": one.revoked_at or None} for one in found]
+    value = [
+        {
+            **msgspec.structs.asdict(one),
+            "revoked_at": one.revoked_at or None,
+            "buckets": list(one.buckets) or None,
+            "access_key": one.access_key.partition("/")[0],
+        }
+        for one in found
+    ]
     show.answer(as_json, value, [show.table(CELLS, found)])
 
 
@@ -196,7 +228,7 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
 @click.argument("name")
 @config_option
 def revoke(name: str, config: ClusterConfig) -> None:
-    """Revoke the key of the person NAME. Needs the role admin.
+    """Revoke the key of the person or tool NAME. Needs the role admin.
 
     Servers refuse the key, and the S3 credentials of NAME, within seconds. Data and jobs of NAME
     stay.
@@ -316,7 +348,7 @@ class Rotation:
         """Make a new key, and let all servers accept it."""
         old = keyfiles.read(self._file)
         if old.plain_until:
-            raise RequestError("the servers still serve everyone: call `mapreduce keys require`")
+            raise RequestError(STILL_OPEN)
         self._check_all_answer(old)
         new = new_key(old.name, cluster=old.cluster)
         keyfiles.write(self._next, new)
@@ -336,9 +368,15 @@ class Rotation:
     def _revoke_access_keys(self) -> None:
         """They follow from the old key, so whoever knows that could still act as their people."""
         with Client(self._config.node_addresses.values(), key=self._file) as store:
-            if names := people.revoke_access_keys(store, Role.SERVER):
-                listed = ", ".join(names)
-                click.echo(f"{listed}: S3 credentials revoked; `mapreduce keys s3` makes new ones")
+            revoked = people.revoke_access_keys(store, Role.SERVER)
+        if listed := ", ".join(sorted({one.name for one in revoked if not one.buckets})):
+            click.echo(f"{listed}: S3 credentials revoked; `mapreduce keys s3` makes new ones")
+        for tool in (one for one in revoked if one.buckets):
+            options = (f"--bucket={bucket}" for bucket in tool.buckets)
+            again = shlex.join(
+                ["mapreduce", "keys", "s3", tool.name, *options, "--role", tool.role]
+            )
+            click.echo(f"{tool.name}: S3 credentials revoked; `{again}` makes new ones")
 
     def _let_accept(self, old: KeyFile, new: KeyFile) -> None:
         self._store(replace(old, servers=(old.public, new.public)))

@@ -61,7 +61,7 @@ def list_all(call: Call) -> Reply:
         name
         for name in (folder[1:-1] for folder in folders)
         if name.startswith(query.get("prefix", "")) and name > query.get("continuation-token", "")
-        if names.marker_of(name) and not name.startswith("_")
+        if names.marker_of(name) and not name.startswith("_") and call.may_use(name)
     )
     markers = {name: names.marker_of(name) for name in found[:most]}
     made_at = {

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from dynamo.s3.bodies import Arrival, Body, Steps
+from dynamo.s3.errors import S3Error
 from dynamo.s3.messages import Reply, Request
 from dynamo.store import Store
 
@@ -18,8 +19,19 @@ class Call(NamedTuple):
     request: Request
     body: Body
     store: Store
+    buckets: tuple[str, ...] = ()
+    """A tool may use only these, although `store` reads all. Empty for a person."""
     strict_listings: bool = False
     """As in `GatewayConfig`."""
+
+    def may_use(self, bucket: str) -> bool:
+        return not self.buckets or bucket in self.buckets
+
+    def check_access(self, bucket: str) -> None:
+        """The error does not tell whether the bucket exists."""
+        if not self.may_use(bucket):
+            name, own = self.store.person, ", ".join(self.buckets)
+            raise S3Error("AccessDenied", f"{name} may not use the bucket {bucket!r}, only {own}")
 
 
 Run = Callable[[Call], Reply | Steps[Reply]]

@@ -10,6 +10,7 @@ from dynamo import keyfiles, people
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.client import Client
 from dynamo.s3 import credentials
+from dynamo.s3.credentials import Grant
 from dynamo.s3.errors import S3Error
 from dynamo.store import Store
 
@@ -24,6 +25,8 @@ Connect = Callable[[KeyFile | str], Client]
 class Caller(NamedTuple):
     may_write: bool
     store: Store
+    buckets: tuple[str, ...]
+    """As in `Grant`."""
 
 
 class Callers:
@@ -36,7 +39,7 @@ class Callers:
         self.own = connect(str(path or ""))
         """The client with the servers' key."""
         self._servers: KeyFile | None = None
-        self._keys: dict[str, KeyFile] = {}
+        self._grants: dict[str, Grant] = {}
         self._clients: dict[str, Client] = {}
         """Both by access key."""
         self._read_at = -FRESH_S
@@ -52,24 +55,24 @@ class Callers:
             if access_key != credentials.OPEN.access_key:
                 raise _unknown("this cluster has no keys: use `anyone` as access key and secret")
             return credentials.OPEN.secret
-        self._refresh(self._path, FRESH_S if access_key in self._keys else UNKNOWN_S)
-        self._key_of(access_key)
+        self._refresh(self._path, FRESH_S if access_key in self._grants else UNKNOWN_S)
+        self._grant_of(access_key)
         assert self._servers
         return credentials.of(self._servers, access_key).secret
 
     def caller(self, access_key: str) -> Caller:
         """Call it when the signature is checked: it connects."""
         if self._path is None:
-            return Caller(True, self.own)
+            return Caller(True, self.own, ())
         with self._lock:
-            key = self._key_of(access_key)
+            key, buckets = self._grant_of(access_key)
             if access_key not in self._clients:
                 self._clients[access_key] = self._connect(key)
-            return Caller(key.role.includes(Role.USER), self._clients[access_key])
+            return Caller(key.role.includes(Role.USER), self._clients[access_key], buckets)
 
-    def _key_of(self, access_key: str) -> KeyFile:
-        if key := self._keys.get(access_key):
-            return key
+    def _grant_of(self, access_key: str) -> Grant:
+        if grant := self._grants.get(access_key):
+            return grant
         raise _unknown("it may be revoked; `mapreduce keys s3 NAME` prints the valid one")
 
     def _refresh(self, path: Path, age_s: float) -> None:
@@ -84,10 +87,10 @@ class Callers:
         finally:
             self._reading.release()
 
-    def _use(self, servers: KeyFile, keys: dict[str, KeyFile]) -> None:
+    def _use(self, servers: KeyFile, grants: dict[str, Grant]) -> None:
         with self._lock:
-            self._servers, self._keys = servers, keys
-            revoked = [self._clients.pop(one) for one in self._clients.keys() - keys.keys()]
+            self._servers, self._grants = servers, grants
+            revoked = [self._clients.pop(one) for one in self._clients.keys() - grants.keys()]
         for client in revoked:
             client.close()
 

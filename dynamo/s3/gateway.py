@@ -5,7 +5,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from dynamo import addresses
-from dynamo.s3 import checksums, completion, routes, signatures
+from dynamo.s3 import buckets, checksums, completion, routes, signatures
 from dynamo.s3.bodies import Body
 from dynamo.s3.call import Call
 from dynamo.s3.callers import Callers
@@ -44,7 +44,10 @@ class Gateway:
         of_file = checksums.BY_HEADER if route.run is completion.complete else ()
         headers = {name: value for name, value in request.headers.items() if name not in of_file}
         body = Body(headers, claim.payload, signer)
-        return route, Call(request, body, caller.store, self._strict_listings)
+        call = Call(request, body, caller.store, caller.buckets, self._strict_listings)
+        if route.run is not buckets.list_all:
+            call.check_access(request.bucket)
+        return route, call
 
     def _check_host(self, header: str) -> None:
         try:

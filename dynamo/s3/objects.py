@@ -167,6 +167,7 @@ def source_of(call: Call) -> moves.Link:
     bucket, _, key = text.removeprefix("/").partition("/")
     if not key:
         raise S3Error("InvalidArgument", f"{SOURCE} must be BUCKET/KEY, in URL encoding")
+    call.check_access(bucket)
     source = find(call.store, bucket, key)
     wanted = {name: headers.get(f"{SOURCE}-{name}", "") for name in conditions.HEADERS}
     if not conditions.is_modified(wanted, etag_of(source.manifest), source.manifest.modified_at):

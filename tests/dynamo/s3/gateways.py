@@ -78,8 +78,8 @@ class Gateways:
         self.command("keys", "add", name, "--role", role, "-o", self.folder / f"{name}.key")
         return self.credentials(name)
 
-    def credentials(self, name):
-        settings = json.loads(self.command("keys", "s3", name, "--json"))
+    def credentials(self, name, *options):
+        settings = json.loads(self.command("keys", "s3", name, *options, "--json"))
         return settings["AWS_ACCESS_KEY_ID"], settings["AWS_SECRET_ACCESS_KEY"]
 
     def url(self, gateway="plain"):

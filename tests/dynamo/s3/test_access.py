@@ -226,9 +226,12 @@ def one_node(folder, settings=""):
 def test_a_new_key_of_the_servers_ends_all_credentials(tmp_path):
     with running(one_node(tmp_path, "keys = keys")):
         cluster = Gateways(load(tmp_path / "cluster.ini"))
-        assert "ann: S3 credentials revoked" in cluster.command("keys", "rotate", "--now")
+        cluster.credentials("charts", "--bucket", "reports")
+        said = cluster.command("keys", "rotate", "--now")
+        assert "ann: S3 credentials revoked" in said
+        assert "`mapreduce keys s3 charts --bucket=reports --role reader`" in said
         with cluster.store() as store:
-            assert [bool(one.revoked_at) for one in people.everyone(store)] == [False, True]
+            assert [bool(one.revoked_at) for one in people.everyone(store)] == [False, True, True]
         with closing(boto(cluster.url(), *cluster.ann)) as s3:
             assert code_of(s3.list_buckets) == "InvalidAccessKeyId"
         with closing(boto(cluster.url(), *cluster.credentials("ann"))) as s3:

@@ -38,8 +38,12 @@ def gateway(request):
 
 @pytest.fixture
 def run(cluster, gateway):
+    return runner(cluster, gateway, "ann")
+
+
+def runner(cluster, gateway, *who):
     """Runs a program with the settings of docs/guides/s3.md."""
-    lines = cluster.command("keys", "s3", "ann").splitlines()
+    lines = cluster.command("keys", "s3", *who).splitlines()
     settings = dict(line.removeprefix("export ").split("=") for line in lines)
     settings |= {
         "AWS_ENDPOINT_URL": cluster.url(gateway),
@@ -148,6 +152,20 @@ def test_rclone_syncs_and_checks(run, s3, bucket, tmp_path):
     run("rclone", "check", tmp_path, f"store:{bucket}")
     assert keys_in(s3, bucket) == list(contents)[:-1]
     assert read(s3, bucket, "large") == LARGE
+
+
+def test_rclone_and_aws_work_in_the_one_bucket_of_a_tool(cluster, s3, bucket, tmp_path):
+    run = runner(cluster, "plain", "mirror", "--bucket", "mirrored", "--role", "user")
+    aws = partial(run, aws_of_version_2(), "--endpoint-url", cluster.url(), "s3")
+    (tmp_path / "large").write_bytes(LARGE)
+    run("rclone", "sync", "--s3-upload-cutoff", "5M", tmp_path, "store:mirrored")
+    aws("mv", "s3://mirrored/large", "s3://mirrored/moved")
+    assert read(s3, "mirrored", "moved") == LARGE
+    assert run("rclone", "lsf", "store:") == "mirrored/\n"
+    with pytest.raises(AssertionError, match="may not use the bucket"):
+        run("rclone", "lsf", f"store:{bucket}")
+    with pytest.raises(AssertionError, match="may not use the bucket"):
+        aws("ls", f"s3://{bucket}")
 
 
 def test_rclone_uploads_what_a_job_counts_and_polars_reads(
