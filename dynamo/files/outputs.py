@@ -39,7 +39,7 @@ def move(store: Store, links: ByPath[Link], progress: Progress) -> None:
 def remove(store: Store, readings: ByPath[Reading], *, purge: bool = False) -> None:
     """Delete the files that were read."""
     now = time.time()  # with one time, they are one state of their folder for `undelete`
-    for group in filter(None, successes_first(readings)):
+    for group in successes_first(readings):
         failed: calls.Errors = {}
         for batch in batches_of(group):
             failed |= naming.remove(store, batch, purge=purge, deleted_at=now)[1]

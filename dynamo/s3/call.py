@@ -19,10 +19,10 @@ class Call(NamedTuple):
     request: Request
     body: Body
     store: Store
-    buckets: tuple[str, ...] = ()
-    """A tool may use only these, although `store` reads all. Empty for a person."""
     strict_listings: bool = False
     """As in `GatewayConfig`."""
+    buckets: tuple[str, ...] = ()
+    """A tool may use only these, although `store` reads all. Empty for a person."""
 
     def may_use(self, bucket: str) -> bool:
         return not self.buckets or bucket in self.buckets

@@ -44,7 +44,7 @@ class Gateway:
         of_file = checksums.BY_HEADER if route.run is completion.complete else ()
         headers = {name: value for name, value in request.headers.items() if name not in of_file}
         body = Body(headers, claim.payload, signer)
-        call = Call(request, body, caller.store, caller.buckets, self._strict_listings)
+        call = Call(request, body, caller.store, self._strict_listings, caller.buckets)
         if route.run is not buckets.list_all:
             call.check_access(request.bucket)
         return route, call

@@ -192,7 +192,7 @@ def test_a_manifest_that_a_program_publishes_twice_counts_as_copied(store):
 
 def test_two_equal_moves_at_once_lose_nothing(store):
     write(store, "/a", ONE)
-    links = moves._links(store, {"/b": "/a"})
+    links = moves.moves_of(store, {"/b": "/a"})
     moves.move(store, {"/b": "/a"})
     with pytest.raises(Unreachable, match="its source was purged or moved"):
         moves.link(store, links, moving=True)

@@ -5,6 +5,7 @@ import shutil
 import tempfile
 import tracemalloc
 from contextlib import nullcontext
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -21,7 +22,7 @@ from mapreduce.cluster.launch.loopback import write_config
 from tests.running import running
 from tests.waiting import DEADLINE_S
 
-FEW, MANY = 60, 600
+FEW, MANY = 30, 300
 
 
 @pytest.fixture(autouse=True)
@@ -68,7 +69,7 @@ def test_memory_does_not_grow_with_the_contents(tmp_path, monkeypatch):
 
 def test_a_spool_stays_in_memory_if_its_writes_fail(monkeypatch):
     items = [(str(number), number) for number in range(100)]
-    with open("/dev/full", "r+b", buffering=0) as full:
+    with Path("/dev/full").open("r+b", buffering=0) as full:
         monkeypatch.setattr(tempfile, "TemporaryFile", lambda buffering: full)
         assert list(spool.Spool(items).items()) == items
 

@@ -1,5 +1,6 @@
 """How compare-and-set fails on real nodes that are down or full, and after a wrong clock."""
 
+import shutil
 import time
 from types import SimpleNamespace
 
@@ -95,7 +96,8 @@ def test_on_full_disks_a_lock_is_read_and_a_plain_delete_releases_it(config):
         servers.down(str, only=[f"node-{late}"])
         version = store.compare_and_set("lock", None, b"ann")
 
-    config.path.write_text(roomy.replace("[cluster]", "[cluster]\nreserve_mb = 1000000000"))
+    disk_mb = shutil.disk_usage(config.path).total >> 20
+    config.path.write_text(roomy.replace("[cluster]", f"[cluster]\nreserve_mb = {disk_mb}"))
     with running(config), connect(config, prefer=late) as store:
         wait_until(lambda: isinstance(error_of(store.put, "more", b"x"), ReadOnly), "full disks")
         refusal = error_of(store.compare_and_set, "lock", version, None)
