@@ -217,7 +217,7 @@ def test_an_interrupted_copy_or_move_leaves_success_only_beside_all_parts(call, 
 
 
 def delete_by_command(fs):
-    deletion._delete(fs.store, fs.store.multi_get(whole(b"")), purge=False)
+    deletion._delete(fs.store, fs.store.multi_get(whole(b"")), purge=False, folder="")
 
 
 @pytest.mark.parametrize("error", STOPS)
