@@ -28,10 +28,12 @@ DIGEST_DIGITS = 16
 
 
 class ListedFile(msgspec.Struct, frozen=True, array_like=True):
-    """A file in a list. The JSON of a complete one is just its path."""
+    """A file in a list. The JSON of a complete, plain one is just its path."""
 
     path: str
     missing: Missing = COMPLETE
+    delta_columns: tuple[str, ...] | None = None
+    """As in `Slice`. The log of a table is not uploaded."""
 
 
 def is_stored(missing: Missing) -> bool:
@@ -62,7 +64,7 @@ def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifes
 def as_list(entries: Mapping[str, ListedFile]) -> bytes:
     """The contents of a list. `entries` are by name."""
     return msgspec.json.encode(
-        {name: one.path if one.missing == COMPLETE else one for name, one in entries.items()}
+        {name: one.path if one == ListedFile(one.path) else one for name, one in entries.items()}
     )
 
 

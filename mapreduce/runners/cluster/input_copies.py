@@ -95,14 +95,14 @@ def find(
     copies: dict[str, Copy] = {}
     lists: dict[str, bytes] = {}
     equals: Counter[str] = Counter()
-    for text, (folder, members) in groups.items():
+    for text, (folder, members, columns) in groups.items():
         entries = {}
         for name, file in members.items():
             if (real := real_path(file)) not in copies:
                 digest = digests.get(unnamed[real].source, "")
                 path = _path_of_copy(folder or "", name, digest, equals)
                 copies[real] = replace(unnamed[real], path=path)
-            entry = uploads.ListedFile(copies[real].path, copies[real].missing)
+            entry = uploads.ListedFile(copies[real].path, copies[real].missing, columns.get(name))
             entries["" if folder is None else name] = entry
         if folder is None and entry.missing == COMPLETE:
             paths[text] = entry.path

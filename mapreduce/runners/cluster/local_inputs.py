@@ -28,6 +28,8 @@ class Group(NamedTuple):
     """The name of the local folder; None for a single file."""
     files: dict[str, Path]
     """The files by their names in the folder, in the order in which a job reads them."""
+    delta_columns: dict[str, tuple[str, ...] | None]
+    """See `Slice`, by the same names."""
 
 
 def among(store: Store, given: Iterable[str]) -> list[str]:
@@ -93,6 +95,7 @@ def group(given: str) -> Group:
         log.warning("%s: %s", given, lake_tables.warning(found[0].table_format))
     files = {file.name or Path(given).name: Path(file.path) for file in found}
     if Path(given).is_file():
-        return Group(None, files)
+        return Group(None, files, {})
     folder, _ = split_glob(given, os.path.lexists)
-    return Group(Path(os.path.abspath(folder)).name, files)  # noqa: PTH100  # a link keeps its name
+    name = Path(os.path.abspath(folder)).name  # noqa: PTH100  # a link keeps its name
+    return Group(name, files, {file.name: file.delta_columns for file in found})

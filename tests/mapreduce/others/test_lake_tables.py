@@ -7,10 +7,11 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from dynamo.store import MemoryStore
 from mapreduce import Dataset
 from mapreduce.data import inputs
 from mapreduce.errors import JobError
-from mapreduce.runners.cluster import local_inputs
+from mapreduce.runners.cluster import input_copies, local_inputs
 from tests.mapreduce.data.inputs import places
 
 deltalake = pytest.importorskip("deltalake")
@@ -104,6 +105,10 @@ def test_columns_that_the_table_lacks_are_internal(tmp_path, monkeypatch):
     [file] = tmp_path.glob("*.parquet")
     pq.write_table(pa.Table.from_pylist([rows[0] | {"_change_type": "insert"}]), file)
     assert read(tmp_path) == rows
+    store = MemoryStore()
+    input_copies.upload(store, copies := input_copies.find(store, [str(tmp_path)], False), False)
+    [split] = inputs.plan("store", [inputs.InputSpec(*copies.paths)], store, split_bytes=None)
+    assert split.slices[0].delta_columns == ("_own",)
     monkeypatch.setitem(sys.modules, "deltalake", None)
     assert read(tmp_path) == rows
 
