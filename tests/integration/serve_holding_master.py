@@ -9,6 +9,7 @@ sooner than others do. If that folder has a file `keep` at its start, any finish
 that fails is worth keeping.
 """
 
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -24,7 +25,8 @@ from mapreduce.reuse import reuser
 from mapreduce.scheduling.scheduler import Policy
 from tests.waiting import wait_until
 
-HELD_FROM = "/part-00001"
+HELD = re.compile(r"/part-00001\Z|^/table/day=[13]/part-")
+"""The second part of an output, or of a load of `tests.integration.table_history`."""
 POLICY = Policy(worker_timeout_s=2.0)
 
 
@@ -34,7 +36,7 @@ class HoldingClient(Client):
     hold: Path
 
     def _write_many(self, items: Mapping[str, bytes | None], options: Any) -> dict[str, Written]:
-        held = {key: items[key] for key in items if key.endswith(HELD_FROM) and items[key]}
+        held = {key: items[key] for key in items if HELD.search(key) and items[key]}
         others = {key: items[key] for key in items.keys() - held.keys()}
         written = super()._write_many(others, options)
         if held:

@@ -4,13 +4,16 @@ import datetime
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pyarrow
 import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError, JobFailed
+from tests.mapreduce import s3
 from tests.waiting import DEADLINE_S
 
 INLINE = {"runner": "inline"}
@@ -195,3 +198,43 @@ def test_files_without_a_header_are_not_added_to_files_with_one(name, is_update,
     with pytest.raises(JobFailed, match="leave header=no out"):
         dataset.write(tmp_path, format=f"{name}:header=no", append=True, runner="inline")
     assert Dataset.read(tmp_path).collect(runner="inline") == rows
+
+
+@pytest.mark.parametrize("first", [[], ["Mon"]])
+def test_values_that_the_disk_confuses_fail_before_the_commit(table, first, monkeypatch):
+    monkeypatch.setattr(FolderOutput, "_confuses", lambda *names: True)
+    load(table, [{"day": day, "n": 1} for day in first])
+    before, how = files_in(table), {"append": True} if first else {"overwrite": True}
+    with pytest.raises(JobFailed, match="'day=mon' and 'day=Mon' for one name"):
+        load(table, [{"day": day, "n": 1} for day in {"Mon", "mon"}.difference(first)], **how)
+    assert files_in(table) == before
+
+
+def test_the_disk_is_asked_whether_it_confuses_names(tmp_path):
+    (tmp_path / "a").touch()
+    assert FolderOutput(tmp_path)._confuses("b", "B") == (tmp_path / "A").exists()
+
+
+def test_a_new_day_walks_the_table_twice(table, monkeypatch):
+    load(table, [{"day": 1, "n": 1}], append=True)
+    listed, iterdir = [], Path.iterdir
+    monkeypatch.setattr(Path, "iterdir", lambda path: listed.append(path.name) or iterdir(path))
+    load(table, [{"day": 2, "n": 1}], **PARTITIONS)
+    assert listed.count("day=1") == 2
+
+
+@pytest.mark.slow
+def test_a_new_day_in_a_bucket_takes_no_request_for_each_old_one(monkeypatch):
+    table, requests, system = s3.new_folder(), [], type(s3.client())
+    send = system._call_s3
+    monkeypatch.setattr(system, "_call_s3", lambda *a, **k: requests.append(a) or send(*a, **k))
+
+    def requests_for(day):
+        requests.clear()
+        load(table, [{"day": day, "n": 1}], format="jsonlines", **PARTITIONS)
+        return len(requests)
+
+    requests_for(1)
+    second = requests_for(2)
+    s3.client().pipe({f"{table}/day={day}/part-00000.jsonl": b"{}\n" for day in range(3, 30)})
+    assert 0 < requests_for(30) <= second

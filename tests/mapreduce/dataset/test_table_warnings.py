@@ -7,6 +7,7 @@ import pytest
 from mapreduce import Dataset
 
 INLINE = {"runner": "inline"}
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
@@ -57,3 +58,37 @@ def test_a_join_warns_if_its_keys_cannot_match(left, right, warns, broadcast, ca
     one, other = (Dataset.from_items([{"k": key} for key in keys]) for keys in (left, right))
     one.join(other, on="k", broadcast=broadcast).collect(**INLINE)
     assert ("never match" in capsys.readouterr().err) == warns
+
+
+MANY = [{"hour": "07", "n": number} for number in range(3000)]
+
+
+@pytest.mark.parametrize("format", ["parquet", "csv"])
+@pytest.mark.parametrize(
+    ("rows", "warning"),
+    [
+        (MANY[:2000], ""),
+        ([{"hour": "08", "n": 1, "more": 2}], ""),
+        (MANY[:1], "shrunk partitions of t: hour=07 from"),
+        (hours(7), "hour=7 beside hour=07"),
+        ([{"hour": "08", "N": 1}], "'n', and have 'N' instead"),
+    ],
+)
+def test_a_load_warns_only_if_it_does_not_suit_the_table(rows, warning, format, capsys):
+    for loaded in MANY, rows:
+        load("t", loaded, format=format, overwrite="partitions")
+    said = capsys.readouterr().err
+    assert warning in said if warning else not said
+
+
+def test_a_load_warns_if_it_rejects_all_rows(tmp_path, capsys):
+    (tmp_path / "in.csv").write_text("n\none\ntwo\n")
+    Dataset.read("in.csv", types={"n": int}, on_error="reject").write("t", append=True, **INLINE)
+    assert "no row to t, and has rejected 2, mostly for 'n does" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("hour", "warns"), [(7, True), ("07", False), (8, False)])
+def test_a_partition_that_is_spelled_otherwise_is_named(hour, warns, capsys):
+    load("t", hours("07"))
+    Dataset.read("t", partitions={"hour": hour}).collect(**INLINE)
+    assert ("hour=07 is not read" in capsys.readouterr().err) == warns
