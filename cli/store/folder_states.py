@@ -20,6 +20,7 @@ from dynamo.files import paths
 from dynamo.files.catalog import trash
 from dynamo.files.manifest import Manifest
 from mapreduce.data.locations import SUCCESS
+from mapreduce.data.outputs.listed import FILES
 from mapreduce.data.outputs.parts import made_by_commit, tag_in
 
 Kept = tuple[str, trash.Deleted]
@@ -159,6 +160,16 @@ class _Outputs:
         for stay in stays:
             if is_success(stay.path):
                 self._runs[stay.path.removesuffix(f"/{SUCCESS}")].add(stay.manifest.modified_at)
+        lists = {
+            (stay.path, stay.manifest.modified_at) for stay in stays if stay.path.endswith(FILES)
+        }
+        self._listed = {
+            stay.path: folder
+            for stay in stays
+            for folder in paths.parents(stay.path)
+            if (f"{folder}/{FILES}", stay.manifest.modified_at) in lists
+        }
+        """Path -> its output, if that has the format "files", where any name may be a job's."""
         for table in {self._folder(stay.path) for stay in stays if tag_in(stay.path)}:
             self._runs.pop(table, None)
         self._present = self._by_folder(stay for stay in stays if not stay.kept)
@@ -202,7 +213,7 @@ class _Outputs:
         """The output whose commit makes a file of this name; "" if there is none."""
         outputs = (folder for folder in paths.parents(path) if folder in self._runs)
         own = (one for one in outputs if made_by_commit([path.removeprefix(f"{one}/")]))
-        return max(own, key=len, default="")
+        return max(own, key=len, default=self._listed.get(path, ""))
 
     def _run(self, stay: _Stay) -> float | None:
         """The time of the commit that has made a file; None if it is not known."""

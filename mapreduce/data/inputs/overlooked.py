@@ -10,15 +10,17 @@ import re
 from collections.abc import Iterable, Iterator
 from contextvars import ContextVar
 
-_DATA = re.compile(r"_(?!(rejected|lock|backup|temporary)-|SUCCESS\.).*\.\w+")
+from mapreduce.data.outputs.parts import is_part
+
+_DATA = re.compile(r"_(?!(lock|backup|temporary)-|SUCCESS\.).*\.\w+")
 
 
 def looks_like_data(name: str) -> bool:
     """
-    >>> [looks_like_data(one) for one in ("_DSC1.jpg", "._a.jpg", "_SUCCESS", "_rejected-1.jsonl")]
+    >>> [looks_like_data(one) for one in ("_DSC1.jpg", "._a.jpg", "_SUCCESS", "_a-m-00000.csv")]
     [True, False, False, False]
     """
-    return _DATA.fullmatch(name) is not None
+    return _DATA.fullmatch(name) is not None and not is_part(name)
 
 
 class Overlooked(dict[tuple[str, str], list[str]]):

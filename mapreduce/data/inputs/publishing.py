@@ -99,9 +99,13 @@ def check_listing(folder: str, names: Collection[str], pattern: str = "") -> Non
             check_folder(f"{folder}/{below}".removesuffix("/") or "/", paths.__contains__)
 
 
-def check_same(given: str, first: Iterable[str], second: Iterable[str]) -> None:
-    """Raise `InCommit` if two listings of the input `given` have different parts."""
-    if parts_among(first) != parts_among(second):
+def check_same(
+    given: str, first: Iterable[str], second: Iterable[str], listed: Iterable[str] = ()
+) -> None:
+    """Raise `InCommit` if two listings of the input `given` have different parts, or different
+    files in the folders `listed`, where any name may be that of a part."""
+    differing, folders = set(first) ^ set(second), tuple(f"{one}/" for one in listed)
+    if parts_among(differing) or any(path.startswith(folders) for path in differing):
         raise _changed(given)
 
 

@@ -8,12 +8,14 @@ import mapreduce.data.inputs.uploads as uploads
 from dynamo import files
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import calls
-from dynamo.files.publishing import Marks, outputs_of
+from dynamo.files.paths import parents
+from dynamo.files.publishing import Marks, marked, outputs_of
 from dynamo.store import Reading, Store
 from mapreduce.data.formats.ranges import READ_ON_BYTES
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.locations import is_open_file
+from mapreduce.data.outputs.listed import FILES
 from mapreduce.data.parallel import in_parallel
 from mapreduce.data.slices import COMPLETE, Slice
 from mapreduce.errors import JobError, NotUploaded
@@ -42,14 +44,14 @@ class StoreSource:
 
     def _of_one_commit(self, path: str) -> list[InputFile]:
         """Tasks can read replaced files, so nothing else would notice those of two commits."""
-        folder, exact, names = _found(self._store, path)
+        folder, exact, names, listed = _found(self._store, path)
         parts = publishing.parts_among(names)
-        if replaced_files.is_temporary(path) or ((exact or names) and not parts):
+        if replaced_files.is_temporary(path) or ((exact or names) and not (parts or listed)):
             return self._looked_up(folder, exact, names)
-        marks = Marks(self._store, {folder, *outputs_of(parts)})
+        marks = Marks(self._store, {folder, *listed, *outputs_of(parts)})
         marks.check()
         try:
-            publishing.check_same(path, names, _found(self._store, path)[2])
+            publishing.check_same(path, names, _found(self._store, path)[2], listed)
             return self._looked_up(folder, exact, names)
         finally:
             marks.check_unchanged(self._store, ())
@@ -142,13 +144,13 @@ def paths_of(store: Store, path: str) -> list[str]:
     >>> paths_of(store, "/logs/*/1.txt")
     ['/logs/june/1.txt', '/logs/may/1.txt']
     """
-    _, exact, names = publishing.between_commits(lambda: _found(store, path))
+    _, exact, names, _ = publishing.between_commits(lambda: _found(store, path))
     return [*exact, *names]
 
 
-def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str]]:
-    """The path without its glob, the file at that path, if any, and the other files that an input
-    names. Raises `InputMissing`."""
+def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str], set[str]]:
+    """The path without its glob, the file at that path, if any, the other files that an input
+    names, and their outputs of the format "files". Raises `InputMissing`."""
 
     def exists(name: str) -> bool:
         return bool(store.get(name).values) or any(store.list(name + "/", limit=1))
@@ -164,8 +166,10 @@ def _found(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str]]
     in_parallel(look, lambda: names.extend(store.list(folder + "/")))
     names = [name.removeprefix(folder + "/") for name in names]
     if exact and not names:
-        return folder, exact, []
+        return folder, exact, [], set()
     publishing.check_listing(folder, names, pattern)
     publishing.check_above(folder, exists)
     remedy = "`dynamo ls /` lists the files in the store"
-    return folder, exact, [f"{folder}/{name}" for name in select(path, names, pattern, remedy)]
+    paths = [f"{folder}/{name}" for name in select(path, names, pattern, remedy)]
+    listed = marked((f"{folder}/{name}" for name in names), FILES)
+    return folder, exact, paths, listed and listed & {one for p in paths for one in parents(p)}

@@ -83,7 +83,9 @@ class StoreOutput(Output):
             }
             self.mark()
             if self.file_list:
-                self.mark(FILES, self.file_list)
+                own = files.of_small_file(self.file_list, self._owner)
+                own = msgspec.structs.replace(own, modified_at=success.modified_at)
+                files.publish_new(self._store, {self._path(FILES): own})
             files.publish_new(self._store, visible)
         files.publish_new(self._store, {self._path(SUCCESS): success})
         self.unmark()

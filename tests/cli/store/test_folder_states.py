@@ -6,7 +6,7 @@ import pytest
 
 from dynamo.files.catalog import naming
 from dynamo.files.smallfiles import write_many
-from mapreduce.data.outputs import open_output
+from mapreduce.data.outputs import listed, open_output
 from mapreduce.data.outputs.parts import tag_for, tagged
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.data.outputs.updates import TableUpdate
@@ -126,3 +126,17 @@ def test_only_files_that_were_there_together_return(dynamo, store):
         done(dynamo("delete", path))
     assert "left 1 file" in done(dynamo("undelete", "/d")).stderr
     assert contents(store) == last
+
+
+def test_named_files_of_two_runs_are_not_mixed(dynamo, store):
+    write_many(store, {"/out/.mine": b"mine"})
+    states = []
+    for run in "old", "new":
+        output, names = StoreOutput(store, "/out", run), ["same.png", f"may/{run}.png"]
+        output.file_list = listed.encoded(names)
+        output.replace(run, [output.write(one, "", [(run.encode(), 1)]) for one in names], {})
+        states.append(contents(store))
+    dynamo("undelete", "/out")
+    assert contents(store) == states[1]
+    done(dynamo("undelete", "/out", "--replace"))
+    assert contents(store) == states[0]

@@ -4,9 +4,11 @@ from itertools import count
 
 import pytest
 
+from dynamo import files
 from dynamo.errors import DynamoError
+from mapreduce.data.inputs.store import StoreSource
 from mapreduce.data.outputs import listed
-from tests.mapreduce.data.outputs.places import place_of
+from tests.mapreduce.data.outputs.places import StorePlace, place_of
 from tests.mapreduce.data.outputs.test_replace import SUMMARY, written
 
 OLD = {"a/b.png": b"old", "c": b"old", "same": b"old"}
@@ -47,3 +49,20 @@ def test_a_failure_of_any_write_loses_nothing(kind, then, tmp_path):
         if not was_cut:
             break
     assert number > 8
+
+
+def commit(place, run, contents):
+    place.output.file_list = listed.encoded(contents)
+    place.output.replace(run, written(place, contents), SUMMARY)
+
+
+def test_a_listing_that_meets_a_commit_has_the_files_of_one_run(monkeypatch):
+    commit(place := StorePlace(), "first", {"a/1": b"old"})
+
+    def after_a_commit(*arguments):
+        monkeypatch.undo()
+        commit(place, "second", {"a/1": b"new", "a/2": b"new"})
+        return files.stat_many(*arguments)
+
+    monkeypatch.setattr(files, "stat_many", after_a_commit)
+    assert [one.name for one in StoreSource(place.store).find("/out", 1)] == ["a/1", "a/2"]
