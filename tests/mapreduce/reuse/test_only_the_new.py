@@ -2,6 +2,8 @@
 
 import os
 import resource
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,15 @@ from mapreduce import Cluster, Dataset
 from mapreduce.reuse import versions
 
 pytestmark = pytest.mark.slow
+
+SHOUTING = """
+from mapreduce import Dataset
+def shout(line):
+    "Runs in one task for each file."
+    return line.upper()
+how = dict(reuse=True, overwrite=True, task_per_file=True, runner="inline")
+print(Dataset.read("in").map(shout).write("out", **how).summary["steps"][0]["map"]["reused"])
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -67,3 +78,11 @@ def test_a_raised_limit_brings_a_skipped_record_to_all_later_stages(capsys):
     for limit_gib, expected in (8, ("a", 2)), (8, ("a", 0)), (128, ("ab", 1)):
         assert written(letters, memory_limit_bytes=limit_gib << 30, **how) == expected
         assert ("skipped records: 1" in capsys.readouterr().err) == (limit_gib == 8)
+
+
+def test_a_word_in_a_docstring_does_not_tie_results_to_their_numbers():
+    Path("shouting.py").write_text(SHOUTING)
+    Path("in").mkdir()
+    for reused, name in enumerate("ba"):
+        Path("in", name).write_text(name)
+        assert int(subprocess.check_output([sys.executable, "shouting.py"])) == reused
