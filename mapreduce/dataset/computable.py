@@ -219,7 +219,8 @@ class Computable(Generic[T_co]):
         Returns the job's result, which reads the items back from the files.
 
         - `format` is an output format (docs/reference/formats.md#output). By default it follows the
-          extension of `output`; otherwise it is text, or Parquet with `partition_by`.
+          extension of `output`; otherwise it is text, or Parquet with `partition_by`. "files"
+          writes each pair (name, bytes or Path) as a file: see docs/guides/files.md.
         - `partition_by` names fields of the rows. Each of their values gets a folder such as
           `year=2024`.
         - `files=N` writes N files with equally many items, in order, as after `repartition(N)`;
