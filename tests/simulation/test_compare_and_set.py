@@ -3,6 +3,7 @@ plausible mistakes."""
 
 from dataclasses import replace
 from functools import partial
+from itertools import count
 
 import pytest
 
@@ -17,6 +18,7 @@ from dynamo.protocol.messages import (
     Item,
     Put,
     Round,
+    RoundReply,
     StageChange,
     Verdict,
     Winner,
@@ -402,6 +404,30 @@ def test_a_caller_whose_version_is_still_there_has_not_won_before(monkeypatch):
     stage.is_lost = lambda envelope: False
     stage.until(lambda: stage.bob.verdict)
     assert stage.bob.verdict is Verdict.YES
+
+
+def test_a_slow_clock_catches_up_with_busy_callers_whose_ballots_it_hears_late():
+    now = 0.0
+    call = Call(Put(0, (Item(KEY, b"A"),), 0.0), "", 1, Doubts(), lambda: now, lambda: now)
+    while call.next_request(1).round.ballot <= (others := int((now + 300) * BALLOTS_PER_S)):
+        now += 0.1
+        call.is_ended_by(RoundReply(1, Verdict.AGAIN, promised=others))
+        assert now < 0.5
+
+
+def test_a_clock_that_is_ahead_does_not_wait_behind_all_later_callers():
+    stage, ids = Stage(), count(1)
+
+    def next_round(reply=None):
+        ballot = int(stage.world.wall * BALLOTS_PER_S) + next(ids)
+        stage.send("n1", Get(next(ids), (KEY,), round=Round(ballot, 0, 1, stage.world.wall)))
+        return True
+
+    stage.world.network.receivers["other"] = next_round
+    for _ in range(4):
+        next_round()
+    stage.ann.skew_s = 300.0
+    assert stage.create(stage.ann, via="n1") is Verdict.YES
 
 
 def fill(stage, *names):

@@ -57,8 +57,8 @@ class Setbacks:
         self._key, self._is_write = request.key, isinstance(request, Put)
         self._began_at = time.monotonic()
         self._outbid = 0
-        self._has_run = False
-        """True once a node has answered a try with `AGAIN`."""
+        self._answered_s = 0.0
+        """How long after the start a node last answered `AGAIN`; 0.0 if none has."""
         self._quorum: ErrorReply | None = None
         self.full: ErrorReply | None = None
         """The latest refusal because of full disks."""
@@ -67,9 +67,10 @@ class Setbacks:
     def add(self, outcome: RoundReply | ErrorReply | DynamoError) -> None:
         after_s = time.monotonic() - self._began_at
         if isinstance(outcome, DynamoError):
-            self.latest = outcome
+            if isinstance(outcome, RequestError) or after_s >= 2 * self._answered_s:
+                self.latest = outcome  # a silence is the cause only if it took most of the time
         elif isinstance(outcome, RoundReply):
-            self._has_run = True
+            self._answered_s = after_s
             self._outbid += bool(outcome.promised)
             self.latest = self._interruption(outcome, after_s)
         else:
@@ -94,7 +95,7 @@ class Setbacks:
         cause, key = self.latest, self._key
         if isinstance(cause, RequestError):
             # A node whose reply was lost has had the same reason to refuse.
-            if not (may_have_written and self._has_run):
+            if not (may_have_written and self._answered_s):
                 raise cause
         elif self.full and not may_have_written:
             raise (NoRoomToSet if self._is_write else NoRoomToSettle)(key, self.full)

@@ -67,7 +67,7 @@ class Call:
         self._first_ballot = 0
         self._ballot = 0
         self._outbid: tuple[int, float] | None = None
-        """The highest ballot of others that is known, and since when."""
+        """The highest ballot of others that is known, and when this call was first outbid."""
         self.needs_round = bool(settle or isinstance(request, Put) or doubts.ballot(request.key))
         """A look would miss a write of this client that is accepted and not committed."""
         self._looks = not self.needs_round
@@ -91,7 +91,8 @@ class Call:
         return msgspec.structs.replace(request, id=id, round=one)
 
     def _ballot_of_others(self) -> int:
-        """Their clocks may be ahead of ours, and have gone on since we were outbid."""
+        """Their clocks may be ahead of ours, and have gone on since we were outbid. Counting from
+        the first time gives a call more lead with each loss, so a slow clock does not starve."""
         if self._outbid is None:
             return 0
         ballot, at = self._outbid
@@ -116,6 +117,7 @@ class Call:
                 self._doubts.settle(self._request.key, self._ballot)
             return True
         self._looks = False
-        if reply.promised > self._ballot_of_others():
-            self._outbid = reply.promised, self._monotonic()
+        if reply.promised:
+            ballot, at = self._outbid or (0, self._monotonic())
+            self._outbid = max(ballot, reply.promised), at
         return False

@@ -29,10 +29,14 @@ from dynamo.protocol.messages import (
 )
 from dynamo.protocol.paxos import round as rounds
 from dynamo.protocol.paxos.acceptor import Acceptor
+from dynamo.protocol.paxos.caller import BALLOTS_PER_S
 from dynamo.protocol.requests.pending import RequestContext
 
 WAITING_LIMIT = 1000
 """Rounds that one node holds at the same time. `Settings.pending_bytes` limits their values."""
+OVERTAKING_S = 1
+"""A round goes before waiting ones only if its ballot is at most so much earlier. Otherwise a
+caller whose clock is ahead would wait for as long as others keep coming."""
 
 
 class _Pending:
@@ -119,6 +123,9 @@ class Proposer(Requester):
         if not round.ballot:
             return self._start(pending, now)
         if (waiting := self._waiting.get(pending.request.key)) is not None:
+            highest = waiting[-1].round.ballot if waiting else 0
+            if round.ballot < highest - OVERTAKING_S * BALLOTS_PER_S:
+                return self._end(pending, RoundReply(0, Verdict.AGAIN, promised=highest))
             insort(waiting, pending, key=lambda one: one.round.ballot)
             return []
         self._waiting[pending.request.key] = [pending]

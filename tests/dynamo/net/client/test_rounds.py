@@ -2,10 +2,12 @@
 
 from concurrent.futures import Future
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
-from dynamo.errors import NotPermitted, OutcomeUnknown, Unreachable
+from dynamo.errors import NotPermitted, OutcomeUnknown, Overloaded, Unreachable
+from dynamo.net.client import round_errors
 from dynamo.net.client.rounds import Rounds
 from dynamo.protocol.messages import Get, Item, Put, RoundReply, Verdict
 
@@ -45,3 +47,14 @@ def test_a_refused_write_does_not_settle_an_unknown_one():
     write(rounds, Unreachable("no reply"), OutcomeUnknown)
     write(rounds, NotPermitted("a reader"), NotPermitted)
     assert [read_is_a_round(rounds) for _ in range(2)] == [True, False]
+
+
+@pytest.mark.parametrize(("outbid_at", "cause"), [(9.9, Overloaded), (0.1, Unreachable)])
+def test_the_error_names_what_has_taken_most_of_the_time(outbid_at, cause, monkeypatch):
+    clock = SimpleNamespace(monotonic=iter([0.0, outbid_at, 10.0]).__next__)
+    monkeypatch.setattr(round_errors, "time", clock)
+    setbacks = round_errors.Setbacks(Get(0, ("key",)))
+    setbacks.add(RoundReply(0, Verdict.AGAIN, promised=7))
+    setbacks.add(Unreachable("no answer"))
+    with pytest.raises(cause):
+        setbacks.raise_error(may_have_written=False)
