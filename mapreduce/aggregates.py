@@ -112,7 +112,7 @@ def partial_total(values: Iterable[Any]) -> PartialTotal:
             if type(term) is float and math.isfinite(term):
                 floats.append(term)
             else:
-                others = add(others, term)
+                others = add(others, int(term) if type(term) is bool else term)
     sums = exact_sums(floats) or (0.0,) if floats else ()
     return PartialTotal(sums if others is None else (*sums, others))
 

@@ -69,7 +69,7 @@ USED_ONLY_IN = {
     "paramiko": ("mapreduce.data.remote.ssh_transport",),
     "cloudpickle": ("mapreduce.usercode.shipping.pickling",),
     "lz4": ("dynamo.files.manifest", "mapreduce.data.codecs"),
-    "pyarrow": named("mapreduce.data", "formats.arrow formats.parquet shuffle.tables"),
+    "pyarrow": named("mapreduce.data", "columnar formats.arrow formats.parquet shuffle.tables"),
     "pyinstrument": ("mapreduce.diagnostics.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),

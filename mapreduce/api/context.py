@@ -96,6 +96,10 @@ class Context:
     """Internal: those of the tables that the user's code has returned so far."""
     output_types: KnownTypes | None = field(default=None, repr=False)
     """Internal: those of its results, if its code tracks them, as that of a `Dataset` does."""
+    memory_bytes: int = field(default=256 << 20, repr=False, compare=False, kw_only=True)
+    """Internal: the job's option of that name."""
+    reasons_for_rows: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
+    """Internal: why tables of a `Dataset` have become rows in this task."""
 
     def __post_init__(self) -> None:
         if type(self.params) is dict:

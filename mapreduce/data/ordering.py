@@ -42,6 +42,12 @@ class Ordering(NamedTuple):
     group_key: Callable[[Any], Any] | None = None
     sort_values: bool | Callable[[Any], Any] = False
 
+    @property
+    def directions(self) -> Iterable[bool]:
+        """For each part of a key in a table, True if it descends. The only `sort_key` that tables
+        meet is that of `Dataset.sort`, which lists them."""
+        return getattr(self.sort_key, "reverse", itertools.repeat(self.descending))
+
     def sorted(self, keys: Collection[Any]) -> list[Any]:
         """Distinct keys in order. Raises `BadPair` for keys that can't be compared."""
         rank = self.ranking(shape_of(keys))

@@ -23,7 +23,8 @@ class LineForm(msgspec.Struct, frozen=True, array_like=True):
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
     """One run of a map attempt for one partition, stored under `blocks` keys. It is sorted by key;
-    only in parts, if plain Python wrote it and almost all keys are distinct.
+    only in parts, if plain Python wrote it and almost all keys are distinct. The tables of a
+    `Dataset` need not be sorted.
 
     `records` counts values; `size_bytes` is the size before compression. If `lines` is set, the
     piece consists of lines of that form, sorted by the bytes of their keys. If `is_table`, its

@@ -4,7 +4,9 @@ from collections.abc import Iterator
 from itertools import compress, repeat
 
 from mapreduce.api import Pair
+from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.data.formats import Batch
+from mapreduce.data.formats.contract import TableBatch
 from mapreduce.data.shuffle.sizes import sampled_size
 
 Record = tuple[int, str, Pair]
@@ -46,9 +48,9 @@ class Reservoir:
         """Add records, of which some are kept."""
         start, self.seen = self.seen, self.seen + batch.size
         self._drop_high_ranks()
-        ranks = list(map(_RANKS.__and__, range(start * _STEP, self.seen * _STEP, _STEP)))
-        taken = list(map(self._below.__gt__, ranks))
-        self._records += zip(compress(ranks, taken), repeat(path), batch.chosen(taken))
+        if places := self._places(start, batch):
+            ranks = ((start + place) * _STEP & _RANKS for place in places)
+            self._records += zip(ranks, repeat(path), batch.chosen(places))
         self.batches += 1
         self.largest = max(self.largest, batch.size)
         if self.seen >= self._measure_at:
@@ -56,6 +58,16 @@ class Reservoir:
             if sampled_size(self._records) > self._memory_bytes:
                 self._most = max(1, len(self._records) // 2)
                 self._drop_high_ranks()
+
+    def _places(self, start: int, batch: Batch) -> list[int]:
+        """Those of the records to keep. `start` is the number of the batch's first record."""
+        if isinstance(batch, TableBatch) and has_kernels():
+            import numpy
+
+            numbers = numpy.arange(start, self.seen, dtype="uint64")
+            return list(map(int, numpy.flatnonzero(numbers * _STEP & _RANKS < self._below)))
+        ranks = map(_RANKS.__and__, range(start * _STEP, self.seen * _STEP, _STEP))
+        return list(compress(range(batch.size), map(self._below.__gt__, ranks)))
 
     def _drop_high_ranks(self) -> None:
         """Lower the limit of ranks until at most `most` records are expected below it."""

@@ -4,10 +4,21 @@ import inspect
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
+from dynamo.store import Store
+from mapreduce.api import JOB_INPUTS, Step
 from mapreduce.data.formats import FILES, by_ending
 from mapreduce.data.locations import KEYS
-from mapreduce.dataset import compiler, layout, records, results, sizes, time_forms, writers
+from mapreduce.dataset import (
+    compiler,
+    explanation,
+    layout,
+    records,
+    results,
+    sizes,
+    sources,
+    time_forms,
+    writers,
+)
 from mapreduce.dataset.nodes import Node, Source, in_order
 from mapreduce.dataset.operations import Operation
 from mapreduce.errors import JobError
@@ -20,6 +31,9 @@ Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
 Rewrite = Callable[[list[Step]], list[Step]]
 """Returns the steps to run in place of the compiled ones."""
+
+WITH_TABLES = "\0pickle with tables"
+"""In the place of a format: a temporary output for a dataset, in which tables stay tables."""
 
 _OF_RUN = ("runner", "processes", "cluster", "progress")
 _OF_WRITE = ("file_size", "rejects", "overwrite", "append")
@@ -63,7 +77,11 @@ def job_of(
         raise JobError(
             "the format files writes a file for each item: leave out files=N and file_size"
         )
-    writer, written = writers.writer_for(output_format, output, is_partitioned)
+    writer, written = (
+        (records.PackTables(), "pickle")
+        if output_format == WITH_TABLES
+        else writers.writer_for(output_format, output, is_partitioned)
+    )
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]
@@ -96,7 +114,7 @@ def run(
 
 def persisted(last: Node, options: Options) -> Source:
     """Run the job, and return the source that reads its items."""
-    job, how = prepared(last, options, "", "pickle")
+    job, how = prepared(last, options, "", WITH_TABLES)
     check_has_inputs(last)
     result = job.run(**how)
     report(result)
@@ -149,41 +167,19 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
 
 def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
     has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
-    if has_choice and how.get("runner") == "cluster":
-        from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
-
-        return sizes.by_files(last, cluster_of(how.get("cluster")).store)
-    return sizes.by_files(last, None)
+    return sizes.by_files(last, _store(how) if has_choice else None)
 
 
-def explained(job: Job) -> str:
-    """The steps of a job for people."""
-    lines = []
-    for number, step in enumerate(job.steps, 1):
-        needs = [f"{name}={value}" for name in NEEDS if (value := getattr(step, name, 0))]
-        lines.append(f"step {number}" + (f" ({', '.join(needs)})" if needs else ""))
-        for given in inputs_in(step.inputs):
-            mapper: Any = given.mapper or step.mapper
-            lines.append(f"  map     {_described(given, job)}: {mapper.__name__}")
-        lines += (f"  gets    all of {_described(Input(one), job)}" for one in step.broadcast)
-        if step.reducer is not None:
-            combines = ["combine"] * (step.combiner is not None)
-            how = [*combines, *["total order"] * step.total_order, f"reducers={step.reducers}"]
-            lines.append(f"  shuffle {', '.join(how)}")
-            lines.append(f"  reduce  {getattr(step.reducer, '__name__', '')}")
-    return "\n".join(lines)
+def _store(how: Options) -> Store | None:
+    """Where the files are; None: on this machine."""
+    if how.get("runner") != "cluster":
+        return None
+    from mapreduce.runners.cluster.client import cluster_of  # it brings gevent and zerorpc
+
+    return cluster_of(how.get("cluster")).store
 
 
-NEEDS = ("cpus", "memory", "gpus", "concurrency")
-
-
-def _described(given: Input, job: Job) -> str:
-    match given.path:
-        case Step():
-            return f"step {next(n for n, one in enumerate(job.steps, 1) if one is given.path)}"
-        case Items():
-            return f"{given.path.count:,} items"
-        case Result():
-            return "a stored result"
-        case _:
-            return "the job's inputs" if given.path is JOB_INPUTS else str(given.path)
+def explained(last: Node, options: Options) -> str:
+    """The steps that an action would run. It looks at the names of the files."""
+    job, how = prepared(last, options, "", "pickle")
+    return explanation.explain(job, lambda given: sources.has_tables(given, lambda: _store(how)))

@@ -4,6 +4,7 @@ Map tasks fold blocks of items into partial results, which reduce tasks fold in 
 folds are exact, so no result depends on where blocks and tasks begin.
 """
 
+import contextlib
 import functools
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -14,13 +15,16 @@ import mapreduce.aggregates as aggregates
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import CANONICAL, canonical
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.wanted import Columns, ColumnTypes, Wanted
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.shuffle.tables.key_ranges import KeyRange
 from mapreduce.dataset import remembered, spread
 from mapreduce.dataset.arguments import check_choice
 from mapreduce.dataset.batches import lists
-from mapreduce.dataset.fields import Field, function_of, names_in
+from mapreduce.dataset.fields import Field, function_of, key_columns, names_in
 from mapreduce.dataset.operations import Function, Items, Operation, check_function, fail
 from mapreduce.errors import JobError
 from mapreduce.snapshots import IMMUTABLE, snapshot
@@ -47,7 +51,7 @@ def _total(of_any: Callable[[Iterable[Any]], Any], values: Sequence[Any]) -> Any
     return sum(values) if _are_integers(map(type, values)) else of_any(values)
 
 
-_are_integers = frozenset([int]).issuperset
+_are_integers = frozenset([int, bool]).issuperset
 _FOLDS = {
     "count": _Fold(sum, sum),
     "sum": _Fold(
@@ -62,6 +66,8 @@ _FOLDS = {
     "median": _Fold(spread.partial_tally, functools.partial(spread.quantile, 0.5)),
 }
 _QUANTILE = "quantile"
+_IN_TABLES = frozenset(["count", "sum", "mean", "min", "max"])
+"""Those of `columnar.folds`."""
 
 
 def _fold(name: str) -> _Fold:
@@ -132,6 +138,7 @@ class PartialRows(Operation):
 
     keys: tuple[Function, ...]
     columns: tuple[_Column, ...]
+    folds_tables = True
 
     @property
     def label(self) -> str:
@@ -147,13 +154,22 @@ class PartialRows(Operation):
             return None
         keys, results = self._fields()
         names = dict.fromkeys([*keys, *(field for field, _ in results if field is not None)])
+        return Wanted(tuple(names))
 
-        def takes_columns(types: ColumnTypes) -> bool:
-            from mapreduce.data.formats.arrow.column_folds import can_fold  # it needs pyarrow
+    @property
+    def keeps_tables(self) -> bool:
+        return bool(self.wanted(None)) and all(one.fold in _IN_TABLES for one in self.columns)
 
-            return bool(types) and can_fold(keys, results, types)
-
-        return Wanted(tuple(names), takes_columns=takes_columns)
+    def of_table(self, table: ItemTable) -> ItemTable:
+        keys, results = self._fields()
+        row = table.row(field for field, _ in results if field is not None)
+        groups = columnar.groups.Groups(table.with_layout(key_columns(table, keys)))
+        partials = []
+        for field, fold in results:
+            with _about_column(field):
+                column = None if field is None else row[field]
+                partials.append(columnar.folds.FOLDS[fold].partial(column, groups))
+        return ItemTable.of((groups.keys.layout, tuple(partials)), groups.count)
 
     def _fields(self) -> tuple[list[str], list[tuple[str | None, str]]]:
         """The fields of the key, and the field and fold of each result."""
@@ -161,19 +177,6 @@ class PartialRows(Operation):
         return keys, [(next(iter(names_in(one.of)), None), one.fold) for one in self.columns]
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
-        of_rows = functools.partial(self._of_rows, context=context)
-        if self.wanted(None) is None:
-            yield from of_rows(items)
-            return
-        for kind, same in itertools.groupby(items, type):
-            if kind is Columns:
-                from mapreduce.data.formats.arrow.column_folds import ColumnFolder
-
-                yield from ColumnFolder(*self._fields()).pairs((one.table for one in same), of_rows)
-            else:
-                yield from of_rows(same)
-
-    def _of_rows(self, items: Items, context: Context) -> Iterator[Pair]:
         folds = [_fold(one.fold).partial for one in self.columns]
         for block in lists(self._keyed(items, context), BLOCK_ITEMS):
             groups: dict[Any, tuple[Any, list[Any]]] = {}
@@ -220,10 +223,30 @@ class FinalRows(Operation):
                 row[name] = fold.final([partial])
             yield row
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         chosen = (name for name, fold in self.folds if fold in ("min", "max"))
-        return self.apply(items, context), remembered.after_sums(types, (*self.key_names, *chosen))
+        return remembered.after_sums(types, (*self.key_names, *chosen))
+
+    @property
+    def keeps_tables(self) -> bool:
+        return all(fold in _IN_TABLES for _, fold in self.folds)
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        pairs, groups = keys.grouped()
+        row = dict(zip(self.key_names, groups.keys.layout))
+        for (name, fold), partials in zip(self.folds, pairs.values.layout):
+            with _about_column(name):
+                row[name] = columnar.folds.FOLDS[fold].final(partials, groups)
+        return ItemTable.of(row, groups.count)
 
 
 def _folded(folds: Sequence[Callable[[Any], Any]], rows: Iterable[Any]) -> tuple[Any, ...]:
     return tuple([fold(column) for fold, column in zip(folds, zip(*rows))])
+
+
+@contextlib.contextmanager
+def _about_column(name: str | None) -> Iterator[None]:
+    try:
+        yield
+    except NeedsRows as reason:
+        raise NeedsRows(f"the column {name!r} {reason}") from None

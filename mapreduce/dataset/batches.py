@@ -8,7 +8,9 @@ from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.data import batching
+from mapreduce.data import batching, columnar
+from mapreduce.data.columnar.stream import Part, TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.shuffle import Results
 from mapreduce.dataset import remembered
@@ -114,6 +116,7 @@ class ToTables(InBatches):
     size: int
     budget_bytes: int = 0
     holds = False  # `plain` copies each row at once
+    keeps_tables = True
 
     def apply(self, items: Items, context: Context) -> Items:
         return self.typed(items, KnownTypes(), context)[0]
@@ -122,6 +125,13 @@ class ToTables(InBatches):
         rows = (tabular.plain(tabular.as_row(item)) for item in items)
         batches = lists(rows, self.size, self.budget_bytes)
         return (_tables().table_of(batch, types.text) for batch in batches), types
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        def convert(table: ItemTable) -> list[Any]:
+            return [_tables().table_of_columns(table.row(), types.text)]
+
+        cut = tables.batch(self.size, self.budget_bytes)
+        return iter(cut.map(convert, lambda rows: self.typed(rows, types, tables.context)[0]))
 
 
 @dataclass(frozen=True)
@@ -177,6 +187,18 @@ class ToRows(MakesTimes):
     def apply(self, items: Items, context: Context) -> Items:
         rows_of = functools.partial(_tables().rows_of, in_pandas=self.in_pandas)
         return itertools.chain.from_iterable(map(rows_of, items))
+
+    def in_tables(self, items: Items, context: Context) -> TableStream:
+        """The same rows, for operations that keep tables."""
+
+        def part_of(table: Any) -> Part:
+            try:
+                return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
+            except NeedsRows as reason:
+                context.reasons_for_rows.update(reason.args)
+                return self.apply(iter([table]), context)
+
+        return TableStream(map(part_of, filter(len, items)), context)
 
 
 class Schemas(Operation):

@@ -1,12 +1,18 @@
 """The mappers and reducers of a dataset's steps. Each runs a chain of operations."""
 
 import functools
+import itertools
 from collections.abc import Sequence
 
-from mapreduce.api import TaskObject
+from mapreduce.api import Context, TaskObject
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.batches import ToRows
 from mapreduce.dataset.field_types import Typed
+from mapreduce.dataset.fields import names_in
 from mapreduce.dataset.groups import AllValues
-from mapreduce.dataset.operations import First, Items, Operation
+from mapreduce.dataset.operations import First, Items, KeyBy, Operation
 from mapreduce.dataset.records import Values
 from mapreduce.snapshots import IMMUTABLE, snapshot
 from mapreduce.usercode import current
@@ -46,11 +52,11 @@ class _Method(OwnMethod):
         self.converted = {
             name for one in chain.operations if isinstance(one, Typed) for name in one.types
         }
+        self.wanted = _wanted(chain.operations, None, _gains_from_tables(chain.operations))
+        self.wanted_for_keys = _wanted_for_keys(chain.operations)
         match chain.operations:
             case [Values(), *rest]:
                 self.of_values = functools.partial(self._run, begun=1)
-                for operation in reversed(rest):
-                    self.wanted = operation.wanted(self.wanted)
             case [AllValues() as first, *rest] if not any(type(one) is First for one in rest):
                 # The groups of sorted pairs are counted at their end, which `First` never reaches.
                 self.of_pairs = lambda pairs: self._run(first.of_pairs(pairs), begun=1)
@@ -68,16 +74,67 @@ class _Method(OwnMethod):
         current.set_input_known(knows_input)
         for at, operation in enumerate(operations):
             if knows_input and operation.mixes_files:
-                items, knows_input = current.input_known_before(items), False
+                items, knows_input = _input_known_before(items), False
             if (are_shared and operation.may_change) or (are_reused and operation.holds):
                 items, are_shared, are_reused = _copies(items), False, False
             if at >= begun:
-                items, types = operation.typed(items, types, context)
+                items, types = _apply(operation, operations[at + 1 :], items, types, context)
             are_shared |= operation.shares
             are_reused |= operation.shares or operation.reuses
         context.output_types = types
         return items
 
 
+def _apply(
+    operation: Operation,
+    following: Sequence[Operation],
+    items: Items,
+    types: KnownTypes,
+    context: Context,
+) -> tuple[Items, KnownTypes]:
+    """Tables begin at a source or at `ToRows`, and end at an operation that doesn't keep them."""
+    if isinstance(items, TableStream):
+        if operation.keeps_tables:
+            return operation.of_tables(items, types), operation.types_after(types, context)
+        items = iter(items)
+    # Tables are gathered, which would call the user's function for batches that nobody needs.
+    is_lazy = isinstance(operation, ToRows) and any(one.stops_early for one in following)
+    if isinstance(operation, ToRows) and not is_lazy and _gains_from_tables(following):
+        return operation.in_tables(items, context), types
+    return operation.typed(items, types, context)
+
+
+def _gains_from_tables(operations: Sequence[Operation]) -> bool:
+    on_tables = itertools.takewhile(lambda one: one.keeps_tables, operations)
+    return any(not one.only_passes_tables for one in on_tables)
+
+
+def _wanted(operations: Sequence[Operation], wanted: Wanted | None, as_tables: bool) -> Wanted:
+    """What a chain needs of its input, if `wanted` is needed of its results."""
+    if not (operations and isinstance(operations[0], Values)):
+        return Wanted(as_tables=as_tables)
+    for operation in reversed(operations[1:]):
+        wanted = operation.wanted(wanted)
+    return (wanted or Wanted())._replace(as_tables=as_tables)
+
+
+def _wanted_for_keys(operations: Sequence[Operation]) -> Wanted:
+    """The sample for a sort by fields needs only these."""
+    match operations:
+        case [*before, KeyBy(key=key)] if names := tuple(dict.fromkeys(names_in(key))):
+            return _wanted(before, Wanted(names), _gains_from_tables(operations))
+    return Wanted()
+
+
+def _input_known_before(items: Items) -> Items:
+    if not isinstance(items, TableStream):
+        return current.input_known_before(items)
+    parts = items.map_rows(current.input_known_before).parts
+    return TableStream(current.input_known_before(parts), items.context)
+
+
 def _copies(items: Items) -> Items:
+    """The items of a table are new objects anyway."""
+    if isinstance(items, TableStream):
+        return items.map_rows(_copies)
     return (item if type(item) in IMMUTABLE else snapshot(item) for item in items)

@@ -166,7 +166,7 @@ class _Compiler:
 
     def stored(self, streams: Sequence[_Stream]) -> _Stream:
         """Make a step that writes the items. Returns the stream that reads them."""
-        return _Stream(Input(self.written(streams, records.Pack())), (records.Unpack(),))
+        return _Stream(Input(self.written(streams, records.PackTables())), (records.Unpack(),))
 
     def written(
         self, streams: Sequence[_Stream], writer: Operation, *, makes_files: bool = False

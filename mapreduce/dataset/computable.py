@@ -12,6 +12,7 @@ from mapreduce.dataset import (
     aggregation,
     batch_formats,
     batches,
+    explanation,
     frames,
     iteration,
     operations,
@@ -199,7 +200,9 @@ class Computable(Generic[T_co]):
         """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
         those of dicts. `options` are those of `collect`."""
         import_pandas()
-        return frames.frame_of(self.collect(runner=runner, **options), columns)
+        result = actions.run(self._node, {"runner": runner, **options}, None, actions.WITH_TABLES)
+        report(result)
+        return frames.frame_of_parts(list(result._frames()), columns)
 
     def write(
         self,
@@ -249,9 +252,8 @@ class Computable(Generic[T_co]):
 
     def explain(self, *, runner: Runner | None = None, **options: Any) -> None:
         """Print the steps that an action would run with these `options`, which are those of
-        `collect`."""
-        job, _ = actions.prepared(self._node, {"runner": runner, **options}, "", "pickle")
-        print(actions.explained(job))
+        `collect`. [tables] and [rows] mark where items begin to travel as such."""
+        print(actions.explained(self._node, {"runner": runner, **options}))
 
     def to_job(
         self,
@@ -285,4 +287,4 @@ class Computable(Generic[T_co]):
         return sizes.by_files(self._node, store, inputs)
 
     def __repr__(self) -> str:
-        return f"<Dataset>\n{actions.explained(self.to_job(format='pickle'))}"
+        return f"<Dataset>\n{explanation.explain(self.to_job(format='pickle'))}"

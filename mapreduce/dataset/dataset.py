@@ -26,6 +26,7 @@ from mapreduce.dataset import (
     batch_formats,
     batches,
     chance,
+    conditions,
     directions,
     field_types,
     frames,
@@ -74,13 +75,6 @@ class Dataset(Computable[T_co]):
     >>> words = Dataset.from_items(["To be or", "not to be"]).flat_map(str.split)
     >>> words.count_by(str.lower).top(2, key=lambda pair: pair[1]).collect(runner="inline")
     [('be', 2), ('to', 2)]
-
-    `needs` of an operation are `cpus`, `memory` and `gpus` for each of its tasks, as for `Step`.
-    Its function may be `async def`; each task then runs up to `concurrency` calls at a time. A
-    `key` is a function of an item, the name of a field, or a list of names. `options` of an action
-    are the parameters of `Job` and `Job.run`. The default `runner` is "local", or the one that has
-    persisted an input. With `times="pandas"`, the timestamps and durations of files and tables have
-    pandas' types. Bad arguments raise `JobError`.
 
     An *item* is any object that can be pickled. A *pair* is a tuple of a key and a value, and a
     *row* is an item with named fields, such as a dict. Many methods share these arguments:
@@ -137,8 +131,9 @@ class Dataset(Computable[T_co]):
 
         Of Parquet files, only the `columns` and the fields of `types` are read. Columns are also
         left out if `select`, `count_by`, `aggregate` or an action such as `sum` directly follows a
-        `read` without `types`, and names fields instead of functions. `count` then reads only the
-        footers. With `skip_bad_records` or `--limit`, whole rows are read.
+        `read` without `types`, or its filters by expressions, and names fields instead of
+        functions. `count` without a filter reads only the footers.
+        With `skip_bad_records` or `--limit`, whole rows are read.
         """
         if format is not None:
             formats.reading(sources.with_header(format))
@@ -214,11 +209,23 @@ class Dataset(Computable[T_co]):
         """
         return self._call(operations.FlatMap, function, needs)
 
-    def filter(self, function: Callable[[T_co], object], **needs: Any) -> Dataset[T_co]:
+    def filter(
+        self, function: Callable[[T_co], object] | conditions.Expression, **needs: Any
+    ) -> Dataset[T_co]:
         """The items for which `function` returns a true value.
+
+        It may also be a `pyarrow.compute.Expression` of the fields, which keeps tables as tables.
+        That has pyarrow's meaning: a row for which it is null is dropped.
+
+        >>> from pyarrow.compute import field
+        >>> orders = Dataset.from_items([{"price": 3}, {"price": None}, {"price": 8}])
+        >>> orders.filter(field("price") > 5).collect(runner="inline")
+        [{'price': 8}]
 
         `needs` are `cpus`, `memory`, `gpus` and `concurrency`: see `Dataset`.
         """
+        if conditions.is_expression(function):
+            return self._apply(conditions.Where(function), needs=needs)
         return self._call(operations.Filter, function, needs)
 
     @overload
@@ -356,10 +363,8 @@ class Dataset(Computable[T_co]):
         - Quantiles are interpolated linearly. They and "count_distinct" are exact, so the distinct
           values of one group must fit into memory.
 
-        Directly after a `read` of Parquet without `types`, this runs in Arrow, with the same
-        result, if the keys are integers, strings or booleans, and the results are only counts, sums
-        and means of integers, and extremes of those three types. Each task still sends a Python
-        object for each key, so with many keys a `Mapper` with `map_table` is faster.
+        With fields instead of functions, counts, sums, means and extremes keep tables as tables:
+        see docs/guides/datasets.md#tables-stay-tables.
         """
         return self._shuffle(*aggregation.operations_for(key, results), reducers=reducers)
 
@@ -466,7 +471,7 @@ class Dataset(Computable[T_co]):
         if key is None:
             ones, items = rows.DistinctKeys(), rows.DistinctItems()
             return self._shuffle(ones, items, combiner=operator.add, reducers=reducers)
-        before, after = operations.KeyBy("distinct", function_of(key)), groups.FirstValues()
+        before, after = operations.FirstBy("distinct", function_of(key)), groups.FirstValues()
         return self._shuffle(before, after, combiner=groups.KeepFirst, reducers=reducers)
 
     def sort(
@@ -647,7 +652,9 @@ class Dataset(Computable[T_co]):
                 swapped = Join((theirs, mine), "left", broadcast, options)
                 return Dataset(Apply((swapped,), (joins.Swap(),)))
             case "semi" | "anti":
-                keys = other._apply(joins.MarkKeys()).reduce_by_key("max", reducers=reducers)
+                keys = other._apply(joins.MarkKeys())._shuffle(
+                    operations.Unchanged(), groups.FirstPairs(), combiner="max", reducers=reducers
+                )
                 marked = Join((mine, keys._node), "left", broadcast, options)
                 return Dataset(Apply((marked,), (joins.WithMatch(how == "semi"),)))
             case _:

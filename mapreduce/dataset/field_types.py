@@ -3,13 +3,17 @@
 Types are named, never guessed: a guess would depend on the rows that a task happens to get.
 """
 
+import functools
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from datetime import date, datetime, time
+from decimal import Decimal
 from typing import Any
 
 from mapreduce.api import Context
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import Wanted
@@ -57,6 +61,7 @@ class Typed(Operation):
     """True if a row with a field that does not fit is rejected, instead of an error."""
     columns: tuple[str, ...] = ()
     """Those of `read`, which are selected next. A row may lack them."""
+    only_passes_tables = True
 
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
@@ -106,6 +111,23 @@ class Typed(Operation):
                     ) from error
             else:
                 yield row
+
+    @property
+    def keeps_tables(self) -> bool:
+        return all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = dict(table.row(name for name in self.types if name not in self.columns))
+        for name, kind in self.types.items():
+            if name in row:
+                convert = functools.partial(self._convert, _PARSERS.get(kind, kind))
+                row[name] = columnar.arrays.convert(name, row[name], convert)
+        return table.with_layout(row)
+
+    def _convert(self, parse: Callable[[str], Any], value: Any) -> Any:
+        """As in `apply`, which saves the call."""
+        is_empty = value is None or (value == "" and parse is not str)
+        return None if is_empty or (text := str(value)) in self.nulls else parse(text)
 
 
 def conversions(

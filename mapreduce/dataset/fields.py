@@ -4,6 +4,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import ItemTable, Layout
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.errors import JobError
@@ -54,3 +56,17 @@ def names_in(function: object) -> tuple[str, ...]:
     """The fields that a result of `function_of` returns; none for a function of the user."""
     parts = function.parts if isinstance(function, Fields) else [function]
     return tuple(part.name for part in parts if isinstance(part, Field))
+
+
+def key_in(table: ItemTable, function: object, *, allows_nan: bool = False) -> Layout:
+    """The keys that a `Field` returns for the items of a table. Raises `NeedsRows` unless kernels
+    can compare them."""
+    columns = key_columns(table, names_in(function), allows_nan=allows_nan)
+    return columns if isinstance(function, Fields) else columns[0]
+
+
+def key_columns(table: ItemTable, names: Sequence[str], *, allows_nan: bool = False) -> Layout:
+    """`key_in` for keys that are tuples of these fields."""
+    row = table.row(names)
+    columnar.arrays.check_keys({name: row[name] for name in names}, allows_nan=allows_nan)
+    return tuple(row[name] for name in names)

@@ -1,16 +1,22 @@
 """Conversions between items and the data frames of pandas."""
 
+import contextlib
+import itertools
 import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from mapreduce.api import Pair
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.tabular import as_row, flat
 from mapreduce.dataset.category_orders import known_orders
 from mapreduce.dataset.operations import Operation
+from mapreduce.dataset.records import Unpack, unpacked
 from mapreduce.dataset.remembered import Remember
 from mapreduce.errors import JobError
-from mapreduce.runners.result import data_frame
+from mapreduce.runners.result import data_frame, import_pandas
 from mapreduce.terminal import safe_name
 
 CELL_CHARACTERS = 60
@@ -49,6 +55,34 @@ def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
         return data_frame([tuple(map(row.get, names)) for row in rows], names)
     names = list(columns)
     return data_frame([_fields(item, names) for item in items], names)
+
+
+def frame_of_parts(parts: Sequence[Iterable[Pair]], columns: Iterable[str] | None) -> Any:
+    """`frame_of` for the records of `PackTables`."""
+    names = None if columns is None else list(columns)
+    tables = [Unpack().of_table(part) for part in parts if isinstance(part, ItemTable)]
+    with contextlib.suppress(NeedsRows):
+        if tables and len(tables) == len(parts):
+            return _frame_of_table(columnar.arrays.concatenate(tables), names)
+    return frame_of(list(unpacked(itertools.chain.from_iterable(parts))), names)
+
+
+def _frame_of_table(table: ItemTable, names: list[str] | None) -> Any:
+    if names is not None and (type(table.layout) is not dict or len(set(names)) < len(names)):
+        raise NeedsRows
+    row = table.row(names or ())
+    if not (series := {name: _series(row[name]) for name in (row if names is None else names)}):
+        raise NeedsRows
+    return import_pandas().DataFrame(series)
+
+
+def _series(column: Any) -> Any:
+    """With the dtype that pandas would give the values. A few of them tell it."""
+    sample = columnar.arrays.telling_values(column)
+    dtype = data_frame([(value,) for value in sample], [""])[""].dtype
+    if dtype == "object":
+        return import_pandas().Series(columnar.arrays.values(column), dtype=object)
+    return column.to_pandas().astype(dtype)
 
 
 def text_of(items: Sequence[Any]) -> str:

@@ -11,9 +11,13 @@ from typing import Any
 import mapreduce.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
 from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.once import Once
+from mapreduce.data.shuffle.tables.key_ranges import KeyRange
 from mapreduce.dataset import remembered
 from mapreduce.dataset.operations import (
     Call,
@@ -47,10 +51,19 @@ class Aggregate(Operation):
         for key, values in items:
             yield key, function(values)
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         if self.name in ("sum", "count", "mean"):
             types = remembered.after_sums(types, ("key", *self.key_fields))
-        return self.apply(items, context), types
+        return types
+
+    @property
+    def keeps_tables(self) -> bool:
+        return bool(self.key_fields)  # as for `count_by`
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        pairs, groups = keys.grouped()
+        sums = columnar.folds.total(pairs.values.layout, groups)
+        return ItemTable.of((groups.keys.layout, sums), groups.count)
 
 
 class Fold(Call):
@@ -99,12 +112,20 @@ class Keys(Operation):
 
 
 class AllValues(Operation):
+    keeps_tables = True
+
     def apply(self, items: Items, context: Context) -> Items:
         return itertools.chain.from_iterable(map(operator.itemgetter(1), items))
 
     def of_pairs(self, pairs: Iterator[Pair]) -> Items:
         """The same results, from pairs that are sorted but not grouped."""
         return map(operator.itemgetter(1), pairs)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        def values(keys: KeyRange) -> Iterator[ItemTable]:
+            return (pairs.values for pairs in keys.in_order())
+
+        return tables.flat_map(values, self.of_rows(tables))
 
 
 class OwnValues(AllValues):
@@ -118,8 +139,23 @@ class OwnValues(AllValues):
 
 
 class FirstValues(Operation):
+    keeps_tables = True
+
     def apply(self, items: Items, context: Context) -> Items:
         return (next(values) for _, values in items)
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        return keys.first_pairs().values
+
+
+class FirstPairs(Operation):
+    keeps_tables = True
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((key, next(values)) for key, values in items)
+
+    def of_table(self, keys: KeyRange) -> ItemTable:
+        return keys.first_pairs()
 
 
 # Combiners ---------------------------------------------------------------------------------------

@@ -42,12 +42,15 @@ class Batching:
     def of_tables(
         self, tables: Iterable[Any], batch_format: str, *, in_pandas: bool = False
     ) -> Iterator[Any]:
-        from mapreduce.data.formats.arrow.windows import picker, windows  # it needs pyarrow
+        from mapreduce.data.formats.arrow.windows import copy_of, picker, windows  # needs pyarrow
 
         order = random.Random(self.seed)
         convert = functools.partial(CONVERSIONS[batch_format], in_pandas=in_pandas)
         for window in windows(tables, self._window, self._for_all, SHUFFLED_BYTES):
-            yield from map(convert, map(picker(window), self._places(len(window), order)))
+            if self.seed is not None or self.ranks > 1:
+                yield from map(convert, map(picker(window), self._places(len(window), order)))
+            elif len(window) == self.size or not self.drop_last:
+                yield convert(copy_of(window))
             del window  # before the next one is read
 
     @property

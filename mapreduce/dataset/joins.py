@@ -1,6 +1,7 @@
 """Two ways to join pairs: through the shuffle, or by looking keys up in a small side that every
 task gets."""
 
+import functools
 import itertools
 import pickle
 import tempfile
@@ -11,9 +12,14 @@ from typing import IO, Any, Literal
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import CANONICAL, ORDERED, canonical, has_nan
+from mapreduce.data import columnar
 from mapreduce.data.batching import Batcher, batches
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
+from mapreduce.data.shuffle.tables.key_ranges import portion_bytes
 from mapreduce.dataset import key_kinds
-from mapreduce.dataset.operations import ExpectPairs, Items, Operation, not_a_pair
+from mapreduce.dataset.operations import FOLD_SHARE, ExpectPairs, Items, Operation, not_a_pair
+from mapreduce.dataset.table_joins import RangeJoin
 from mapreduce.errors import is_pair
 from mapreduce.snapshots import IMMUTABLE, snapshot
 
@@ -41,6 +47,7 @@ class Tag(Operation):
     """Marks each value with its side, for `MergeJoin`."""
 
     is_left: bool
+    keeps_tables = True
 
     @property
     def label(self) -> str:
@@ -57,6 +64,10 @@ class Tag(Operation):
                 case _:
                     raise not_a_pair("join", item)
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, value = table.pair()
+        return table.with_layout((key, (Same(self.is_left), value)))
+
 
 @dataclass(frozen=True)
 class MergeJoin(Operation):
@@ -65,6 +76,7 @@ class MergeJoin(Operation):
 
     how: How
     may_grow = shares = True
+    keeps_tables = True
 
     @property
     def label(self) -> str:
@@ -108,6 +120,10 @@ class MergeJoin(Operation):
             spilled.count = 0
         if not has_match:
             key_kinds.compare(*unmatched, context)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        join = RangeJoin(self.how, BLOCK_VALUES, tables.context)
+        return tables.flat_map(join, self.of_rows(tables))
 
 
 def _product(key: Any, lefts: Iterable[Any], blocks: Iterable[list[Any]]) -> Iterator[Pair]:
@@ -155,6 +171,7 @@ class LookupJoin(UsesSmallSide):
     small_is_left: bool
     may_spill: bool = False
     may_grow = shares = True
+    keeps_tables = True
 
     @property
     def mixes_files(self) -> bool:
@@ -164,9 +181,9 @@ class LookupJoin(UsesSmallSide):
     def label(self) -> str:
         return f"{self.how} join(broadcast)"
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         column_types = self._small_side(context).column_types
-        return self.apply(items, context), KnownTypes(types, column_types)
+        return KnownTypes(types, column_types)
 
     def _small_side(self, context: Context) -> Any:
         if self.may_spill and context.find_broadcast is not None:
@@ -187,9 +204,34 @@ class LookupJoin(UsesSmallSide):
                 case _:
                     raise not_a_pair("join", item)
 
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        small = self._small_side(tables.context)
+        pairs: ItemTable | None = getattr(small, "pairs", None)
+        if pairs is None:
+            return tables.flat_map(functools.partial(self._with_rows, small), self.of_rows(tables))
+        budget_bytes = portion_bytes(tables.context.memory_bytes)
+
+        def join(table: ItemTable) -> Iterator[ItemTable]:
+            matches = columnar.joins.look_up(table, pairs, self.how, budget_bytes)
+            return map(Swap().of_table, matches) if self.small_is_left else matches
+
+        # Each call groups the keys of the small side too, so it should get at least as many.
+        return tables.gather(FOLD_SHARE, pairs.size).flat_map(join, self.of_rows(tables))
+
+    def _with_rows(self, small: Any, table: ItemTable) -> list[ItemTable]:
+        """A small side of rows will do where all pairs find the same: if it is empty, or if they
+        have one key, as for the names of fields in `row_joins`."""
+        key, value = table.pair()
+        if small and type(key) is not Same:
+            raise NeedsRows("the small side of a join has rows, or is too large for a table")
+        found = small.get(key.value, ()) if small else () if self.how == "inner" else _MISSING
+        return [table.with_layout((key, (value, Same(other)))) for other in found]
+
 
 class SmallSide(ExpectPairs):
     """The pairs that can match."""
+
+    keeps_tables = True
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
@@ -198,16 +240,27 @@ class SmallSide(ExpectPairs):
             if not has_nan(item[0]):
                 yield item
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.with_layout(table.pair())  # no key in a table is NaN
+
 
 class Swap(Operation):
     """Makes a right join of the left join of the other side."""
 
+    keeps_tables = True
+
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((key, (left, right)) for key, (right, left) in items)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, (right, left) = table.pair()
+        return table.with_layout((key, (left, right)))
 
 
 class MarkKeys(Operation):
     """Pairs of each key and True, for `WithMatch`."""
+
+    keeps_tables = folds_tables = True
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
@@ -218,12 +271,21 @@ class MarkKeys(Operation):
                 case _:
                     raise not_a_pair("join", item)
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return columnar.groups.first_pairs(table.with_layout((table.keys.layout, Same(True))))
+
 
 @dataclass(frozen=True)
 class WithMatch(Operation):
     """Of a left join with marked keys, the left pairs that have a match, or those that don't."""
 
     has_match: bool
+    keeps_tables = True
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return ((key, value) for key, (value, mark) in items if bool(mark) is self.has_match)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, (value, mark) = table.pair()
+        is_kept = columnar.joins.presence(mark, table.size, self.has_match)
+        return table.with_layout((key, value)).filter(is_kept)

@@ -2,6 +2,9 @@
 
 The loops are written out, with a `try` that costs nothing until it catches: a shared helper would
 add a call for each item.
+
+An operation that names its fields also has a form for tables (`mapreduce.data.columnar`). Its loop
+is the specification of that form.
 """
 
 import functools
@@ -16,13 +19,16 @@ from typing import Any, ClassVar, NoReturn
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import comparable
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.wanted import Columns, Wanted
+from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.dataset.category_orders import known_orders
 from mapreduce.dataset.draws import Draws
-from mapreduce.dataset.fields import Field, names_in
+from mapreduce.dataset.fields import Field, key_in, names_in
 from mapreduce.errors import JobError, is_pair, place_of, raised_by
 from mapreduce.usercode.awaiting import is_async
 from mapreduce.usercode.returned import SAFE_TYPES, guarded
@@ -33,6 +39,8 @@ Function = Callable[[Any], Any]
 MOST_LINES = 16
 """An operation with so many lines of known types adds no more orders of categories: its function
 makes new categories for each table."""
+FOLD_SHARE = 8
+"""Tables are folded when they have 1/8 of the task's memory. Kernels take several times that."""
 
 
 class Operation(ABC):
@@ -48,6 +56,17 @@ class Operation(ABC):
     """True if it keeps an item while it takes the next one."""
     reads_files: ClassVar[bool] = False
     """True if it begins a chain, and makes items of the records in the user's files."""
+    stops_early: ClassVar[bool] = False
+    """True if it may not read all its items."""
+    only_passes_tables: ClassVar[bool] = False
+    """True if it is hardly faster on tables: rows that follow it are better read as rows."""
+    folds_tables: ClassVar[bool] = False
+    """True if `of_table` returns less for one large table than for many small ones."""
+
+    @property
+    def keeps_tables(self) -> bool:
+        """True if it has `of_table` or `of_tables`."""
+        return False
 
     @property
     def mixes_files(self) -> bool:
@@ -84,7 +103,24 @@ class Operation(ABC):
 
     def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
         """`apply`, and the column types of its results, if those of `items` are `types`."""
-        return self.apply(items, context), types
+        return self.apply(items, context), self.types_after(types, context)
+
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        """For an operation whose types don't depend on its items."""
+        return types
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        """The same as `apply`, in tables as far as possible."""
+        tables = tables.gather(FOLD_SHARE) if self.folds_tables else tables
+        return tables.map(self.of_table, self.of_rows(tables))
+
+    def of_table(self, table: Any, /) -> ItemTable:
+        """`apply` for an `ItemTable`, or in a reduce task for a `KeyRange`. Raises `NeedsRows`."""
+        raise NotImplementedError
+
+    def of_rows(self, tables: TableStream) -> Callable[[Items], Items]:
+        """`apply`, for the rest of a stream."""
+        return functools.partial(self.apply, context=tables.context)
 
 
 @dataclass(frozen=True)
@@ -314,10 +350,23 @@ class Top(Operation):
         largest = heapq.nlargest(self.count, ranked, key=lambda pair: comparable(pair[0]))
         yield from (item for _, item in largest)
 
+    @property
+    def keeps_tables(self) -> bool:
+        return isinstance(self.key, Field)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        largest = tables.gather(FOLD_SHARE).reduce(self.of_table)
+        return largest.map(lambda table: table, self.of_rows(tables))
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        keys = table.with_layout(key_in(table, self.key, allows_nan=True))
+        return table.take(columnar.groups.largest(keys, self.count))
+
 
 @dataclass(frozen=True)
 class First(Operation):
     count: int
+    stops_early = True
 
     @property
     def label(self) -> str:
@@ -347,11 +396,17 @@ class FoldItems(Call):
 class CountItems(Operation):
     """One item: the number of items."""
 
+    keeps_tables = True
+
     def wanted(self, following: Wanted | None) -> Wanted:
-        return Wanted((), takes_columns=lambda types: not types)
+        return Wanted(())
 
     def apply(self, items: Items, context: Context) -> Items:
-        yield sum(item.size if type(item) is Columns else 1 for item in items)
+        yield sum(1 for _ in items)
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        parts = tables.parts
+        yield sum(one.size if isinstance(one, ItemTable) else sum(1 for _ in one) for one in parts)
 
 
 # Before a shuffle --------------------------------------------------------------------------------
@@ -386,9 +441,27 @@ class KeyBy(Operation):
                 fail(function, error, item, context)
             yield key, item
 
+    @property
+    def keeps_tables(self) -> bool:
+        return isinstance(self.key, Field) and self.method != "group_by"  # whose lists have rows
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.with_layout((key_in(table, self.key), table.layout))
+
+
+class FirstBy(KeyBy):
+    """For `distinct`. Of a table it returns only what the combiner would keep."""
+
+    folds_tables = True
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return columnar.groups.first_pairs(super().of_table(table))
+
 
 class CountBy(KeyBy):
     """Pairs of the key of an item and 1."""
+
+    folds_tables = True
 
     def wanted(self, following: Wanted | None) -> Wanted | None:
         names = names_in(self.key)
@@ -407,6 +480,10 @@ class CountBy(KeyBy):
                 fail(function, error, item, context)
             yield key, 1
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        groups = columnar.groups.Groups(table.with_layout(key_in(table, self.key)))
+        return ItemTable.of((groups.keys.layout, columnar.folds.count(None, groups)), groups.count)
+
 
 class OwnKeys(KeyBy):
     """Like `KeyBy` without a function, but a text is not sent twice: its value is None. Only for
@@ -419,8 +496,13 @@ class OwnKeys(KeyBy):
 class OneKey(Operation):
     """Pairs that all meet in one group."""
 
+    keeps_tables = True
+
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return zip(itertools.repeat(0), items)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.with_layout((Same(0), table.layout))
 
 
 @dataclass(frozen=True)
@@ -444,5 +526,10 @@ class ExpectPairs(Operation):
 class Unchanged(Operation):
     """For items that are already what a shuffle takes or gives."""
 
+    keeps_tables = only_passes_tables = True
+
     def apply(self, items: Items, context: Context) -> Items:
         return items
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        return tables

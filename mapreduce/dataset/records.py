@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
+from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.data.formats.delimited.rows import RaggedRow
 from mapreduce.data.formats.pickled import NO_KEY, unpacked
 from mapreduce.data.formats.tabular import as_row, flat
@@ -15,6 +16,7 @@ from mapreduce.usercode import current
 __all__ = [
     "Listed",
     "Pack",
+    "PackTables",
     "Pairs",
     "Unpack",
     "UnpackFiles",
@@ -37,9 +39,14 @@ class Values(Operation):
     table_format: str = ""
     """The format of the input, if it can be read as tables too."""
     reads_files = True
+    only_passes_tables = True
 
     def apply(self, items: Items, context: Context) -> Items:
         return map(operator.itemgetter(1), items)
+
+    @property
+    def keeps_tables(self) -> bool:
+        return self.table_format.startswith(("parquet", "auto"))
 
 
 class Listed(Values):
@@ -51,6 +58,8 @@ class Listed(Values):
 class RejectInvalid(Operation):
     """Rejects the lines that a format with invalid=bytes could not read."""
 
+    keeps_tables = only_passes_tables = True
+
     def wanted(self, following: Wanted | None) -> Wanted | None:
         return following
 
@@ -61,6 +70,9 @@ class RejectInvalid(Operation):
                 current.context().reject(item.decode(errors="backslashreplace"), reason)
             else:
                 yield item
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table
 
 
 class Pairs(Operation):
@@ -75,8 +87,14 @@ class Pairs(Operation):
 class Unpack(Operation):
     """The items of records that `Pack` has made."""
 
+    keeps_tables = only_passes_tables = True
+
     def apply(self, items: Items, context: Context) -> Items:
         return unpacked(items)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, _ = table.pair()
+        return table.values if type(key) is Same and key.value == NO_KEY else table
 
 
 @dataclass(frozen=True)
@@ -102,6 +120,16 @@ class Pack(Operation):
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         return packed(items)
+
+
+class PackTables(Pack):
+    """For a pickled file that only a dataset reads: it may have tables."""
+
+    keeps_tables = True
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        is_pair = type(table.layout) is tuple
+        return table if is_pair else table.with_layout((Same(NO_KEY), table.layout))
 
 
 def packed(items: Items) -> Iterator[Pair]:

@@ -8,8 +8,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
+from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats.tabular import Row, as_row
-from mapreduce.dataset.fields import function_of
+from mapreduce.dataset.fields import function_of, key_in
 from mapreduce.dataset.groups import AllValues
 from mapreduce.dataset.nodes import Apply, Join, Node, Shuffle
 from mapreduce.dataset.operations import Items, OneKey, Operation, label_of
@@ -40,6 +44,7 @@ def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str
 @dataclass(frozen=True)
 class _KeyedRows(Operation):
     on: tuple[str, ...]
+    keeps_tables = True
 
     @property
     def label(self) -> str:
@@ -49,14 +54,25 @@ class _KeyedRows(Operation):
         key_of = function_of(self.on[0] if len(self.on) == 1 else self.on)
         return ((key_of(row), row) for row in map(as_row, items))
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key_of = function_of(self.on[0] if len(self.on) == 1 else self.on)
+        return table.with_layout((key_in(table, key_of), table.row()))
+
 
 class _Values(Operation):
+    keeps_tables = True
+
     def apply(self, items: Items, context: Context) -> Items:
         return (row for _, row in items)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        return table.values
 
 
 class _FieldNames(Operation):
     """One row of nulls, with the fields of all rows."""
+
+    keeps_tables = True
 
     def apply(self, items: Items, context: Context) -> Items:
         nulls: Row = {}
@@ -65,6 +81,9 @@ class _FieldNames(Operation):
                 nulls |= dict.fromkeys(row)
         yield nulls
 
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        return self.apply(iter(tables.map(lambda table: table.slice(0, 1))), tables.context)
+
 
 @dataclass(frozen=True)
 class _FillAbsent(Operation):
@@ -72,6 +91,7 @@ class _FillAbsent(Operation):
 
     side: int
     on: tuple[str, ...]
+    keeps_tables = True
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for _, ((key, both), nulls) in items:
@@ -81,10 +101,26 @@ class _FillAbsent(Operation):
                 both = (present, filled) if self.side else (filled, present)
             yield key, both
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        (key, both), nulls = table.values.pair()
+        if type(both[self.side]) is dict:
+            return table.with_layout((key, both))
+        own, other = (columnar.joins.where_present(both[at]) for at in (self.side, 1 - self.side))
+        assert other is not None  # each item has a side
+        names = list(nulls.value | dict.fromkeys(self.on))
+        filled = dict(own or {name: columnar.arrays.nulls(table.size) for name in names})
+        if list(filled) != names:
+            raise NeedsRows("the tables of one side of a join have different columns")
+        is_present = columnar.joins.presence(both[self.side], table.size)
+        for name in self.on:
+            filled[name] = columnar.arrays.choose(name, is_present, filled[name], other[name])
+        return table.with_layout((key, (both[0], filled) if self.side else (filled, both[1])))
+
 
 @dataclass(frozen=True)
 class _Merge(Operation):
     on: tuple[str, ...]
+    keeps_tables = True
 
     def apply(self, items: Items, context: Context) -> Items:
         on = self.on
@@ -99,3 +135,9 @@ class _Merge(Operation):
             for name in on:  # equal keys may differ in type
                 row[name] = left[name]
             yield row
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        left, right = table.values.pair()
+        if left.keys() & right.keys() != set(self.on):
+            raise NeedsRows
+        return table.with_layout(left | right | left)

@@ -1,17 +1,22 @@
 """Operations that name the fields of rows: `select`, `drop`, `rename`, and `distinct` of dicts."""
 
-import operator
+import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context, Pair
 from mapreduce.api.known_types import KnownTypes
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
-from mapreduce.data.formats.wanted import Columns, Wanted
+from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.portable_hash import order
 from mapreduce.dataset import remembered
+from mapreduce.dataset.fields import key_columns
+from mapreduce.dataset.groups import FirstValues
 from mapreduce.dataset.operations import Items, Operation, label_of
 from mapreduce.errors import JobError
 from mapreduce.snapshots import IMMUTABLE, snapshot
@@ -46,28 +51,28 @@ class Select(Operation):
     """Rows with only these fields, in this order."""
 
     names: tuple[str, ...]
+    keeps_tables = only_passes_tables = True
 
     @property
     def label(self) -> str:
         return label_of("select", *self.names)
 
     def wanted(self, following: Wanted | None) -> Wanted:
-        if following is None or not set(following.names) <= set(self.names):
-            return Wanted(self.names)
-        return Wanted(self.names, takes_columns=following.takes_columns)
+        return Wanted(self.names)
 
     def apply(self, items: Items, context: Context) -> Items:
         names = self.names
         for item in items:
-            if type(item) is Columns:
-                yield item
-                continue
             row = item if type(item) is dict else as_row(item)
             try:
                 selected = {name: row[name] for name in names}
             except KeyError:
                 raise _lacks("select", names, row) from None
             yield selected
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = table.row(self.names)
+        return table.with_layout({name: row[name] for name in self.names})
 
 
 class SelectOrNone(Select):
@@ -82,20 +87,37 @@ class SelectOrNone(Select):
         return super().wanted(following)._replace(may_lack=True)
 
     def apply(self, items: Items, context: Context) -> Items:
-        names, unseen = self.names, set(self.names)
+        unseen = set(self.names)
+        return itertools.chain(self._select(items, unseen), _warn_of(unseen, context))
+
+    def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:
+        unseen = set(self.names)
+
+        def select(table: ItemTable) -> ItemTable:
+            unseen.difference_update(row := table.row())
+            lacking = (name for name in self.names if name not in row)
+            row = row | {name: columnar.arrays.nulls(table.size) for name in lacking}
+            return self.of_table(table.with_layout(row))
+
+        parts = tables.map(select, lambda rows: self._select(rows, unseen)).parts
+        return TableStream(itertools.chain(parts, _warn_of(unseen, tables.context)), tables.context)
+
+    def _select(self, items: Items, unseen: set[str]) -> Items:
+        names = self.names
         for item in items:
-            if type(item) is Columns:
-                unseen.clear()
-                yield item
-                continue
             row = item if type(item) is dict else as_row(item)
             if unseen:
                 unseen.difference_update(row)
             yield {name: row.get(name) for name in names}
-        context.shared_warnings += (
-            f"no row has the field {name!r} that `columns` names, so it is always None"
-            for name in sorted(unseen)
-        )
+
+
+def _warn_of(unseen: set[str], context: Context) -> Items:
+    """No items. When they are read, it warns of the fields that are still `unseen`."""
+    context.shared_warnings += (
+        f"no row has the field {name!r} that `columns` names, so it is always None"
+        for name in sorted(unseen)
+    )
+    yield from ()
 
 
 def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
@@ -110,6 +132,7 @@ def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
 @dataclass(frozen=True)
 class Drop(Operation):
     names: tuple[str, ...]
+    keeps_tables = only_passes_tables = True
 
     @property
     def label(self) -> str:
@@ -126,6 +149,10 @@ class Drop(Operation):
                 raise _lacks("drop", self.names, row) from None
             yield rest
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = table.row(self.names)
+        return table.with_layout({name: row[name] for name in row if name not in self.names})
+
 
 @dataclass(frozen=True)
 class Rename(Operation):
@@ -133,13 +160,14 @@ class Rename(Operation):
 
     names: Mapping[str, str]
     """Old -> new."""
+    keeps_tables = only_passes_tables = True
 
     @property
     def label(self) -> str:
         return label_of("rename", *self.names)
 
-    def typed(self, items: Items, types: KnownTypes, context: Context) -> tuple[Items, KnownTypes]:
-        return self.apply(items, context), remembered.renamed(types, self.names)
+    def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
+        return remembered.renamed(types, self.names)
 
     def apply(self, items: Items, context: Context) -> Items:
         old, new_name = self.names.keys(), self.names.get
@@ -152,6 +180,13 @@ class Rename(Operation):
                 taken = next(name for name in self.names.values() if name in row.keys() - old)
                 raise JobError(f"rename would give a row two fields {taken!r}: drop one first")
             yield renamed
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        row = table.row(self.names)
+        renamed = {self.names.get(name, name): column for name, column in row.items()}
+        if len(renamed) < len(row):
+            raise NeedsRows
+        return table.with_layout(renamed)
 
 
 def renaming(names: object) -> Rename:
@@ -166,6 +201,9 @@ def renaming(names: object) -> Rename:
 # Equal rows --------------------------------------------------------------------------------------
 
 
+_DICT = b"\0dict"
+
+
 class _RowKey(tuple[Any, ...]):
     """A key that stands for a dict. The shuffle compares the tuple, and keeps the first of equal
     keys, so `row` is the first of equal dicts."""
@@ -175,6 +213,8 @@ class _RowKey(tuple[Any, ...]):
 
 class DistinctKeys(Operation):
     """Pairs of each item and 1. A dict, which can't be a key, gets a stand-in."""
+
+    keeps_tables = folds_tables = True
 
     @property
     def label(self) -> str:
@@ -189,11 +229,23 @@ class DistinctKeys(Operation):
             else:
                 yield item, 1
 
+    def of_table(self, table: ItemTable) -> ItemTable:
+        """The stand-in is a plain tuple, so the row is the value."""
+        if type(row := table.layout) is not dict:
+            raise NeedsRows("distinct() has pairs, and names no field")
+        names = sorted(row)
+        fields = zip(map(Same, names), key_columns(table, names))
+        key = Same(_DICT), *itertools.chain.from_iterable(fields)
+        return columnar.groups.first_pairs(table.with_layout((key, row)))
 
-class DistinctItems(Operation):
+
+class DistinctItems(FirstValues):
     def apply(self, items: Items, context: Context) -> Items:
-        keys = map(operator.itemgetter(0), items)
-        return (key.row if type(key) is _RowKey else key for key in keys)
+        for key, values in items:
+            if type(key) is _RowKey:
+                yield key.row
+            else:
+                yield row if type(key) is tuple and type(row := next(values)) is dict else key
 
 
 def _frozen(value: Any) -> Any:
@@ -202,7 +254,7 @@ def _frozen(value: Any) -> Any:
         return value
     if isinstance(value, dict):
         fields = sorted(value.items(), key=lambda field: order(field[0]))
-        return b"\0dict", *(_frozen(part) for field in fields for part in field)
+        return _DICT, *(_frozen(part) for field in fields for part in field)
     if isinstance(value, list):
         return b"\0list", *map(_frozen, value)
     if isinstance(value, tuple):

@@ -3,17 +3,20 @@
 import csv
 import glob
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from dynamo.errors import DynamoError
 from dynamo.store import MemoryStore, Store
 from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats import by_ending
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
 from mapreduce.data.locations import RANGE, is_open_file, is_uploaded
+from mapreduce.data.slices import Slice
 from mapreduce.dataset.nodes import Source
 from mapreduce.dataset.operations import Operation
 from mapreduce.dataset.records import (
@@ -24,6 +27,7 @@ from mapreduce.dataset.records import (
     UnpackStored,
     Values,
 )
+from mapreduce.runners.result import RunResult
 
 ITEM_BYTES = 100
 """What an item is taken to need where only the number of items is known."""
@@ -137,18 +141,10 @@ def stored_bytes(
 def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_bytes: float) -> float:
     if (known := _known_bytes(origin)) < math.inf:
         return known
-    path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
-    if is_open_file(path):
-        return math.inf
-    files: Files = "local" if store is None or is_uploaded(path) else "store"
-    store = MemoryStore() if store is None else store
     name = _input(origin, source, "auto")[0].format or "auto"
-    try:
-        spec = InputSpec(path, name, partitions=source.partitions)
-        splits = inputs.plan(files, [spec], store, split_bytes=1 << 40)
-    except DynamoError:
+    if (parts := _files(Input(origin, name, _partitions=source.partitions), store)) is None:
         return math.inf
-    parts = [part for split in splits for part in split.slices]
+    store = MemoryStore() if store is None else store
     packed = [part for part in parts if content_sizes.is_compressed(part, name)]
     packed_bytes = sum(part.size_bytes for part in packed)
     plain_bytes = sum(part.size_bytes for part in parts) - packed_bytes
@@ -157,3 +153,29 @@ def _stored_bytes(origin: Origin, source: Source, store: Store | None, most_byte
         measured = content_sizes.measured(packed, name, store, most_bytes - plain_bytes)
         content_bytes = max(content_bytes, measured)
     return plain_bytes + content_bytes
+
+
+def has_tables(given: Input, store: Callable[[], Store | None]) -> bool:
+    """True for Parquet files, and for a result that begins with a table."""
+    name = given.format or ""
+    if name.startswith("pickle") and isinstance(given.path, RunResult):
+        return isinstance(next(given.path._frames(), None), ItemTable)
+    if name.startswith("auto") and (files := _files(given, store())):
+        return all(by_ending.format_of(file.path).startswith("parquet") for file in files)
+    return name.startswith("parquet")
+
+
+def _files(given: Input, store: Store | None) -> list[Slice] | None:
+    """None if they can't be listed."""
+    origin = given.path
+    path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
+    if is_open_file(path):
+        return None
+    files: Files = "local" if store is None or is_uploaded(path) else "store"
+    try:
+        spec = InputSpec(path, given.format or "auto", partitions=given._partitions)
+        store = MemoryStore() if store is None else store
+        splits = inputs.plan(files, [spec], store, split_bytes=1 << 40)
+    except DynamoError:
+        return None
+    return [part for split in splits for part in split.slices]

@@ -162,6 +162,7 @@ class _Limit(Operation):
     count: int
     splits: int = 0
     """The `max_splits` of the step. More input may follow the last of so many map tasks."""
+    stops_early = True
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         left = self.count

@@ -9,6 +9,7 @@ from typing import Any
 from mapreduce.api import Context, Pair
 from mapreduce.data import formats
 from mapreduce.data.batching import batches
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats import arrays
 from mapreduce.data.formats.contract import BLOCK_BYTES, BLOCK_PAIRS, shown
 from mapreduce.data.formats.separators import separator
@@ -43,6 +44,15 @@ class Rows(Operation):
                 yield None, item.copy()  # the same as below, without two calls
             else:
                 yield None, plain(item if convert is None else convert(item))
+
+    @property
+    def keeps_tables(self) -> bool:
+        return self.takes_tables or self.convert is as_row
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        if self.convert is not as_row and type(table.layout) is not dict:
+            raise NeedsRows  # the fields of a pair are written by position
+        return table.with_layout((Same(None), table.row()))
 
 
 @dataclass(frozen=True)

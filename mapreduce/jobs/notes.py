@@ -40,6 +40,12 @@ def of_context(warnings: Iterable[str], shared: Iterable[str]) -> tuple[Note, ..
     return *own, *(Note(topic="warning", text=text, subject=SHARED + text) for text in shared)
 
 
+def of_rows(reasons: Iterable[str]) -> tuple[Note, ...]:
+    """The notes for `Context.reasons_for_rows`."""
+    texts = (f"tables became rows, which are slower, because {one}" for one in sorted(reasons))
+    return tuple(Note(topic="rows", text=text) for text in texts)
+
+
 def distinct(notes: Iterable[Note]) -> tuple[Note, ...]:
     """The first note about each subject of a topic and step.
 

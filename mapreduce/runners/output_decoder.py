@@ -1,5 +1,6 @@
 """Decodes the files of a job's output for a reader. Pickles are checked first."""
 
+import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
@@ -28,11 +29,17 @@ class OutputDecoder(NamedTuple):
         written = formats.writing(self.output_format)
         if not isinstance(written, WritePickle):
             return written.decode(content, name)
+        return itertools.chain.from_iterable(self.frames(name, content))
+
+    def frames(self, name: str, content: Iterable[bytes]) -> Iterator[Iterable[Pair]]:
+        """`pairs` for each frame of a pickled file that has any."""
+        written = formats.writing(self.output_format)
+        assert isinstance(written, WritePickle)
         if name in self.digests:
             content = Verifier(f"{self.folder}/{name}", self.digests[name]).whole(content)
         elif self.digests:
             raise OutputChanged(f"{self.folder}/{name}")
-        return written.decode(content, name, trust=self.trust)
+        return (one.pairs for one in written.batches(content, name, trust=self.trust) if one.size)
 
     def check_names(self, names: Iterable[str]) -> None:
         """Raise `OutputChanged` if pickled files were added or removed."""

@@ -118,6 +118,11 @@ class RunResult:
             pairs = self._decoder.pairs(name, self._read_part(name))
             yield from hive.added(pairs, name, partition_columns) if partition_columns else pairs
 
+    def _frames(self) -> Iterator[Iterable[Pair]]:
+        """The records in each frame of a pickled output. They may be an `ItemTable`."""
+        for name in self.parts:
+            yield from self._decoder.frames(name, self._read_part(name))
+
     def __len__(self) -> int:
         if self._records is None:
             self._records = sum(1 for _ in self)

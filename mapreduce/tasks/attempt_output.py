@@ -13,8 +13,10 @@ from dynamo.errors import DynamoError
 from mapreduce.api import Pair
 from mapreduce.data import formats, outputs
 from mapreduce.data.batching import Batcher
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.digests import Hasher
-from mapreduce.data.formats.pickled import StepEncoder, WritePickle
+from mapreduce.data.formats.pickled import StepEncoder, TypedEncoder, WritePickle
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Output, Part, PartWriter, listed, partitions
 from mapreduce.data.outputs.parts import USER_NAMED
@@ -24,6 +26,9 @@ from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.scheduling.events import AttemptId
 from mapreduce.snapshots import snapshot, taken
 from mapreduce.usercode import calling, returned_files
+
+TABLE_SHARE = 64
+"""Small tables are gathered to 1/64 of the task's memory before they are encoded."""
 
 _MakeEncoder = Callable[[], formats.Encoder]
 
@@ -109,6 +114,8 @@ class AttemptOutput:
         elif isinstance(pairs, TextLines):
             for block in pairs.blocks:
                 stream.add_texts(block)
+        elif isinstance(pairs, TableStream):
+            stream.add_tables(pairs)
         elif isinstance(pairs, Copies):
             stream.add_copies(iter(pairs))
         elif isinstance(pairs, Results):
@@ -244,6 +251,25 @@ class _PartStream:
     def add_copies(self, pairs: Iterator[Pair]) -> None:
         while batch := self._batcher.take(pairs, self.next_pairs):
             self.add(batch)
+
+    def add_tables(self, pairs: TableStream) -> None:
+        """Add the records of a `Dataset`. Pickled files and Parquet take its tables as they are."""
+        for rows in pairs.gather(TABLE_SHARE).flat_map(self._add_table, lambda rest: rest).parts:
+            if isinstance(rows, Copies):
+                self.add_copies(iter(rows))
+            else:
+                self.add_all(rows)
+
+    def _add_table(self, pairs: ItemTable) -> tuple[()]:
+        add_rows = getattr(self._encoder, "add_rows", None)
+        if isinstance(self._encoder, TypedEncoder):
+            for frame, records in self._encoder.add_items(pairs):
+                self._write(frame, records)
+        elif add_rows and (data := add_rows(pairs.values.row(), pairs.size)) is not None:
+            self._write(data, pairs.size)
+        else:
+            raise NeedsRows
+        return ()
 
     def add_results(self, results: Results) -> None:
         """Add what `map_table` returns. A later step, and a format with columns, get tables with

@@ -70,6 +70,7 @@ def run(task: AttemptContext, rename: Callable[[str], str] = lambda name: name) 
         seconds=time.perf_counter() - started,
         waited_seconds=task.waited_s,
         notes=output_types.warnings(task)
+        + notes.of_rows(task.context.reasons_for_rows)
         + notes.of_context(task.context.warnings, task.context.shared_warnings),
         is_async=task.context.is_async,
     )
@@ -97,6 +98,7 @@ def context_of(
         find_file=environment.side_files.find,
         find_broadcast=functools.partial(broadcast.table, subjob, environment),
         write_named=output.emit,
+        memory_bytes=subjob.spec.memory_bytes,
     )
     return AttemptContext(subjob, task_spec, program, environment, context, output, selection)
 
@@ -225,6 +227,9 @@ def reduced(task: AttemptContext) -> Iterator[Pair]:
         if isinstance(groups, shuffle.ReducedGroups):
             return _reduced_in_columns(groups.pairs, task.subjob)
         return calling.reduce_pairs(reducer, groups, task.counters)
+    if calling.reduces_tables(reducer) and not task.selection.may_leave_out:
+        gather = functools.partial(shuffle.ranges_or_grouped, task.context)
+        return calling.reduce_pairs(reducer, shuffle_io.gathered(task, gather), task.counters)
     # While pieces are on their way, `setup` can run, unless the reducer does nothing.
     read = shuffle_io.gathered if calling.takes_pairs(reducer) else shuffle_io.reduce_groups
     return calling.reduce_pairs(reducer, read(task, gather), task.counters)

@@ -1,12 +1,15 @@
 """Gives a task the whole output of the earlier steps that its step names in `broadcast`."""
 
+import contextlib
+import functools
+import itertools
 import math
 import os
 import pickle
 import tempfile
 import weakref
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
@@ -14,8 +17,9 @@ from dynamo.errors import FileMissing
 from mapreduce.api import Pair
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.canonical import CANONICAL, canonical
-from mapreduce.data import outputs
+from mapreduce.data import columnar, outputs
 from mapreduce.data.batching import size_of
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.digests import Verifier
 from mapreduce.data.formats import Batch
 from mapreduce.data.formats.pickled import WritePickle
@@ -69,6 +73,22 @@ class SpilledTable:
                 yield value
 
 
+class ColumnTable:
+    """A table whose `pairs` are in columns. They become objects only if a key is looked up."""
+
+    def __init__(self, pairs: ItemTable, column_types: Iterable[str]) -> None:
+        self.pairs = pairs
+        self.column_types = KnownTypes()
+        self.column_types.add("\n".join(column_types))
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self.pairs.keys)
+
+    @functools.cached_property
+    def get(self) -> Callable[..., Any]:
+        return _by_key([(self.pairs, "")]).get
+
+
 class _Spill:
     """Moves large values to a file, once more than `budget_bytes` of a step's output are read."""
 
@@ -82,7 +102,9 @@ class _Spill:
             self._left_bytes -= len(block)
             yield block
 
-    def pairs(self, batch: Batch) -> Iterator[Pair]:
+    def pairs(self, batch: Batch) -> Iterable[Pair]:
+        if not batch.size:
+            return ()
         if self._left_bytes >= 0:
             return batch.pairs
         return ((key, self._moved(value)) for key, value in batch.pairs)
@@ -98,7 +120,8 @@ def table(
     subjob: SubjobSpec, environment: AttemptEnvironment, index: int, budget_bytes: float = math.inf
 ) -> Any:
     """See `Context.broadcast`. The process keeps the tables of the step that has asked last. One
-    that exceeds `budget_bytes` is a `SpilledTable`."""
+    that exceeds `budget_bytes` is a `SpilledTable`, and the tables of a `Dataset` are a
+    `ColumnTable`."""
     steps = subjob.step_spec.broadcast
     if not 0 <= index < len(steps):
         raise JobError(
@@ -110,18 +133,33 @@ def table(
         for other in kept.keys() - set(steps):
             del kept[other]
         spill = _Spill(budget_bytes, environment.scratch)
-        loaded = _by_key(_batches(subjob, environment, index, spill), spill)
-        kept[steps[index]] = SpilledTable(loaded, spill.file) if spill.file else loaded
+        kept[steps[index]] = _load(_batches(subjob, environment, index, spill), spill)
     return kept[steps[index]]
 
 
-def _by_key(batches: Iterator[Batch], spill: _Spill) -> Table:
-    """Most keys have one value, so only the others get a list meanwhile."""
+def _load(batches: Iterator[Batch], spill: _Spill) -> Table | SpilledTable | ColumnTable:
+    frames = ((spill.pairs(batch), batch.column_types) for batch in batches)
+    held: list[tuple[Iterable[Pair], str]] = []
+    for pairs, column_types in frames:
+        held.append((pairs, column_types))
+        if isinstance(pairs, Iterator):
+            break
+    else:
+        with contextlib.suppress(NeedsRows):
+            if tables := [pairs for pairs, _ in held if isinstance(pairs, ItemTable)]:
+                return ColumnTable(columnar.arrays.concatenate(tables), (text for _, text in held))
+    loaded = _by_key(itertools.chain(held, frames))
+    return SpilledTable(loaded, spill.file) if spill.file else loaded
+
+
+def _by_key(frames: Iterable[tuple[Iterable[Pair], str]]) -> Table:
+    """`frames` have pairs and their column types. Most keys have one value, so only the others get
+    a list meanwhile."""
     values = Table()
     further = defaultdict(list)
-    for batch in batches:
-        values.column_types.add(batch.column_types)
-        for given, value in spill.pairs(batch):
+    for pairs, column_types in frames:
+        values.column_types.add(column_types)
+        for given, value in pairs:
             key = given if type(given) in CANONICAL else canonical(given)
             if key in values:
                 further[key].append(value)

@@ -60,6 +60,7 @@ def read(
     """The records of `split`, which is the task's split or a sample of it. Sets `context.input` to
     the file of the current records. With `as_tables` each batch is a `TableBatch`."""
     input_format = task.input.format
+    wanted = wanted and wanted._replace(note=task.context.reasons_for_rows.update)
     whole = task.map_task.split
     fetched = [] if split is whole else sampling.to_fetch(whole, split)
     read_split = Split(tuple(fetched)) if fetched else split

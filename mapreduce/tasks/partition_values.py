@@ -11,7 +11,7 @@ def warnings(slices: Sequence[Slice], mapper: OwnMethod) -> Iterator[str]:
     """One for each such column that reaches a dataset's functions unconverted."""
 
     def is_seen(name: str) -> bool:
-        is_read = mapper.wanted is None or name in mapper.wanted.names
+        is_read = mapper.wanted.includes(name)
         return is_read and name not in mapper.converted
 
     found = {

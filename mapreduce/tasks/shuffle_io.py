@@ -12,12 +12,14 @@ import msgspec
 from mapreduce.api import Context, Pair, Step
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import shuffle
+from mapreduce.data.columnar.stream import TableStream, has_kernels
 from mapreduce.data.ordering import PLAIN
 from mapreduce.data.pieces import KEPT_PIECE_TTL_S, PIECE_TTL_S
 from mapreduce.data.shuffle import Gather as Gather
 from mapreduce.data.shuffle import Piece, blocks, can_be_sorted, contract
 from mapreduce.data.shuffle.lines.collector import LineCollector
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.tables.item_collector import ItemCollector
 from mapreduce.jobs.specs import ReduceTask
 from mapreduce.tasks import output_types, piece_fetcher
 from mapreduce.tasks.attempt_context import AttemptContext
@@ -90,9 +92,11 @@ def _collector(
     if combiner is None and not task.ordering.sort_values and not task.subjob.sampling:
         combine = shuffle.partial_aggregation(task.step.reducer)
     collector = Collector(writer, partitioning, combine, task.ordering, bound)
+    if isinstance(pairs, TableStream):
+        return ItemCollector(writer, partitioning, task.ordering, collector)
     aggregate = shuffle.aggregate_of(task.step.reducer, combiner)
     has_combiner = combiner is not None
-    has_tables = isinstance(pairs, shuffle.Results) and task.ordering == PLAIN
+    has_tables = isinstance(pairs, shuffle.Results) and task.ordering == PLAIN and has_kernels()
     if not has_tables or (has_combiner and aggregate is None):
         return collector
     from mapreduce.data.shuffle.tables.collector import TableCollector  # it needs pyarrow

@@ -14,6 +14,7 @@ from typing import Any
 
 from mapreduce.api import Pair
 from mapreduce.data import borders, sampling
+from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Split
 from mapreduce.data.reservoir import Record, Reservoir
@@ -77,7 +78,10 @@ class _Sample:
         self._records = Reservoir(FILTERED * self._wanted, task.subjob.spec.memory_bytes // 4)
         self._mapper = mapping.mapper_of(task)
         self._maps_tables = calling.maps_tables(self._mapper)
-        for batch in mapping.read(task, part, as_tables=self._maps_tables):
+        own = calling.own_method(self._mapper)
+        needs_rows = task.selection.may_leave_out or not has_kernels()
+        wanted = None if own is None or needs_rows else own.wanted_for_keys
+        for batch in mapping.read(task, part, wanted, as_tables=self._maps_tables):
             self._records.add(task.context.input, batch)
 
     def is_even(self, places: int) -> bool:

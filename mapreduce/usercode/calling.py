@@ -24,6 +24,7 @@ from mapreduce.api import (
     check_methods,
     method_of,
 )
+from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats import Batch
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.once import Once
@@ -58,8 +59,10 @@ class OwnMethod:
     """For records without their keys."""
     of_pairs: Callable[[Iterator[Pair]], Iterable[Pair]] | None = None
     """For sorted pairs instead of groups."""
-    wanted: Wanted | None = None
-    """What `of_values` needs of each row; None: all of it."""
+    wanted = Wanted()
+    """What it needs of its input. With `as_tables` it takes a `TableStream`."""
+    wanted_for_keys = Wanted()
+    """The same, if only the keys of its pairs are used."""
     converted: Collection[str] = ()
     """The fields whose types the user has named."""
 
@@ -106,8 +109,7 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
     results: Iterator[Iterable[Pair]]
     match name:
         case "map_all" | "map_tables":
-            joined = flat if isinstance(method, OwnMethod) else Once.from_iterable
-            returned = call(joined(each) if name == "map_all" else each)
+            returned = call(_all_records(each, method, context) if name == "map_all" else each)
             if _is_whole_output(returned, mapper):
                 return returned
             results = iter((returned,))
@@ -123,6 +125,14 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
     return Results(results) if name == "map_table" else flat(results)
 
 
+def _all_records(batches: Iterator[Any], method: Any, context: Context) -> Iterator[Any]:
+    if not isinstance(method, OwnMethod):
+        return Once.from_iterable(batches)
+    if method.wanted.as_tables:
+        return TableStream(batches, context)
+    return itertools.chain.from_iterable(batches)
+
+
 def own_method(mapper: Any) -> OwnMethod | None:
     """The method of a mapper that is one of ours."""
     method = getattr(mapper, method_of(mapper, MAP_METHODS), None)
@@ -134,9 +144,9 @@ def maps_tables(mapper: Any) -> bool:
     return method_of(mapper, MAP_METHODS) in ("map_table", "map_tables")
 
 
-def _is_whole_output(returned: Iterable[Pair], user: Any) -> TypeGuard[Results]:
+def _is_whole_output(returned: Iterable[Pair], user: Any) -> TypeGuard[Iterator[Pair]]:
     """True for the tables or lines of a `Dataset`, which the output takes as they are."""
-    return isinstance(returned, Results) and _is_idle(user.cleanup)
+    return isinstance(returned, Results | TableStream) and _is_idle(user.cleanup)
 
 
 def _joined(batches: Iterator[Iterator[Pair]]) -> Iterator[Iterator[Pair]]:
@@ -157,6 +167,12 @@ def takes_pairs(reducer: Any) -> bool:
     """True if a reducer needs its pairs only sorted, and not grouped."""
     method = getattr(reducer, method_of(reducer, REDUCE_METHODS))
     return returns_values(reducer) or (isinstance(method, OwnMethod) and bool(method.of_pairs))
+
+
+def reduces_tables(reducer: Any) -> bool:
+    """True if a reducer takes a `TableStream` in the place of its groups."""
+    method = getattr(reducer, method_of(reducer, REDUCE_METHODS))
+    return isinstance(method, OwnMethod) and method.wanted.as_tables
 
 
 def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) -> Iterator[Pair]:
@@ -187,7 +203,10 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
     if is_default and isinstance(groups, SortedGroups):
         results = groups.pairs(counters)
     elif name == "reduce_all":
-        if is_own and method.of_pairs and isinstance(groups, SortedGroups):
+        if isinstance(groups, TableStream):
+            context.where = lambda _: where_in_group(method, current, with_record=False)
+            returned = call(groups)
+        elif is_own and method.of_pairs and isinstance(groups, SortedGroups):
             context.where = lambda _: where_in_group(method, current, with_record=False)
             pairs = itertools.chain.from_iterable(groups.pairs(counters))
             returned = _as_iterable_method(method.of_pairs, context)(pairs)

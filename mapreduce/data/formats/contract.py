@@ -91,9 +91,9 @@ class Batch:
         part = None if keys is None else lambda: islice(keys(), start, stop)
         return Batch(self._values[start:stop], part if start else keys, self._make)
 
-    def chosen(self, flags: Sequence[bool]) -> Iterator[Pair]:
-        """The records for which `flags` is true."""
-        return compress(self.pairs, flags)
+    def chosen(self, places: Sequence[int]) -> Iterator[Pair]:
+        """The records at some ascending places; at least one."""
+        return _at(places, self.pairs)
 
     def current(self) -> Pair | None:
         """The record that was last taken from `pairs`, None before the first."""
@@ -124,7 +124,7 @@ class TableBatch(Batch):
     __slots__ = ("keys", "table")
 
     def __init__(self, table: Any, keys: Callable[[], Iterable[Any]]) -> None:
-        super().__init__(range(table.num_rows), keys)
+        super().__init__(range(len(table)), keys)
         self.keys = keys
         self.table = table
 
@@ -132,11 +132,17 @@ class TableBatch(Batch):
         rows = self.table.slice(start, stop - start)
         return TableBatch(rows, lambda: islice(self.keys(), start, stop))
 
-    def chosen(self, flags: Sequence[bool]) -> Iterator[Pair]:
-        """The records for which `flags` is true: each a key and a table of one row, which does not
-        keep the whole table in memory."""
-        rows = self.table.take(list(compress(range(self.size), flags)))
-        return ((key, rows.slice(at, 1)) for at, key in enumerate(compress(self.keys(), flags)))
+    def chosen(self, places: Sequence[int]) -> Iterator[Pair]:
+        """Each is a key and a table of one row, which does not keep the whole table in memory."""
+        rows = self.table.take(places)
+        return ((key, rows.slice(at, 1)) for at, key in enumerate(_at(places, self.keys())))
+
+
+def _at(places: Sequence[int], items: Iterable[Any]) -> Iterator[Any]:
+    flags = bytearray(places[-1] + 1)
+    for place in places:
+        flags[place] = True
+    return compress(items, flags)
 
 
 class ReadFormat(ABC):

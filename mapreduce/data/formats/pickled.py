@@ -3,8 +3,9 @@
     file   = *frame
     frame  = magic (8 bytes)  CRC-32 of the body (4, big-endian)  length of the body (8)  body
     magic  = mark 00
-    body   = (pairs [types]) / table, in which each `mark` is replaced with `mark 01`
+    body   = ((pairs / items) [types]) / table, in which each `mark` is replaced with `mark 01`
     pairs  = a pickled list of pairs, protocol 5, which ends with "."
+    items  = pairs in columns (`columnar.arrays`); only between steps, and in temporary results
     types  = a text of `mapreduce.api.known_types`  its length (4)  "T"
     table  = a stream of Arrow's IPC format, which begins with FF; only between two steps
 
@@ -22,7 +23,9 @@ from typing import Any, NamedTuple
 
 from mapreduce.api import Pair
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.data import codecs
+from mapreduce.data import codecs, columnar
+from mapreduce.data.columnar import tables
+from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import plain_pickles, value_pickles
 from mapreduce.data.formats.contract import (
     Batch,
@@ -34,6 +37,7 @@ from mapreduce.data.formats.contract import (
 )
 from mapreduce.data.formats.ranges import BlocksReader, bytes_from, stop_of, whole_file
 from mapreduce.data.formats.text.textfile import place
+from mapreduce.data.formats.wanted import ItemBatch, Wanted
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
@@ -52,7 +56,8 @@ are joined to about this size before they become a table."""
 
 
 class Frame(NamedTuple):
-    """A frame at `position` in its file. It has a list of pairs, or a `pyarrow.Table`."""
+    """A frame at `position` in its file. It has a list of pairs, an `ItemTable` of pairs, or a
+    `pyarrow.Table`."""
 
     position: int
     size_bytes: int
@@ -69,9 +74,18 @@ class ReadPickle(ReadFormat):
     except where `mapreduce.tasks.pickled_input` decides."""
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        return self.read_wanted(part, reader, Wanted())
+
+    def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
         for frame in self._frames(part, reader):
             if isinstance(frame.content, list):
                 yield Batch(frame.content).with_types(frame.column_types)
+            elif isinstance(frame.content, ItemTable) and wanted.as_tables:
+                numbers = range(frame.content.size)
+                yield ItemBatch(frame.content, numbers.__iter__).with_types(frame.column_types)
+            elif isinstance(frame.content, ItemTable):
+                for pairs in frame.content.portions():
+                    yield Batch(list(pairs)).with_types(frame.column_types)
             else:
                 from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
 
@@ -108,9 +122,7 @@ class WritePickle(BlockFormat):
             body = value_pickles.dumps(pairs)
         except Exception as error:
             raise _unpicklable(pairs, error) from None
-        if text := column_types.encode():
-            body += text + _TYPES.pack(len(text), b"T")
-        return _framed(body)
+        return _framed(body, column_types)
 
     def reads_back(self) -> ReadFormat:
         return ReadPickle()
@@ -120,10 +132,11 @@ class WritePickle(BlockFormat):
             yield from batch.pairs
 
     def batches(self, blocks: Iterable[bytes], name: str, *, trust: bool = True) -> Iterator[Batch]:
-        """Like `decode`, with a batch for each frame."""
+        """Like `decode`, with a batch for each frame. That of a table is an `ItemBatch`."""
         if self.compress != "no":
             blocks = codecs.decompress(self.compress, blocks, name)
-        return ReadPickle(trust=trust).read(whole_file(name), BlocksReader(iter(blocks)))
+        reader, wanted = BlocksReader(iter(blocks)), Wanted(as_tables=True)
+        return ReadPickle(trust=trust).read_wanted(whole_file(name), reader, wanted)
 
 
 def unpacked(records: Iterable[Pair]) -> Iterator[Any]:
@@ -147,6 +160,12 @@ class TypedEncoder(BlockEncoder):
         self._written = self._known.text
         return self._form.write(pairs, self._written)
 
+    def add_items(self, pairs: ItemTable) -> Iterator[tuple[bytes, int]]:
+        """The frames for a table of pairs, each with its number of pairs."""
+        self._written = self._known.text
+        for some in pairs.divide(TABLE_BYTES):
+            yield self._compressed(_framed(columnar.arrays.encode(some), self._written)), some.size
+
     def finish(self) -> bytes:
         last = self.add([]) if self._known.text != self._written else b""
         return last + super().finish()
@@ -166,7 +185,9 @@ class StepEncoder(BlockEncoder):
             yield _framed(table_frames.encoded(rows)), rows.num_rows
 
 
-def _framed(body: bytes) -> bytes:
+def _framed(body: bytes, column_types: str = "") -> bytes:
+    if text := column_types.encode():
+        body += text + _TYPES.pack(len(text), b"T")
     if MARK in body:
         body = body.replace(MARK, ESCAPED)
     return _HEAD.pack(MAGIC, zlib.crc32(body), len(body)) + body
@@ -214,6 +235,8 @@ def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:
     """The list of pairs or the table in the body of the frame at `start`."""
     try:
         # Arrow trusts the offsets in a table, so one that may be forged is taken for a bad pickle.
+        if trust and body.startswith(tables.MARK):
+            return columnar.arrays.decode(body)
         if trust and body.startswith(_TABLE):
             from mapreduce.data.formats.arrow import table_frames
 

@@ -1,43 +1,54 @@
-"""Which columns the mapper of a `Dataset` needs, so that a format with columns can read less.
+"""What the mapper of a `Dataset` needs of its input, so that a format with columns can do less.
 
-This is only a wish: other formats, and samples of any input, return whole rows.
+This is only a wish: other formats return whole rows.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from mapreduce.data.formats.contract import Batch
-
-ColumnTypes = Mapping[str, Any]
-"""Name -> pyarrow's type."""
+from mapreduce.api import Pair
+from mapreduce.data.formats.contract import TableBatch
 
 
 class Wanted(NamedTuple):
-    names: tuple[str, ...]
-    """The only fields that the mapper looks at."""
+    names: tuple[str, ...] | None = None
+    """The only fields that the mapper looks at; None: all."""
     may_lack: bool = False
     """False: a file that lacks one of them is read whole, so the error can list its columns."""
-    takes_columns: Callable[[ColumnTypes], bool] = lambda types: False
-    """True if the mapper takes `Columns` of these types in the place of their rows."""
+    conditions: str = ""
+    """The texts of expressions. The fields that they mention are needed too."""
+    as_tables: bool = False
+    """True if the mapper prefers an `ItemBatch` to rows."""
+    note: Callable[[Iterable[str]], None] = lambda reasons: None
+    """Gets the reasons why a file of tables gives rows all the same."""
+
+    def includes(self, name: str) -> bool:
+        return self.names is None or name in self.names or mentions(self.conditions, name)
 
 
-class Columns(NamedTuple):
-    """One value that stands for `size` rows."""
+def mentions(conditions: str, name: str) -> bool:
+    """False if the expressions with this text can't use a field. pyarrow does not list their
+    fields, but prints each name as it is.
 
-    size: int
-    table: Any = None
-    """A `pyarrow.Table` with all wanted columns; None if none is wanted."""
+    >>> [mentions('(town == "Rome")', name) for name in ("town", "own")]
+    [True, False]
+    """
+    return re.search(rf"(?<!\w){re.escape(name)}(?!\w)", conditions) is not None
 
 
-class ColumnsBatch(Batch):
-    """Records whose `values` are one `Columns`."""
+class ItemBatch(TableBatch):
+    """Records whose `pairs` and `values` are an `ItemTable`. `keys` stand for them in messages."""
 
-    __slots__ = ("_columns",)
-
-    def __init__(self, columns: Columns, keys: Callable[[], Any]) -> None:
-        super().__init__(range(columns.size), keys)
-        self._columns = columns
+    __slots__ = ()
 
     @property
-    def values(self) -> Iterator[Columns]:
-        return iter([self._columns])
+    def pairs(self) -> Any:
+        return self.table
+
+    @property
+    def values(self) -> Any:
+        return self.table.values
+
+    def chosen(self, places: Sequence[int]) -> Iterator[Pair]:
+        return iter(self.table.take(places))

@@ -5,6 +5,8 @@ A row is the value of a pair, a dict. Its partition columns move to the names of
 a time and one for each folder, in whatever order they come.
 """
 
+import functools
+import itertools
 import pickle
 import re
 import tempfile
@@ -14,13 +16,17 @@ from pathlib import Path
 from typing import IO, Any
 
 from mapreduce.api import Pair
-from mapreduce.data import formats
+from mapreduce.data import columnar, formats
+from mapreduce.data.columnar.stream import Part, TableStream
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import BLOCK_BYTES, shown
 from mapreduce.errors import BadPair, JobError, NotAPair, is_pair
 
 FOLDERS_LIMIT = 10_000
 """The most folders of one task. The master keeps a record of each part."""
+TABLE_SHARE = 8
+"""Tables are divided when they have 1/8 of the task's memory."""
 _COLUMN = re.compile(r"[^\W_][\w -]*")
 """Readers skip folders that begin with _ or a dot."""
 _FORMATS = ("parquet", "jsonlines", "csv", "tsv")
@@ -59,12 +65,48 @@ def divided(
     header = names.split(",") if names else []
     with tempfile.TemporaryFile(dir=scratch) as file:
         waiting = _Waiting(file)
-        for pair in pairs:
+        rest = pairs
+        if isinstance(pairs, TableStream) and not header:
+            add = functools.partial(_add_table, waiting, columns)
+            rest = pairs.gather(TABLE_SHARE).flat_map(add)
+        for pair in rest:
             folder, row = _placed(pair, columns)
             waiting.add(folder, _fields(row, header) if header else row)
         waiting.flush()
         for folder in sorted(waiting.offsets):
-            yield folder, waiting.pairs(folder)
+            if isinstance(pairs, TableStream):
+                yield folder, TableStream(waiting.parts(folder), pairs.context)
+            else:
+                yield folder, itertools.chain.from_iterable(waiting.parts(folder))
+
+
+def _add_table(waiting: "_Waiting", columns: Sequence[str], pairs: ItemTable) -> tuple[()]:
+    """Divide a table among its folders. Nothing is left of it."""
+    row = dict(pairs.values.row(columns))
+    named = {name: row.pop(name) for name in columns}
+    columnar.arrays.check_keys(named)
+    # Unlike keys, 0.0 and -0.0 have two folders.
+    keys = pairs.with_layout(tuple(named.values()))
+    groups = columnar.groups.Groups(
+        pairs.with_layout(tuple(map(columnar.arrays.bits, keys.layout)))
+    )
+    _check_count(groups.count)
+    try:
+        folders = ["/".join(map(hive.folder, columns, key)) for key in keys.take(groups.firsts)]
+    except ValueError:
+        raise NeedsRows from None
+    records = pairs.with_layout((Same(None), row))
+    for number, own in columnar.groups.divide(records, groups.numbers, groups.count):
+        waiting.add_table(folders[number], own)
+    return ()
+
+
+def _check_count(folders: int) -> None:
+    if folders > FOLDERS_LIMIT:
+        raise JobError(
+            f"partition_by gives one task more than {FOLDERS_LIMIT:,} folders: choose columns "
+            "with fewer values, such as the month instead of the time"
+        )
 
 
 def _placed(pair: Any, columns: Sequence[str]) -> tuple[str, dict[str, Any]]:
@@ -97,7 +139,7 @@ class _Waiting:
         self._rows: defaultdict[str, list[bytes]] = defaultdict(list)
         self._size_bytes = 0
         self.offsets: defaultdict[str, list[int]] = defaultdict(list)
-        """Folder -> where its lists of rows begin in the file."""
+        """Folder -> where its tables and lists of rows begin in the file."""
 
     def add(self, folder: str, row: Any) -> None:
         try:
@@ -109,19 +151,26 @@ class _Waiting:
         if self._size_bytes >= BLOCK_BYTES:
             self.flush()
 
+    def add_table(self, folder: str, pairs: ItemTable) -> None:
+        """All tables come before the first row."""
+        self._write(folder, columnar.arrays.encode(pairs))
+
     def flush(self) -> None:
         for folder, rows in self._rows.items():
-            self.offsets[folder].append(self._file.tell())
-            pickle.dump(rows, self._file, protocol=5)
+            self._write(folder, rows)
         self._rows.clear()
         self._size_bytes = 0
-        if len(self.offsets) > FOLDERS_LIMIT:
-            raise JobError(
-                f"partition_by gives one task more than {FOLDERS_LIMIT:,} folders: choose columns "
-                "with fewer values, such as the month instead of the time"
-            )
 
-    def pairs(self, folder: str) -> Iterator[Pair]:
+    def _write(self, folder: str, content: bytes | list[bytes]) -> None:
+        self.offsets[folder].append(self._file.tell())
+        pickle.dump(content, self._file, protocol=5)
+        _check_count(len(self.offsets))
+
+    def parts(self, folder: str) -> Iterator[Part]:
+        """The pairs of a folder."""
         for offset in self.offsets[folder]:
             self._file.seek(offset)
-            yield from ((None, pickle.loads(row)) for row in pickle.load(self._file))
+            if isinstance(content := pickle.load(self._file), bytes):
+                yield columnar.arrays.decode(content)
+            else:
+                yield ((None, pickle.loads(row)) for row in content)

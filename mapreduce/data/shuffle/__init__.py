@@ -17,7 +17,7 @@ from mapreduce.data.shuffle.columns import (
 )
 from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold
 from mapreduce.data.shuffle.contract import Gather
-from mapreduce.data.shuffle.gathering import by_map, grouped, reduced_or_grouped
+from mapreduce.data.shuffle.gathering import by_map, grouped, ranges_or_grouped, reduced_or_grouped
 from mapreduce.data.shuffle.lines.collector import can_be_sorted
 from mapreduce.data.shuffle.lines.text import LineGroups, LinePairs, Lines, whole_lines
 from mapreduce.data.shuffle.pairs.core import IS_COMPILED
@@ -62,6 +62,7 @@ __all__ = [
     "can_be_sorted",
     "grouped",
     "partial_aggregation",
+    "ranges_or_grouped",
     "reduced_or_grouped",
     "whole_lines",
 ]

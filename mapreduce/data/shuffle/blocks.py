@@ -4,7 +4,8 @@ A block is
 
     4 bytes  CRC-32 of the rest, big-endian
     zstd     pickle, protocol 5: (keys, counts, values), or `Packed`, or `Lines`
-             or a table: see `mapreduce.data.shuffle.tables.blocks`
+             or a table of `map_table`: see `mapreduce.data.shuffle.tables.blocks`
+             or an `ItemTable` of pairs: see `mapreduce.data.columnar.arrays`
 
 `keys` are sorted. `counts` has the number of values of each key, or is None if each key has one
 value. The values of a key may continue in the next block, or in another entry with the same key.
@@ -27,6 +28,8 @@ import zstandard
 import mapreduce.data.shuffle.codes as codes
 from dynamo.store import VALUE_LIMIT_BYTES
 from mapreduce.api import Pair
+from mapreduce.data import columnar
+from mapreduce.data.columnar.tables import MARK, ItemTable
 from mapreduce.data.shuffle.lines.text import Lines
 from mapreduce.data.shuffle.sizes import deep_size, sampled_size
 from mapreduce.errors import BadPair
@@ -190,6 +193,8 @@ def columns_of(content: Any) -> Columns:
     """Decode the content of any block."""
     if isinstance(content, Packed):
         return content.columns()
+    if isinstance(content, ItemTable):
+        return list(content.keys), None, list(content.values)
     if isinstance(content, bytes):
         import mapreduce.data.shuffle.tables.blocks as table_blocks  # it needs pyarrow
 
@@ -209,11 +214,13 @@ def separate_columns_of(content: Any) -> Columns:
 
 
 def unpacked(data: bytes) -> Any:
-    """The content of a block: `Columns`, `Packed`, `Lines`, or a serialized table. Raises
-    `CorruptBlock`."""
+    """The content of a block: `Columns`, `Packed`, `Lines`, an `ItemTable` or a serialized table.
+    Raises `CorruptBlock`."""
     if not is_intact(data):
         raise CorruptBlock
     content = _zstd.decompress(memoryview(data)[_CHECKSUM.size :])
+    if content.startswith(MARK):
+        return columnar.arrays.decode(content)
     return content if content.startswith(_TABLE) else pickle.loads(content)
 
 

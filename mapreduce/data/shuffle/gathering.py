@@ -4,6 +4,8 @@ import itertools
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from mapreduce.api import Context
+from mapreduce.data.columnar.stream import TableStream, has_kernels
 from mapreduce.data.pieces import Fetch, Group, Piece
 from mapreduce.data.shuffle.blocks import unpacked
 from mapreduce.data.shuffle.contract import GroupingOptions
@@ -11,6 +13,7 @@ from mapreduce.data.shuffle.lines.merging import mergeable_form, merged_lines
 from mapreduce.data.shuffle.lines.text import LineGroups
 from mapreduce.data.shuffle.pairs.grouping import SortedGroups
 from mapreduce.data.shuffle.piece_reader import opened, read_ahead
+from mapreduce.data.shuffle.tables.key_ranges import key_ranges
 
 
 def grouped(pieces: Iterable[Piece], fetch: Fetch, **options: Any) -> Iterator[Group]:
@@ -47,8 +50,26 @@ def reduced_or_grouped(
     """The same as `grouped`, for the reducer with the name `aggregate`. The result is
     `ReducedGroups` if the pieces can be reduced in columns."""
     pieces = list(pieces)
-    if not pieces or not all(piece.is_table for piece in pieces):
+    if not _are_tables(pieces):
         return grouped(pieces, fetch, **options)
     from mapreduce.data.shuffle.tables.reducing import reduced  # it needs pyarrow
 
     return reduced(aggregate, pieces, fetch, GroupingOptions(**options))
+
+
+def ranges_or_grouped(
+    context: Context, pieces: Iterable[Piece], fetch: Fetch, **options: Any
+) -> Iterator[Group]:
+    """The same as `grouped`, for a `Dataset`. If all pieces are tables, the result is a
+    `TableStream` whose parts are `KeyRange`s."""
+    pieces, chosen = list(pieces), GroupingOptions(**options)
+    if not _are_tables(pieces):
+        if any(piece.is_table for piece in pieces):
+            context.reasons_for_rows.add("some map tasks have sent rows")
+        return grouped(pieces, fetch, **options)
+    blocks = chosen.progress.reading(read_ahead(pieces, fetch))
+    return TableStream(key_ranges((opened(block, unpacked) for block in blocks), chosen), context)
+
+
+def _are_tables(pieces: list[Piece]) -> bool:
+    return bool(pieces) and all(piece.is_table for piece in pieces) and has_kernels()

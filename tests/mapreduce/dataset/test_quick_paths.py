@@ -15,8 +15,8 @@ import zstandard
 
 from dynamo.errors import DynamoError
 from mapreduce import Dataset, aggregates
+from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats.arrow import column_building, columns
-from mapreduce.data.formats.dicts import dicts_of
 from mapreduce.data.once import Once
 from mapreduce.data.shuffle import blocks
 from mapreduce.snapshots import snapshot

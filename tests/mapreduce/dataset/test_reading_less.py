@@ -14,8 +14,7 @@ import pyarrow.parquet
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.data.formats.arrow import column_folds
-from mapreduce.dataset import aggregation
+from mapreduce.dataset import aggregation, operations
 from mapreduce.errors import BadRecord, JobError
 
 INLINE = {"runner": "inline"}
@@ -155,7 +154,7 @@ def test_aggregate_of_columns_is_that_of_rows(table, monkeypatch, key, results, 
     asked = {"n": "count", **{f"r{at}": one for at, one in enumerate(results)}}
     rows = Dataset.read(table)
     expected = repr(rows.map(dict).aggregate(key, **asked).collect(**INLINE))
-    monkeypatch.setattr(column_folds, "HELD_ROWS", 16)
+    monkeypatch.setattr(operations, "FOLD_SHARE", 1 << 18)
     if is_in_arrow:
         monkeypatch.delattr(aggregation.PartialRows, "_keyed")
     for source in (rows, Dataset.read(table, columns=COLUMNS)):

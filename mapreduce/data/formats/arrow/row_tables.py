@@ -33,14 +33,28 @@ _LISTS = (pyarrow.ListType, pyarrow.LargeListType, pyarrow.FixedSizeListType)
 def table_of(rows: Sequence[tabular.Row], known_types: str = "") -> Any:
     """A table with a column for each field that any of the `plain` rows has. Raises `JobError` if
     a column can't hold its values."""
-    known, built = merged(known_types), {}
-    for name in column_building.field_names(rows):
+    known = merged(known_types)
+    fields = ((name, [row.get(name) for row in rows]) for name in column_building.field_names(rows))
+    return _table(fields, known.array, known)
+
+
+def table_of_columns(named: Mapping[str, Any], known_types: str) -> Any:
+    """`table_of` for rows that are in columns already. These are copied, because the pickle of a
+    slice has all of its array."""
+    known = merged(known_types)
+    copies = ((name, pyarrow.concat_arrays([column])) for name, column in named.items())
+    return _table(copies, known.retype, known)
+
+
+def _table(fields: Iterable[tuple[str, Any]], build: Callable[[str, Any], Any], known: Line) -> Any:
+    built = {}
+    for name, values in fields:
         with _fitting(name):
-            column = known.array(name, [row.get(name) for row in rows])
+            column = build(name, values)
         is_empty = types.is_null(column.type)
-        column = pyarrow.nulls(len(rows), known.schema.get(name)) if is_empty else column
+        column = pyarrow.nulls(len(values), known.schema.get(name)) if is_empty else column
         built[name] = known.in_order(name, column)
-    return pyarrow.table(built)
+    return pyarrow.Table.from_arrays(list(built.values()), list(built))
 
 
 def rows_of(table: Any, *, in_pandas: bool = False) -> Iterator[tabular.Row]:

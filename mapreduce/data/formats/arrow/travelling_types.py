@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from mapreduce.data.formats.arrow import categories, naive_utc
+from mapreduce.data.formats.arrow import categories, columns, naive_utc
 from mapreduce.data.formats.arrow.column_building import Fit, array
-from mapreduce.data.formats.arrow.column_casts import UNFIT
+from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
 from mapreduce.data.formats.arrow.column_types import (
     Schema,
     canonical,
@@ -67,6 +67,18 @@ class Line(NamedTuple):
                 with contextlib.suppress(*UNFIT):
                     return array(values, kind, fit=Fit.TEXTS if name in self.texts else Fit.EXACT)
         return array(values)
+
+    def retype(self, name: str, column: Any) -> Any:
+        """`array` for values that are in a column already. Its own type does not count."""
+        if column.null_count == len(column):
+            return pyarrow.nulls(len(column))
+        if column.type == self.schema.get(name):
+            return column
+        if not pyarrow.types.is_nested(column.type):
+            with contextlib.suppress(*UNFIT):  # one value tells the type, if the others fit too
+                one = self.array(name, columns.values(column.drop_null().slice(0, 1)))
+                return cast(column, one.type)
+        return self.array(name, columns.values(column))
 
     def in_order(self, name: str, column: Any) -> Any:
         """The array `name` as ordered categories, if it was that and has no other values."""

@@ -26,6 +26,7 @@ from typing import Any, ClassVar, Literal, Self
 import msgspec
 
 from mapreduce.api import Pair
+from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats.contract import (
     Batch,
     TableBatch,
@@ -35,7 +36,6 @@ from mapreduce.data.formats.contract import (
 from mapreduce.data.formats.delimited.headers import Header, Row, find_header
 from mapreduce.data.formats.delimited.plain_rows import PlainRows
 from mapreduce.data.formats.delimited.sampled_lines import sampled_lines
-from mapreduce.data.formats.dicts import dicts_of
 from mapreduce.data.formats.ranges import Lookahead
 from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter_name
 from mapreduce.data.formats.text import binary_files

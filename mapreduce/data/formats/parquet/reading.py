@@ -1,18 +1,20 @@
 """Reads Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
 import functools
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
 
 from mapreduce.api import Pair
+from mapreduce.data import columnar
 from mapreduce.data.batching import fitting
+from mapreduce.data.columnar.tables import NeedsRows, Same
+from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, as_pair, check_pyarrow
-from mapreduce.data.formats.dicts import dicts_of
 from mapreduce.data.formats.parquet.opening import explained, group_ranges, groups_in, source_of
 from mapreduce.data.formats.separators import check_key_fields
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ItemBatch, Wanted
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
@@ -51,18 +53,47 @@ class ReadParquet(ReadFormat):
             return group_ranges(ParquetFile(source_of(part, reader)()), part)
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        return self._read(part, reader, as_tables=False)
-
-    def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
-        """The records as tables with the columns of the file, or those of the option `columns`."""
-        return self._read(part, reader, as_tables=True)
+        return self.read_all(part, reader, Wanted())
 
     def read_wanted(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
         import mapreduce.data.formats.parquet.some_columns as some_columns  # it needs pyarrow
 
-        if self.pairs or self.columns or not part.file_bytes:
-            return self.read(part, reader)
+        if wanted.names is None or self.pairs or self.columns or not part.file_bytes:
+            return self.read_all(part, reader, wanted)
         return some_columns.read(self, part, reader, wanted)
+
+    def read_all(self, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Batch]:
+        """`read_wanted` with all columns of the file, or of the option `columns`."""
+        from mapreduce.data.formats.parquet.times import check_zones, text_columns
+
+        file, selection = self._opened(part, reader, as_tables=False)
+        if self.times != "text":
+            check_zones(part.path, file, selection.stored)
+        with explained(part):
+            texts = text_columns(file, self.times, selection.stored)
+            types = self._file_types(file, selection, texts)
+        known = "" if self.pairs else types.known()
+        if known and not file.metadata.num_rows:
+            yield Batch([]).with_types(known)
+        as_tables = wanted.as_tables and not self.pairs
+        for rows, batch in _batches(file, part, selection, as_tables=as_tables):
+            own_types = known and types.known(batch)
+            if as_tables:
+                for records in self._items(part, batch, texts, rows, wanted):
+                    yield records.with_types(own_types)
+            else:
+                yield self._records(part, batch, texts, rows).with_types(own_types)
+
+    def read_tables(self, part: Slice, reader: Reader) -> Iterator[Batch]:
+        """The records as tables with the columns of the file, or those of the option `columns`."""
+        import pyarrow
+
+        file, selection = self._opened(part, reader, as_tables=True)
+        with explained(part):
+            types = self._file_types(file, selection, set())
+        for rows, batch in _batches(file, part, selection, as_tables=True):
+            table = pyarrow.Table.from_batches([types.with_orders(batch)])
+            yield TableBatch(table, rows.__iter__).with_types(types.of_tables)
 
     def row_type(self, part: Slice, reader: Reader) -> Any:
         """A struct type with the columns that `read` returns. With times=text, the type of columns
@@ -85,33 +116,10 @@ class ReadParquet(ReadFormat):
             for field in selection.of(empty).schema
         )
 
-    def _read(self, part: Slice, reader: Reader, *, as_tables: bool) -> Iterator[Any]:
-        import pyarrow
-
+    def _file_types(self, file: Any, selection: "_Selection", texts: set[str]) -> Any:
         from mapreduce.data.formats.parquet.file_types import FileTypes
-        from mapreduce.data.formats.parquet.times import check_zones, text_columns
 
-        file, selection = self._opened(part, reader, as_tables=as_tables)
-        if self.times != "text" and not as_tables:
-            check_zones(part.path, file, selection.stored)
-        with explained(part):
-            texts = set() if as_tables else text_columns(file, self.times, selection.stored)
-            types = FileTypes(
-                file, self._row_type(file, selection), texts, is_whole=not self.columns
-            )
-        known = "" if as_tables or self.pairs else types.known()
-        if known and not file.metadata.num_rows:
-            yield Batch([]).with_types(known)
-        for first, stored in _batches(file, part, selection.stored, as_tables=as_tables):
-            batch = selection.of(stored)
-            rows = range(first, first + batch.num_rows)
-            if as_tables:
-                table = pyarrow.Table.from_batches([types.with_orders(batch)])
-                yield TableBatch(table, rows.__iter__).with_types(types.of_tables)
-            else:
-                yield self._records(part, batch, texts, rows).with_types(
-                    known and types.known(batch)
-                )
+        return FileTypes(file, self._row_type(file, selection), texts, is_whole=not self.columns)
 
     def _opened(self, part: Slice, reader: Reader, *, as_tables: bool) -> tuple[Any, "_Selection"]:
         """The file, and the columns to return. INT96 times, as written by Spark and Hive, are read
@@ -131,6 +139,23 @@ class ReadParquet(ReadFormat):
             if has_int96_for_nanoseconds(file, selection.stored):
                 file = ParquetFile(source(), **options)
             return file, selection._replace(in_utc=in_utc(file))
+
+    def _items(
+        self, part: Slice, batch: Any, texts: set[str], rows: range, wanted: Wanted
+    ) -> Iterator[Batch]:
+        """A large record batch as one table of items, or else as rows."""
+        from mapreduce.data.formats.arrow.table_sizes import object_bytes
+
+        try:
+            if texts:
+                raise columnar.arrays.has_time_strings(min(texts))
+            table = columnar.arrays.rows_in(batch, in_pandas=self.times == "pandas")
+        except NeedsRows as reason:
+            wanted.note(reason.args)
+            size = min(BATCH_ROWS, fitting(len(rows), object_bytes(batch)))
+            slices = (slice(start, start + size) for start in range(0, len(rows), size))
+            return (self._records(part, batch[some], texts, rows[some]) for some in slices)
+        return iter([ItemBatch(table.with_layout((Same(None), table.layout)), rows.__iter__)])
 
     def _records(self, part: Slice, batch: Any, texts: set[str], rows: range) -> Batch:
         try:
@@ -210,18 +235,18 @@ def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
 
 
 def _batches(
-    file: Any, part: Slice, names: Sequence[str] | None, *, as_tables: bool
-) -> Iterator[tuple[int, Any]]:
-    """The rows of a slice, each batch with the number of its first row in the file."""
+    file: Any, part: Slice, selection: _Selection, *, as_tables: bool
+) -> Iterator[tuple[range, Any]]:
+    """The rows of a slice, each batch with the numbers of its rows in the file."""
     from mapreduce.data.formats.parquet.row_groups import RowGroups  # it needs pyarrow
 
-    row_groups = RowGroups(file, names, as_tables=as_tables)
+    row_groups = RowGroups(file, selection.stored, as_tables=as_tables)
     for group, numbers in groups_in(file, part):
         number = numbers.start
         rows = _table_rows(file.metadata.row_group(group)) if as_tables else BATCH_ROWS
         with explained(part, number):
             for batch in row_groups.batches(group, rows):
-                yield number, batch
+                yield range(number, number + batch.num_rows), selection.of(batch)
                 number += batch.num_rows
 
 

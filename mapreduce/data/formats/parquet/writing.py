@@ -24,8 +24,10 @@ from mapreduce.data.formats.arrow.column_types import (
     schema_of,
     storable,
 )
+from mapreduce.data.formats.arrow.columns import values as python_values
 from mapreduce.data.formats.arrow.travelling_types import Line, merged
 from mapreduce.data.formats.contract import BLOCK_PAIRS, checked, fitting_pairs, shown
+from mapreduce.data.formats.parquet.dictionaries import repeating_columns
 from mapreduce.data.formats.parquet.options import ParquetOptions
 from mapreduce.data.formats.parquet.row_groups import RowGroups
 from mapreduce.data.formats.parquet.schemas import REMEDY, as_options, describe, with_guesses
@@ -105,6 +107,19 @@ class ParquetEncoder:
             return None  # `add` converts more, and names the pair in its errors
         return self._file.take()
 
+    def add_rows(self, row: Columns, rows: int) -> bytes | None:
+        """Like `add`, for dicts without keys that are in columns. They get the types that the dicts
+        would get. Returns None and adds nothing if they have to be added as pairs."""
+        self._prefer_known()
+        names = list(row if self._form.has_open_columns else self._form.names)
+        if not (names and self._form.spreads_dicts and row.keys() >= set(names)):
+            return None
+        try:
+            self._file.add({name: self._retype(name, row[name]) for name in names}, rows)
+        except UNFIT:
+            return None
+        return self._file.take()
+
     def finish(self) -> bytes:
         self._prefer_known()
         if not self._file.rows:
@@ -146,6 +161,14 @@ class ParquetEncoder:
         if self._declared:
             return array(values, self._declared[name], fit=Fit.DECLARED)
         return self._marked(name, self._preferred.array(name, values))
+
+    def _retype(self, name: str, column: Any) -> Any:
+        """`_array` for values that are in a column already."""
+        if not self._declared:
+            return self._marked(name, self._preferred.retype(name, column))
+        if column.type == self._declared[name]:
+            return column
+        return self._array(name, python_values(column))
 
     def _marked(self, name: str, column: Any) -> Any:
         model = None if self._declared else self._preferred.in_utc.get(name)
@@ -285,7 +308,10 @@ class _File:
         try:
             if self._writer is None:
                 self._writer = pyarrow.parquet.ParquetWriter(
-                    self._sink, schema, compression=self._codec
+                    self._sink,
+                    schema,
+                    compression=self._codec,
+                    use_dictionary=repeating_columns(table),
                 )
             self._writer.write_table(table)
         except (pyarrow.ArrowNotImplementedError, pyarrow.ArrowInvalid) as error:

@@ -4,15 +4,18 @@ import itertools
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
-from zlib import crc32
 
-import pyarrow
-import pyarrow.compute as pc
-from pyarrow import types
+import numpy
 
+import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.api import Pair
-from mapreduce.data.formats.arrow import columns
+from mapreduce.data.columnar import hashing
+from mapreduce.data.columnar.groups import ASCENDING, Groups, divide
+from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.columnar.vectors import Vector, column_of
+from mapreduce.data.formats.arrow import table_frames
 from mapreduce.data.pieces import MEMORY_BYTES, Piece
+from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, encoded_content
 from mapreduce.data.shuffle.columns import Results
 from mapreduce.data.shuffle.contract import Collector
 from mapreduce.data.shuffle.partitioning import Partitioning
@@ -24,12 +27,10 @@ from mapreduce.data.shuffle.tables.folding import (
     Part,
     folded,
     is_empty,
-    key_order,
+    keys_of,
     merged,
-    runs_of,
     unfolded,
 )
-from mapreduce.data.shuffle.tables.spilled import encoded
 from mapreduce.errors import BadPair
 
 
@@ -95,67 +96,32 @@ class TableCollector:
         self._count(part.records, table.num_rows)
         if self.writer.runs:  # the memory was full before this run
             self.counters.update(spills=1, spilled_records=table.num_rows)
-        order = key_order(table["key"])  # the reducer groups sorted runs faster
-        numbers = self._numbers(table["key"].take(order))
-        order = order.take(pc.sort_indices(numbers))
+        groups = Groups(keys_of(table), ASCENDING)
+        order = groups.order()  # the reducer groups sorted runs faster
+        numbers = self._partitions(groups.keys)[groups.numbers[order]]
         self.writer.runs += 1
-        start = 0
-        for partition, count in _counts(numbers):
-            blocks = encoded(table.take(order[start : start + count]))
+        places = ItemTable.of(column_of(order), len(order))
+        for partition, own in divide(places, numbers, self.partitioning.partitions):
+            slices = table_frames.divided(table.take(own.layout), BLOCK_BYTES)
+            blocks = itertools.chain.from_iterable(map(_encode, slices))
             self.writer.write(partition, blocks, is_table=True)
-            start += count
 
-    def _numbers(self, keys: Any) -> Any:
-        """The partition of each key in a sorted column. That of equal keys is computed once."""
-        runs = runs_of(keys)
-        numbers = self._numbers_of_different(runs.values)
-        each = pyarrow.RunEndEncodedArray.from_arrays(runs.run_ends, numbers)
-        return pc.run_end_decode(each)
-
-    def _numbers_of_different(self, keys: Any) -> Any:
-        if self.partitioning.is_default and _are_hashed_in_columns(keys):
-            return partitions_of_integers(keys.cast(pyarrow.int64()), self.partitioning.partitions)
+    def _partitions(self, keys: ItemTable) -> Vector:
+        if self.partitioning.is_default:
+            return hashing.partitions_of(keys, self.partitioning.partitions)
         try:
-            return pyarrow.array(self.partitioning.numbers(columns.values(keys)))
+            return numpy.array(self.partitioning.numbers(list(keys)))
         except BadPair as error:
             error.late()
             raise
 
 
-def _are_hashed_in_columns(keys: Any) -> bool:
-    """True for columns that `partitions_of_integers` accepts."""
-    if keys.null_count or not types.is_integer(keys.type) or types.is_uint64(keys.type):
-        return False
-    return bool(pc.min(keys).as_py() > -(1 << 63))
-
-
-def _counts(numbers: Any) -> list[tuple[int, int]]:
-    """The different numbers in ascending order, and how often each occurs."""
-    return sorted(tuple(entry.values()) for entry in numbers.value_counts().to_pylist())
-
-
-# Partitions of integers --------------------------------------------------------------------------
-
-_ONES = 0xFFFFFFFF
-_TABLE = pyarrow.array(crc32(bytes([byte ^ 0xFF])) ^ 0xFF000000 for byte in range(256))
-
-
-def partitions_of_integers(keys: Any, partitions: int) -> Any:
-    """The partitions of an int64 column without nulls, computed without a loop over the keys. No
-    key may be -2**63, which has no absolute value.
-
-    They are those of `portable_hash`. The canonical form of an integer is the letter i and then the
-    integer in as many bytes as it needs, the highest first. The CRC-32 of all forms is computed
-    together, byte by byte, with the usual table (RFC 1952, section 8).
-    """
-    sizes = pc.abs(keys)
-    checksums = pyarrow.repeat(crc32(b"i") ^ _ONES, len(keys))
-    for place in reversed(range(pc.max(sizes).as_py().bit_length() // 8 + 1)):
-        byte = pc.shift_right(keys, 8 * place)
-        index = pc.bit_wise_and(pc.bit_wise_xor(checksums, byte), 0xFF)
-        added = pc.bit_wise_xor(_TABLE.take(index), pc.shift_right(checksums, 8))
-        if place:  # smaller integers have no byte here
-            added = pc.if_else(pc.greater_equal(sizes, 1 << (8 * place - 1)), added, checksums)
-        checksums = added
-    hashes = pc.bit_wise_xor(checksums, _ONES)
-    return pc.subtract(hashes, pc.multiply(pc.divide(hashes, partitions), partitions))
+def _encode(table: Any) -> Iterator[Block]:
+    """One block, or several if one would be too large for the store."""
+    key = table["key"][0].as_py()
+    if block := encoded_content(table_blocks.written(table), table.num_rows, key):
+        yield block
+    else:
+        half = table.num_rows // 2
+        yield from _encode(table[:half])
+        yield from _encode(table[half:])

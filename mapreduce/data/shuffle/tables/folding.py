@@ -8,7 +8,6 @@ integers, and with sums that could exceed 64 bits.
 
 import functools
 import math
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
@@ -18,6 +17,10 @@ from pyarrow import types
 
 import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.api import Pair
+from mapreduce.data.columnar import folds
+from mapreduce.data.columnar.groups import Groups, codes_of_column
+from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.columnar.vectors import column_of
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
 
 MEMORY_SHARE = 16
@@ -31,30 +34,29 @@ _KEYS = (
     types.is_integer,
 )
 _VALUES = *_KEYS, types.is_boolean, types.is_float32, types.is_float64
-_SUM_LIMIT = 1 << 63
-_SAMPLE = 1 << 16
-"""The number of keys that show whether keys repeat."""
 _EXACT_LIMIT = 1 << 53
 """Up to here, floats have all integers."""
 
-Functions = dict[str, tuple[str | list[str], str]]
-"""The name of a new column -> the column that Arrow aggregates, and the function."""
+Functions = dict[str, tuple[str | None, Callable[[Any, Groups], Any]]]
+"""The name of a new column -> the column to fold (None: the rows), and the kernel."""
 
 
 class Aggregate(NamedTuple):
-    """How Arrow computes a named reducer: from values, and from partial results."""
+    """The kernels for a named reducer: from values, and from partial results."""
 
     of_values: Functions
     of_partials: Functions
 
 
-_COUNT: Functions = {"count": ([], "count_all")}
-_COUNTS: Functions = {"count": ("count", "sum")}
-_SUM: Functions = {"value": ("value", "sum")}
+_COUNT: Functions = {"count": (None, folds.count)}
+_COUNTS: Functions = {"count": ("count", folds.total)}
+_SUM: Functions = {"value": ("value", folds.running_total)}
+_MIN: Functions = {"value": ("value", folds.minimum)}
+_MAX: Functions = {"value": ("value", folds.maximum)}
 AGGREGATES = {
     "sum": Aggregate(_SUM, _SUM),
-    "min": Aggregate({"value": ("value", "min")}, {"value": ("value", "min")}),
-    "max": Aggregate({"value": ("value", "max")}, {"value": ("value", "max")}),
+    "min": Aggregate(_MIN, _MIN),
+    "max": Aggregate(_MAX, _MAX),
     "count": Aggregate(_COUNT, _COUNTS),
     "mean": Aggregate(_SUM | _COUNT, _SUM | _COUNTS),
 }
@@ -186,66 +188,25 @@ def _as_folded(part: Any) -> Part:
 
 def fold(table: Any, functions: Functions) -> Any:
     """Fold the values of each key. None if a sum of integers could exceed 64 bits."""
-    sums = (column for column, function in functions.values() if function == "sum")
-    if not all(_can_be_added(table[column]) for column in sums):
+    groups = Groups(keys_of(table))
+    try:
+        results = {
+            name: kernel(column and table[column].combine_chunks(), groups)
+            for name, (column, kernel) in functions.items()
+        }
+    except NeedsRows:
         return None
-    if {function for _, function in functions.values()} <= {"sum", "count_all"}:
-        result = _added(table, functions)
-        if result is not None:
-            return result
-    groups = table.group_by("key", use_threads=False).aggregate(list(functions.values()))
-    return groups.rename_columns(["key", *functions])
+    return pyarrow.table({"key": groups.keys.layout, **results})
 
 
-def _can_be_added(values: Any) -> bool:
-    return not types.is_integer(values.type) or _largest(values) * len(values) < _SUM_LIMIT
+def keys_of(table: Any) -> ItemTable:
+    return ItemTable.of(table["key"].combine_chunks(), table.num_rows)
 
 
 def _largest(integers: Any) -> int:
     """The largest absolute value."""
     ends: dict[str, int | None] = pyarrow.compute.min_max(integers).as_py()
     return max(abs(end or 0) for end in ends.values())
-
-
-_PLACES_PER_ROW = 2
-_ROWS = 1 << 18
-"""The rows that are added at a time. More would only take more memory."""
-
-
-def _added(table: Any, functions: Functions) -> Any:
-    """The results of Arrow's functions "sum" and "count_all" for each key, if no sum exceeds 64
-    bits. None unless the keys are integers that are close together, such as the numbers of
-    customers.
-
-    Each possible key has a place in an array. That is several times as fast as Arrow's hash table,
-    which exceeds the processor's caches if there are many keys. It needs numpy, which pyarrow
-    itself imports if it is installed.
-    """
-    numpy: Any = sys.modules.get("numpy")
-    keys = table["key"]
-    if numpy is None or keys.null_count or not types.is_integer(keys.type):
-        return None
-    first, last = pyarrow.compute.min_max(keys).as_py().values()
-    if last - first > _PLACES_PER_ROW * len(keys) or last >= 1 << 63:
-        return None
-    size = last - first + 1
-    is_used = numpy.zeros(size, bool)
-    totals = {name: numpy.zeros(size, _numpy_type(table, *functions[name])) for name in functions}
-    for batch in table.to_batches(_ROWS):
-        places = batch["key"].cast(pyarrow.int64()).to_numpy() - first
-        is_used[places] = True
-        for name, (column, function) in functions.items():
-            values = 1 if function == "count_all" else batch[column].to_numpy()
-            numpy.add.at(totals[name], places, values)
-    [used] = is_used.nonzero()
-    columns = {name: pyarrow.array(total[used]) for name, total in totals.items()}
-    return pyarrow.table({"key": pyarrow.array(used + first).cast(keys.type), **columns})
-
-
-def _numpy_type(table: Any, column: str | list[str], function: str) -> str:
-    """numpy's type for the results of a function."""
-    is_integer = function == "count_all" or types.is_integer(table[column].type)
-    return "int64" if is_integer else "float64"
 
 
 def _prepared(aggregate: str, result: Part, *, is_exact: bool) -> Any:
@@ -316,20 +277,7 @@ def sorted_results(table: Any) -> Any:
 def key_order(keys: Any) -> Any:
     """The indices of keys in their plain order, in which None comes first. Equal keys keep their
     order."""
-    sample = keys[:_SAMPLE]
-    if not types.is_integer(keys.type) and 2 * len(sample.unique()) < len(sample):
-        keys = _ranks(keys)
-    order = pyarrow.compute.sort_indices(keys)
-    first_null = len(keys) - keys.null_count
-    return pyarrow.concat_arrays([order[first_null:], order[:first_null]])
-
-
-def _ranks(keys: Any) -> Any:
-    """The place of each key among the different keys. If texts repeat, to sort these numbers takes
-    a fraction of the time."""
-    encoded = keys.combine_chunks().dictionary_encode()
-    order = pyarrow.compute.sort_indices(encoded.dictionary)
-    return pyarrow.compute.sort_indices(order).take(encoded.indices)
+    return column_of(codes_of_column(keys.combine_chunks()).order())
 
 
 def runs_of(keys: Any) -> Any:

@@ -8,11 +8,16 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+import pyarrow
+
 import mapreduce.aggregates as aggregates
 import mapreduce.data.shuffle.tables.blocks as table_blocks
 from mapreduce.api import REDUCERS, Pair
+from mapreduce.data.columnar.arrays import concatenate
+from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.arrow.tables import TablePairs
 from mapreduce.data.pieces import Fetch, Group, Piece
+from mapreduce.data.shuffle.blocks import unpacked
 from mapreduce.data.shuffle.columns import ReducedGroups
 from mapreduce.data.shuffle.contract import GroupingOptions
 from mapreduce.data.shuffle.pairs.grouping import SortedGroups
@@ -31,7 +36,7 @@ from mapreduce.data.shuffle.tables.folding import (
     runs_of,
     sorted_results,
 )
-from mapreduce.data.shuffle.tables.spilled import KeyRange, SpilledTables, decoded
+from mapreduce.data.shuffle.tables.key_ranges import KeyRange, key_ranges
 
 _ROWS_SHARE = 2
 """Rows that are reduced in memory have at most 1/2 of the limit. To sort them takes the rest."""
@@ -46,7 +51,7 @@ def reduced(
     """The same as `reduced_or_grouped`, for pieces that are tables."""
     memory_bytes, counters, progress = options.memory_bytes, options.counters, options.progress
     blocks = progress.reading(read_ahead(pieces, fetch))
-    folding = (as_part(aggregate, opened(block, decoded)) for block in blocks)
+    folding = (as_part(aggregate, table_blocks.read(opened(block, unpacked))) for block in blocks)
     parts = merged(aggregate, folding, memory_bytes // MEMORY_SHARE)
     first = list(itertools.islice(parts, 2))
     if len(first) == 1 and isinstance(first[0], FoldedTable):
@@ -58,19 +63,26 @@ def reduced(
         if len(tables) == 1:
             return ReducedGroups(reducing.table(tables.pop()))
     else:
-        spilled = SpilledTables(options.scratch, memory_bytes)
-        for table in joined(tables, memory_bytes // MEMORY_SHARE):
-            counters.update(spills=1, spilled_records=table.num_rows)
-            spilled.write(table)
-        if ranges := spilled.merged():
+        ranges = key_ranges(map(_as_pairs, tables), options)
+        ranges = itertools.chain([first_range := next(ranges)], ranges)
+        if len(first_range.kinds) == 1:
             return ReducedGroups(itertools.chain.from_iterable(map(reducing.range, ranges)))
-        tables = spilled.tables()
+        tables = (_as_table(pairs) for keys in ranges for pairs in keys.tables)
     batches = itertools.chain.from_iterable(table.to_batches(ROWS) for table in tables)
     return SortedGroups(map(table_blocks.as_objects, batches), options)
 
 
 def _table(part: Any) -> Any:
     return part.table if isinstance(part, FoldedTable) else part
+
+
+def _as_pairs(table: Any) -> ItemTable:
+    named = {name: table[name].combine_chunks() for name in table.column_names}
+    return ItemTable.of((named["key"], named), table.num_rows)
+
+
+def _as_table(pairs: ItemTable) -> Any:
+    return pyarrow.table(pairs.values.row())
 
 
 class Reducing(NamedTuple):
@@ -91,14 +103,18 @@ class Reducing(NamedTuple):
 
     def range(self, keys: KeyRange) -> Iterator[Pair]:
         """The results for a range of keys."""
-        if keys.rows:
-            yield from self.table(keys.rows)
-        values = itertools.chain.from_iterable(map(self._values, keys.last_rows))
+        if not keys.is_one_key:
+            yield from self.table(_as_table(concatenate(list(keys.tables))))
+            return
+        tables = map(_as_table, keys.tables)
+        first = next(tables)
+        key = first["key"][0].as_py()
+        values = itertools.chain.from_iterable(map(self._values, itertools.chain([first], tables)))
         self.counters["reduce_input_groups"] += 1
         try:
-            yield from REDUCERS[self.aggregate]().reduce(keys.last_key, values) or ()
+            yield from REDUCERS[self.aggregate]().reduce(key, values) or ()
         except Exception as error:
-            self._note_key(error, keys.last_key)
+            self._note_key(error, key)
             raise
 
     def _sorted(self, table: Any) -> Iterator[Pair]:

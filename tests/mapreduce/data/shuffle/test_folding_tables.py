@@ -16,6 +16,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce.api import COMBINERS, REDUCERS, Count, Listed, Max, Mean, Min, Pair, Sum
+from mapreduce.data.columnar import hashing
+from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.arrow.tables import TablePairs
 from mapreduce.data.portable_hash import partitions_of
 from mapreduce.data.shuffle import (
@@ -29,11 +31,13 @@ from mapreduce.data.shuffle import (
     aggregate_of,
     grouped,
     reduced_or_grouped,
+    runs,
 )
+from mapreduce.data.shuffle.contract import GroupingOptions
 from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.data.shuffle.tables import reducing as reducing_tables
-from mapreduce.data.shuffle.tables import spilled as spilled_tables
-from mapreduce.data.shuffle.tables.collector import TableCollector, partitions_of_integers
+from mapreduce.data.shuffle.tables.collector import TableCollector
+from mapreduce.data.shuffle.tables.key_ranges import key_ranges
 from mapreduce.errors import BadPair, ScratchFailed
 
 KEYS = {
@@ -129,7 +133,7 @@ def small_parts() -> Iterator[None]:
     """Let sorted tables become Python objects in parts of two rows, and spill blocks of one."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(reducing_tables, "ROWS", 2)
-        patch.setattr(spilled_tables, "_SPILLED_BLOCK_BYTES", 1)
+        patch.setattr(runs, "_LEAST_BLOCK_BYTES", 1)
         yield
 
 
@@ -203,17 +207,23 @@ def test_tables_that_exceed_the_memory_stay_in_columns(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_full_or_broken_disk_is_told(tmp_path: Path) -> None:
-    table = pyarrow.table({"key": [1, 2], "unfolded": [os.urandom(9999)] * 2})
-    spilled = spilled_tables.SpilledTables(tmp_path, 1 << 20)
-    spilled.write(table)
-    [run] = tmp_path.glob("*/run-00000")
-    (run.parent / "run-00001").symlink_to("/dev/full")
-    with pytest.raises(ScratchFailed, match=r"No space left on device.*TMPDIR"):
-        spilled.write(table)
-    run.write_bytes(run.read_bytes()[:-1] + b"?")
-    with pytest.raises(ScratchFailed, match="can't be read again"):
-        list(spilled.tables())
+@pytest.mark.parametrize(
+    ("damage", "message"),
+    [
+        (lambda run: run.with_name("run-00001").symlink_to("/dev/full"), "No space left.*TMPDIR"),
+        (lambda run: run.write_bytes(run.read_bytes()[:-1] + b"?"), "can't be read again"),
+    ],
+)
+def test_a_full_or_broken_disk_is_told(tmp_path: Path, damage, message: str) -> None:
+    pairs = ItemTable.of((pyarrow.array([1, 2]), pyarrow.array([os.urandom(9999)] * 2)), 2)
+
+    def tables():
+        yield pairs
+        damage(*tmp_path.glob("*/run-00000"))
+        yield pairs
+
+    with pytest.raises(ScratchFailed, match=message):
+        list(key_ranges(tables(), GroupingOptions(tmp_path, memory_bytes=1000)))
     assert list(tmp_path.iterdir()) == []
 
 
@@ -234,5 +244,5 @@ def test_an_error_in_columns_names_the_key(tmp_path: Path, memory_bytes: int) ->
 )
 def test_integers_have_the_same_partition_in_columns(keys: list[int], partitions: int) -> None:
     keys += [0, 127, 128, -127, -128, -129, 2**63 - 1]
-    found = partitions_of_integers(pyarrow.array(keys), partitions)
-    assert found.to_pylist() == partitions_of(keys, partitions)
+    found = hashing.partitions_of(ItemTable.of(pyarrow.array(keys), len(keys)), partitions)
+    assert found.tolist() == partitions_of(keys, partitions)

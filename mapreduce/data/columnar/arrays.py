@@ -1,0 +1,195 @@
+"""The columns of an `ItemTable`: which it may have, how tables are joined, and their bytes.
+
+    table = MARK stream
+
+The stream has Arrow's IPC format. Its metadata has the table's size and shape as a Python literal.
+"""
+
+import ast
+import functools
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import pyarrow
+import pyarrow.compute
+from pyarrow import types
+
+from mapreduce.data.columnar.tables import MARK, Column, ItemTable, Layout, Made, NeedsRows
+from mapreduce.data.formats.arrow import column_building, columns
+from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
+from mapreduce.data.formats.arrow.column_types import canonical, family, type_name
+from mapreduce.data.formats.arrow.columns import values as values
+
+_REFUSED = (
+    *(types.is_float16, types.is_date64, types.is_interval, types.is_union),
+    lambda kind: isinstance(kind, pyarrow.BaseExtensionType),
+    lambda kind: types.is_struct(kind) and not kind.num_fields,
+)
+_WIDEST = (
+    (lambda kind: types.is_integer(kind) and not types.is_uint64(kind), pyarrow.int64()),
+    (types.is_floating, pyarrow.float64()),
+    (lambda kind: family(kind) == "text", pyarrow.large_string()),
+    (lambda kind: family(kind) == "bytes", pyarrow.large_binary()),
+)
+nulls = pyarrow.nulls
+
+
+# From the tables of files and of functions -------------------------------------------------------
+
+
+def rows_in(table: Any, *, in_pandas: bool) -> ItemTable:
+    """The rows of a table or record batch of pyarrow. Those of a table are copied, as a user's
+    function may fill the same array of numpy again. `in_pandas` is for times="pandas"."""
+    names = table.schema.names
+    if len(set(names)) != len(names) or not names:
+        raise NeedsRows
+    row = {}
+    for name, column in zip(names, table.columns):
+        if in_pandas and columns.has_times(column.type):
+            raise NeedsRows(f'the column {name!r} has times, and the action has times="pandas"')
+        row[name] = carried(name, column)
+    return ItemTable.of(row, table.num_rows)
+
+
+def carried(name: str, column: Any) -> Column:
+    """An array with the same values that all kernels take: categories become their values. Raises
+    `NeedsRows` unless each value can become a Python object of the column's type."""
+    try:
+        if _is_refused(column.type):
+            raise NeedsRows(f"the column {name!r} has the type {column.type}")
+        kind = canonical(column.type)
+        if isinstance(column, pyarrow.ChunkedArray):
+            column = pyarrow.concat_arrays([cast(chunk, kind) for chunk in column.chunks])
+        column = cast(column, kind)
+        column.validate(full=True)
+    except UNFIT as error:
+        raise NeedsRows(f"the column {name!r} has unusual values: {error}") from None
+    if not all(map(columns.is_exact, columns.times_in(column))):
+        raise has_time_strings(name)
+    return column
+
+
+def has_time_strings(name: str) -> NeedsRows:
+    return NeedsRows(f"the column {name!r} has times that become strings, such as nanoseconds")
+
+
+def _is_refused(kind: Any) -> bool:
+    if types.is_dictionary(kind):  # rows have the nanoseconds of categories as pandas' objects
+        return _is_refused(kind.value_type) or not columns.is_plain(kind.value_type)
+    inner = (kind.field(at).type for at in range(kind.num_fields))
+    return any(test(kind) for test in _REFUSED) or any(map(_is_refused, inner))
+
+
+def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column:
+    """The result of a pure function for each value. It is called once for equal values."""
+    try:
+        encoded = column.dictionary_encode("encode")
+        results = list(map(function, values(encoded.dictionary)))
+        converted = carried(name, column_building.array(results))
+    except (*UNFIT, ArithmeticError):
+        raise NeedsRows(f"a value of the column {name!r} does not fit its type") from None
+    if repr(values(converted)) != repr(results):
+        raise NeedsRows(f"no column has exactly the values that `types` makes of {name!r}")
+    return converted.take(encoded.indices)
+
+
+def check_keys(named: Mapping[str, Column], *, allows_nan: bool = False) -> None:
+    """Raise `NeedsRows` unless the kernels can compare the values of these columns."""
+    for name, column in named.items():
+        if types.is_nested(column.type):
+            raise NeedsRows(f"the column {name!r} is compared, and has the type {column.type}")
+        if types.is_floating(column.type) and not allows_nan and column.is_nan().true_count:
+            raise NeedsRows(f"the column {name!r} is a key, and has NaN")
+
+
+def telling_values(column: Column) -> list[Any]:
+    """Values with the classes and the range of all."""
+    valid = column.drop_null()
+    found = values(valid.slice(0, 1)) + [None] * bool(column.null_count)
+    if len(valid) and (types.is_integer(column.type) or types.is_timestamp(column.type)):
+        for end in pyarrow.compute.min_max(valid).values():
+            found += values(pyarrow.repeat(end, 1))
+    return found
+
+
+def bits(column: Column) -> Column:
+    """A column in which only identical values are equal."""
+    return column.view(f"int{column.type.bit_width}") if types.is_floating(column.type) else column
+
+
+# Several tables ----------------------------------------------------------------------------------
+
+
+def concatenate(tables: Sequence[ItemTable]) -> ItemTable:
+    """One table with the items of all. Raises `NeedsRows` if no columns can hold them."""
+    first = tables[0]
+    if len(tables) == 1:
+        return first
+    if any(table.shape != first.shape for table in tables):
+        raise NeedsRows("tables have different columns")
+    joined = []
+    for chunks in zip(*(table.columns for table in tables)):
+        try:
+            joined.append(pyarrow.concat_arrays(_of_one_type(chunks)))
+        except UNFIT as error:
+            name = _name_in(first.layout, chunks[0])
+            which = "a key or result" if name is None else f"the column {name!r}"
+            raise NeedsRows(f"tables disagree on {which}: {error}") from None
+    return ItemTable(first.shape, joined, sum(table.size for table in tables))
+
+
+def choose(name: str, mask: Column, if_true: Column, if_false: Column) -> Column:
+    """For each place, the value of one of two columns."""
+    try:
+        return pyarrow.compute.if_else(mask, *_of_one_type([if_true, if_false]))
+    except UNFIT as error:
+        raise NeedsRows(f"tables disagree on the column {name!r}: {error}") from None
+
+
+def without_items(table: ItemTable) -> ItemTable:
+    """An empty table of the same types. Unlike a slice, it keeps no memory."""
+    return ItemTable(table.shape, [nulls(0, column.type) for column in table.columns], 0)
+
+
+def _of_one_type(chunks: Sequence[Column]) -> list[Column]:
+    """Raises TypeError unless the types differ only in what Python's values don't show."""
+    kinds = {chunk.type for chunk in chunks} - {pyarrow.null()} or {pyarrow.null()}
+    common = kinds if len(kinds) == 1 else set(map(_widest, kinds))
+    if len(common) > 1:
+        raise TypeError(" and ".join(sorted(map(type_name, kinds))))
+    [kind] = common
+    return [cast(chunk, kind) for chunk in chunks]
+
+
+def _widest(kind: Any) -> Any:
+    if types.is_timestamp(kind):
+        return pyarrow.timestamp("us", kind.tz)
+    return next((widest for fits, widest in _WIDEST if fits(kind)), kind)
+
+
+def _name_in(layout: Layout, column: Column) -> str | None:
+    if type(layout) is dict:
+        return next((name for name, one in layout.items() if one is column), None)
+    parts = layout.parts if type(layout) is Made else layout if type(layout) is tuple else ()
+    return next(filter(None, (_name_in(part, column) for part in parts)), None)
+
+
+# Bytes -------------------------------------------------------------------------------------------
+
+
+def encode(table: ItemTable) -> bytes:
+    names = list(map(str, range(len(table.columns))))
+    metadata = {"size": str(table.size), "shape": ascii(table.shape)}
+    batch = pyarrow.RecordBatch.from_arrays(list(table.columns), names, metadata=metadata)
+    stream = [MARK, batch.schema.serialize(), batch.serialize(), _END_OF_STREAM]
+    return b"".join(stream)
+
+
+def decode(content: bytes) -> ItemTable:
+    [batch] = pyarrow.ipc.open_stream(pyarrow.py_buffer(content)[len(MARK) :])
+    metadata = batch.schema.metadata
+    return ItemTable(_parse(metadata[b"shape"].decode()), batch.columns, int(metadata[b"size"]))
+
+
+_END_OF_STREAM = b"\xff\xff\xff\xff\0\0\0\0"
+_parse = functools.lru_cache(maxsize=16)(ast.literal_eval)

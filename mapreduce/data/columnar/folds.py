@@ -1,0 +1,205 @@
+"""Count, sum, mean, min and max for the groups of a table: `mapreduce.aggregates` in columns.
+
+Partial results have layouts whose items are the partial results of rows, so a reduce task can mix
+both. Sums are exact. The partial sum of floats is a list of terms that is rounded only at the end.
+"""
+
+import math
+from collections.abc import Callable, Iterator
+from fractions import Fraction
+from typing import NamedTuple
+
+import numpy
+import pyarrow
+import pyarrow.compute
+from pyarrow import types
+
+import mapreduce.data.columnar.vectors as vectors
+from mapreduce.data.columnar.groups import Groups, codes_of_column
+from mapreduce.data.columnar.tables import Column, Layout, Made, NeedsRows
+from mapreduce.data.columnar.vectors import Vector, column_of, validity_of, vector_of
+
+_FLOAT_LIMIT = 2.0**900
+"""No sum of smaller floats overflows."""
+
+
+def count(column: Column | None, groups: Groups) -> Column:
+    """The number of values that are not null; without a column, that of the rows."""
+    return column_of(_counts(column, groups))
+
+
+def _counts(column: Column | None, groups: Groups) -> Vector:
+    if column is None or not column.null_count:
+        return groups.sizes
+    return numpy.bincount(groups.numbers[validity_of(column)], minlength=groups.count)
+
+
+# Extremes ----------------------------------------------------------------------------------------
+
+
+def minimum(column: Column, groups: Groups) -> Column:
+    return _extreme(column, groups, is_greatest=False)
+
+
+def maximum(column: Column, groups: Groups) -> Column:
+    return _extreme(column, groups, is_greatest=True)
+
+
+def _extreme(column: Column, groups: Groups, *, is_greatest: bool) -> Column:
+    """Of equal values, such as 0.0 and -0.0, the first."""
+    if types.is_nested(column.type):
+        raise NeedsRows(f"has the type {column.type}")
+    codes = codes_of_column(column)
+    numbers, span, _ = codes.reverse() if is_greatest else codes
+    if column.null_count:
+        numbers = numpy.where(validity_of(column), numbers, span)
+    least = numpy.full(groups.count, span)
+    numpy.minimum.at(least, groups.numbers, numbers)
+    places = groups.first_of(numpy.flatnonzero(numbers == least[groups.numbers]))
+    return vectors.take([column], places)[0]
+
+
+# Sums --------------------------------------------------------------------------------------------
+
+
+def total(column: Column, groups: Groups) -> Column:
+    """The exact sums; null for a group without values. Those of floats are lists of terms."""
+    kind, has_values = column.type, _counts(column, groups) > 0
+    if types.is_null(kind):
+        return pyarrow.nulls(groups.count)
+    if types.is_floating(kind):
+        return _terms(vector_of(column).astype("float64", copy=False), groups.numbers, has_values)
+    if types.is_decimal(kind):
+        return _total_of_decimals(column, groups, has_values)
+    if not (types.is_integer(kind) or types.is_boolean(kind)):
+        raise NeedsRows(f"has the type {kind}")
+    _check_sums(column, groups, 2**63)
+    return column_of(_add(vector_of(column).astype("int64", copy=False), groups), has_values)
+
+
+def running_total(column: Column, groups: Groups) -> Column:
+    """`total`, but floats are added in their order and rounded each time, as by a combiner."""
+    if types.is_floating(column.type):
+        return column_of(numpy.bincount(groups.numbers, vector_of(column), groups.count))
+    return total(column, groups)
+
+
+def _add(integers: Vector, groups: Groups) -> Vector:
+    sums = numpy.zeros(groups.count, "int64")
+    numpy.add.at(sums, groups.numbers, integers)
+    return sums
+
+
+def _check_sums(column: Column, groups: Groups, limit: int | Fraction) -> None:
+    ends = pyarrow.compute.min_max(column).as_py().values()
+    if max(abs(Fraction(end or 0)) for end in ends) * int(groups.sizes.max()) >= limit:
+        raise NeedsRows(f"may have sums that are too large for {column.type}")
+
+
+def _total_of_decimals(column: Column, groups: Groups, has_values: Vector) -> Column:
+    """Long addition, digit by digit."""
+    scale, is_wide = column.type.scale, types.is_decimal256(column.type)
+    kind = pyarrow.decimal256(76, scale) if is_wide else pyarrow.decimal128(38, scale)
+    if 10**column.type.precision * len(column) > 10**kind.precision:
+        _check_sums(column, groups, Fraction(10) ** (kind.precision - scale))
+    digits = vector_of(column)
+    sums, carries = numpy.empty((groups.count, digits.shape[1]), "<u4"), numpy.zeros(1, "int64")
+    for place, of_place in enumerate(digits.T):
+        carries = carries + _add(of_place.astype("int64"), groups)
+        sums[:, place] = carries & 0xFFFFFFFF
+        carries >>= 32
+    return column_of(sums, has_values, kind)
+
+
+def _terms(floats: Vector, numbers: Vector, has_values: Vector) -> Column:
+    """For each group, a few floats other than zero with the exact sum of its floats."""
+    layers = []
+    lengths = numpy.zeros(len(has_values), "int64")
+    for sums in _sums_of_layers(floats, numbers, len(has_values)):
+        owners = numpy.flatnonzero(sums)
+        layers.append((owners, lengths[owners], sums[owners]))
+        lengths[owners] += 1
+    starts, terms = vectors.starts_of(lengths), numpy.empty(lengths.sum())
+    for owners, places, sums in layers:
+        terms[starts[owners] + places] = sums
+    return vectors.lists_of(lengths, terms, has_values)
+
+
+def _sums_of_layers(floats: Vector, numbers: Vector, groups: int) -> Iterator[Vector]:
+    """Splits the floats into layers, from their highest bits down. Within a layer every sum is
+    exact, because its floats are multiples of one power of two and leave room for the carries.
+
+    Source: Rump, Ogita and Oishi, "Accurate floating-point summation" (2008), ExtractVector.
+    """
+    if not (is_finite := numpy.isfinite(floats)).all():
+        yield numpy.bincount(numbers[~is_finite], floats[~is_finite], groups)
+        floats, numbers = floats[is_finite], numbers[is_finite]
+    carry_bits = (len(floats) + 2).bit_length()
+    while largest := max(floats.max(initial=0), -floats.min(initial=0)):
+        if largest > _FLOAT_LIMIT:
+            raise NeedsRows("has floats whose sums may overflow")
+        shift = math.ldexp(1, math.frexp(largest)[1] + carry_bits)
+        high = floats + shift
+        high -= shift
+        yield numpy.bincount(numbers, high, groups)
+        floats = numpy.subtract(floats, high, out=high)
+        if 2 * numpy.count_nonzero(is_left := floats != 0) < len(floats):
+            floats, numbers = floats[is_left], numbers[is_left]
+
+
+def _final_total(totals: Column, groups: Groups) -> Column:
+    """The sums of some results of `total`. Floats are rounded once, as by `math.fsum`."""
+    if not types.is_large_list(totals.type):
+        return total(totals, groups)
+    has_values = _counts(totals, groups) > 0
+    numbers = groups.numbers.repeat(vector_of(totals.value_lengths()))
+    terms = _terms(vector_of(totals.flatten()), numbers, has_values)
+    lengths = vector_of(terms.value_lengths())
+    owners = numpy.arange(groups.count).repeat(lengths)
+    sums = numpy.bincount(owners, vector_of(terms.flatten()), groups.count).astype("float64")
+    long = numpy.flatnonzero(lengths > 2)  # the sum of two floats is rounded once anyway
+    sums[long] = list(map(math.fsum, vectors.take([terms], long)[0].to_pylist()))
+    return column_of(sums, has_values)
+
+
+# Means -------------------------------------------------------------------------------------------
+
+
+def _partial_mean(column: Column, groups: Groups) -> Made:
+    if types.is_integer(column.type) or types.is_boolean(column.type):
+        column = column.cast(pyarrow.float64(), safe=False)  # as `math.fsum` does
+    return Made("mean", (count(column, groups), total(column, groups)))
+
+
+def _final_mean(partials: Made, groups: Groups) -> Column:
+    counts, totals = (_final_total(part, groups) for part in partials.parts)
+    if types.is_null(totals.type):
+        return totals
+    sizes = numpy.maximum(vector_of(counts), 1)
+    if types.is_decimal(totals.type):
+        ratios = ((one or 0).as_integer_ratio() for one in totals.to_pylist())
+        means = numpy.array(
+            [top / (low * size) for (top, low), size in zip(ratios, sizes.tolist())]
+        )
+    else:
+        means = vector_of(totals) / sizes
+    return column_of(means, validity_of(totals))
+
+
+class Fold(NamedTuple):
+    """A result of `aggregate`. The message of a `NeedsRows` continues the name of the column."""
+
+    partial: Callable[[Column, Groups], Layout]
+    final: Callable[[Layout, Groups], Column]
+
+
+FOLDS = {
+    "count": Fold(count, total),
+    "sum": Fold(
+        lambda column, groups: Made("total", (total(column, groups),)),
+        lambda partials, groups: _final_total(partials.parts[0], groups),
+    ),
+    "mean": Fold(_partial_mean, _final_mean),
+    "min": Fold(minimum, minimum),
+    "max": Fold(maximum, maximum),
+}

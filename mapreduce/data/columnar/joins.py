@@ -1,0 +1,132 @@
+"""Joins tables of pairs, in the order of `mapreduce.dataset.joins`.
+
+Only the codes of keys and the places of rows are joined; then the values are taken. So values may
+have any type, and a result that is far larger than its sides comes in portions.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy
+
+import mapreduce.data.columnar.arrays as arrays
+import mapreduce.data.columnar.vectors as vectors
+from mapreduce.data.columnar.groups import Codes, Groups
+from mapreduce.data.columnar.tables import Column, ItemTable, Layout, Made, Same
+from mapreduce.data.columnar.vectors import Vector, column_of, starts_of
+
+ABSENT = Same(None)
+"""The values of a side that no item of a result has."""
+_PLACES_BYTES = 64
+"""What an item of a result needs while its places are computed."""
+
+
+class _Side(NamedTuple):
+    """The values of one side. Those of a group are at `order[start : start + size]`."""
+
+    values: ItemTable
+    order: Vector
+    """It ends with -1, where groups without values start."""
+    starts: Vector
+    sizes: Vector
+
+    @classmethod
+    def of(cls, values: ItemTable, numbers: Vector, groups: int) -> "_Side":
+        sizes = numpy.bincount(numbers, minlength=groups)
+        order = numpy.append(Codes(numbers, groups).order(), -1)
+        return cls(values, order, numpy.where(sizes, starts_of(sizes), values.size), sizes)
+
+    def widths(self) -> Vector:
+        return numpy.append(vectors.widths_of(self.values.columns, self.values.size), 0)
+
+    def layout_at(self, places: Vector) -> Layout:
+        is_present = places >= 0
+        if not is_present.any():
+            return ABSENT
+        layout = self.values.take(places).layout
+        return layout if is_present.all() else Made("optional", (column_of(is_present), layout))
+
+
+def merge(
+    rights: ItemTable, lefts: ItemTable, groups: Groups, how: str, block: int, budget_bytes: int
+) -> Iterator[ItemTable]:
+    """Pairs (key, (left value, right value)), group by group. `groups` are those of the keys of
+    `rights` and then of `lefts`. Within a group, each `block` of left values meets each of right
+    values in turn."""
+    right = _Side.of(rights, groups.numbers[: rights.size], groups.count)
+    left = _Side.of(lefts, groups.numbers[rights.size :], groups.count)
+    heights = numpy.maximum(left.sizes, how == "outer")
+    widths = numpy.maximum(right.sizes, how != "inner")
+    keys, left_bytes, right_bytes = groups.keys, left.widths(), right.widths()
+    for group, number in _count_through(heights * widths, budget_bytes):
+        down, across = _cell(number, heights[group], widths[group], block)
+        at_left = left.order[left.starts[group] + down]
+        at_right = right.order[right.starts[group] + across]
+        for some in vectors.portions(left_bytes[at_left] + right_bytes[at_right], budget_bytes):
+            own = keys.take(group[some])
+            both = left.layout_at(at_left[some]), right.layout_at(at_right[some])
+            yield own.with_layout((own.layout, both))
+
+
+def look_up(pairs: ItemTable, small: ItemTable, how: str, budget_bytes: int) -> Iterator[ItemTable]:
+    """Pairs (key, (value, value of `small`)), in the order of `pairs`."""
+    groups = Groups(arrays.concatenate([small.keys, pairs.keys]))
+    other = _Side.of(small.values, groups.numbers[: small.size], groups.count)
+    return _matches(pairs, groups.numbers[small.size :], other, how, budget_bytes)
+
+
+def _matches(
+    pairs: ItemTable, numbers: Vector, other: _Side, how: str, budget_bytes: int
+) -> Iterator[ItemTable]:
+    counts = numpy.maximum(other.sizes, how != "inner")[numbers]
+    is_one_each = bool((counts == 1).all())  # as for a foreign key: the pairs need no copy
+    own_bytes = vectors.widths_of(() if is_one_each else pairs.columns, pairs.size)
+    other_bytes = other.widths()
+    for places, number in _count_through(counts, budget_bytes):
+        at_other = other.order[other.starts[numbers[places]] + number]
+        for some in vectors.portions(own_bytes[places] + other_bytes[at_other], budget_bytes):
+            at = places[some]
+            own = pairs.slice(int(at[0]), int(at[-1]) + 1) if is_one_each else pairs.take(at)
+            key, value = own.pair()
+            yield own.with_layout((key, (value, other.layout_at(at_other[some]))))
+
+
+def presence(side: Layout, size: int, is_present: bool = True) -> Column:
+    """For one side of a result: True for the items that have it, or for those that don't."""
+    if type(side) is Made:
+        return column_of(vectors.vector_of(side.parts[0]) == is_present)
+    return column_of(numpy.full(size, (where_present(side) is not None) == is_present))
+
+
+def where_present(side: Layout) -> Layout | None:
+    """The values of one side of a result, with nulls where it is absent; None if it always is."""
+    if type(side) is Made:
+        return side.parts[1]
+    return None if type(side) is Same and side == ABSENT else side
+
+
+def _count_through(counts: Vector, budget_bytes: int) -> Iterator[tuple[Vector, Vector]]:
+    """Each place of `counts` with each number below its count, in portions.
+
+    >>> [one.tolist() for one in next(_count_through(numpy.array([2, 0, 1]), 1000))]
+    [[0, 0, 2], [0, 1, 0]]
+    """
+    ends = counts.cumsum()
+    starts, total, step = ends - counts, int(ends[-1]), max(1, budget_bytes // _PLACES_BYTES)
+    for start in range(0, total, step):
+        stop = min(total, start + step)
+        first, last = ends.searchsorted([start, stop - 1], "right")
+        own = slice(first, last + 1)
+        lengths = numpy.minimum(ends[own], stop) - numpy.maximum(starts[own], start)
+        places = numpy.arange(first, last + 1).repeat(lengths)
+        yield places, numpy.arange(start, stop) - starts[places]
+
+
+def _cell(number: Vector, height: Vector, width: Vector, block: int) -> tuple[Vector, Vector]:
+    """The row and column of a cell in a rectangle that is counted through in squares of `block`."""
+    if (widest := width.max()) <= block:
+        return (number, 0) if widest == 1 else numpy.divmod(number, width)
+    band, number = numpy.divmod(number, block * width)
+    square, number = numpy.divmod(number, block * numpy.minimum(block, height - band * block))
+    down, across = numpy.divmod(number, numpy.minimum(block, width - square * block))
+    return band * block + down, square * block + across

@@ -1,0 +1,220 @@
+"""`ItemTable`: many items of one form, with a column in the place of each value.
+
+The *layout* of a table looks like one of its items:
+
+    {"id": ids, "name": names}              rows
+    (ids, (Same(True), {"id": ids}))        pairs such as (7, (True, {"id": 7}))
+
+So an operation on a table reads like the one on an item. Only the Python values of a column count,
+not its type: the types to write travel beside it, as for rows (`mapreduce.api.known_types`).
+"""
+
+import functools
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from mapreduce.data import batching
+from mapreduce.data.dicts import dicts_of
+from mapreduce.partials import Partial, PartialTotal
+
+MARK = b"Columns\0"
+"""The first bytes of a serialized table. Every pickle begins with 0x80."""
+DECODED_ITEMS = 4096
+"""At most so many items of a table are Python objects at a time."""
+
+Column = Any
+"""A `pyarrow.Array` that `arrays.carried` has accepted."""
+Layout = Any
+"""A `Column`, `Same`, `Made`, or a tuple or dict of layouts."""
+Shape = Any
+"""A layout as plain data, with the number of each column in its place."""
+
+
+class NeedsRows(Exception):
+    """A table can't give the result that its rows would give. The message tells the user why. It is
+    empty if the rows are going to raise their own error."""
+
+
+@dataclass(frozen=True)
+class Same:
+    """The same value in each item."""
+
+    value: Any
+
+
+@dataclass(frozen=True)
+class Made:
+    """What one of `_MAKERS` makes of the values of `parts`."""
+
+    maker: Literal["optional", "total", "mean"]
+    parts: tuple[Layout, ...]
+
+
+def _terms(total: Any) -> tuple[Any, ...]:
+    """The terms of a sum from `folds`. Zeros are left out there."""
+    return () if total is None else tuple(total or [0.0]) if type(total) is list else (total,)
+
+
+_MAKERS: dict[str, Callable[..., Any]] = {
+    "optional": lambda is_present, value: value if is_present else None,
+    "total": lambda total: PartialTotal(_terms(total)),
+    "mean": lambda count, total: Partial(count, _terms(total)),
+}
+
+
+@dataclass(frozen=True, eq=False)
+class ItemTable:
+    """Stands for `size` items. To iterate over it makes them.
+
+    >>> import pyarrow
+    >>> ids = pyarrow.array([7, None])
+    >>> pairs = ItemTable.of((ids, {"id": ids, "sold": Same(0)}), 2)
+    >>> list(pairs), len(pairs.columns)
+    ([(7, {'id': 7, 'sold': 0}), (None, {'id': None, 'sold': 0})], 1)
+    """
+
+    shape: Shape
+    columns: Sequence[Column]
+    size: int
+
+    @classmethod
+    def of(cls, layout: Layout, size: int) -> "ItemTable":
+        numbered: dict[int, tuple[int, Column]] = {}
+        shape = _shape_of(layout, numbered)
+        return cls(shape, [column for _, column in numbered.values()], size)
+
+    @functools.cached_property
+    def layout(self) -> Layout:
+        return _layout_of(self.shape, self.columns)
+
+    @functools.cached_property
+    def size_bytes(self) -> int:
+        """An item counts at least a byte, so that a budget also limits tables without columns."""
+        return max(self.size, sum(int(column.nbytes) for column in self.columns))
+
+    @property
+    def object_bytes(self) -> int:
+        """About the size of the items as Python objects."""
+        return self.size_bytes + self.size * (len(self.columns) + 1) * batching.OBJECT_BYTES
+
+    @property
+    def types(self) -> list[Any]:
+        return [column.type for column in self.columns]
+
+    def __len__(self) -> int:
+        return self.size
+
+    def with_layout(self, layout: Layout) -> "ItemTable":
+        """As many items of another form."""
+        return ItemTable.of(layout, self.size)
+
+    @functools.cached_property
+    def keys(self) -> "ItemTable":
+        """Of a table of pairs."""
+        return self.with_layout(self.pair()[0])
+
+    @property
+    def values(self) -> "ItemTable":
+        """Of a table of pairs."""
+        return self.with_layout(self.pair()[1])
+
+    def pair(self) -> tuple[Layout, Layout]:
+        """The layouts of the keys and of the values."""
+        if type(self.layout) is not tuple:
+            raise NeedsRows
+        return self.layout
+
+    def row(self, needed: Iterable[str] = ()) -> dict[str, Column]:
+        """The columns of the items as rows (`tabular.as_row`), among which are the `needed`."""
+        layout = self.layout
+        row = layout if type(layout) is dict else dict(zip(("key", "value"), self.pair()))
+        if any(name not in row for name in needed):
+            raise NeedsRows
+        if any(isinstance(one, tuple | dict | Same | Made) for one in row.values()):
+            raise NeedsRows("pairs have a key or a value of several parts")
+        return row
+
+    def slice(self, start: int, stop: int | None = None) -> "ItemTable":
+        size = len(range(self.size)[start:stop])
+        if size == self.size:
+            return self
+        return ItemTable(self.shape, [one.slice(start, size) for one in self.columns], size)
+
+    def slices(self, size: int) -> Iterator["ItemTable"]:
+        return (self.slice(start, start + size) for start in range(0, self.size, size))
+
+    def divide(self, budget_bytes: int) -> Iterator["ItemTable"]:
+        """Slices of about `budget_bytes`."""
+        return self.slices(batching.fitting(self.size, self.size_bytes, budget_bytes))
+
+    def take(self, places: Any) -> "ItemTable":
+        """The items at `places`, an array of numpy. For -1 each column has a null."""
+        from mapreduce.data.columnar.vectors import take  # it needs numpy
+
+        return ItemTable(self.shape, take(self.columns, places), len(places))
+
+    def filter(self, mask: Column) -> "ItemTable":
+        if (size := mask.true_count) == self.size:
+            return self
+        return ItemTable(self.shape, [column.filter(mask) for column in self.columns], size)
+
+    def item(self, place: int) -> Any:
+        return next(self.slice(place, place + 1)._decode())
+
+    def portions(self) -> Iterator[Iterator[Any]]:
+        """The items, in portions that fit into memory."""
+        size = min(DECODED_ITEMS, batching.fitting(self.size, self.object_bytes))
+        return map(ItemTable._decode, self.slices(size))
+
+    def __iter__(self) -> Iterator[Any]:
+        return itertools.chain.from_iterable(self.portions())
+
+    def _decode(self) -> Iterator[Any]:
+        from mapreduce.data.formats.arrow.columns import values  # it needs pyarrow
+
+        lists = list(map(values, self.columns))
+        return iter(_items_of(_layout_of(self.shape, lists), self.size))
+
+
+def _shape_of(layout: Layout, numbered: dict[int, tuple[int, Column]]) -> Shape:
+    """Adds the columns to `numbered`, by their `id`: a key is mostly a field of its row too."""
+    match layout:
+        case Same(value):
+            return "same", value
+        case Made(maker, parts):
+            return "made", maker, _shape_of(parts, numbered)
+        case dict():
+            return "dict", tuple(layout), _shape_of(tuple(layout.values()), numbered)
+        case tuple():
+            return "tuple", *(_shape_of(part, numbered) for part in layout)
+    return numbered.setdefault(id(layout), (len(numbered), layout))[0]
+
+
+def _layout_of(shape: Shape, columns: Sequence[Any]) -> Layout:
+    match shape:
+        case "same", value:
+            return Same(value)
+        case "made", maker, parts:
+            return Made(maker, _layout_of(parts, columns))
+        case "dict", names, parts:
+            return dict(zip(names, _layout_of(parts, columns)))
+        case "tuple", *parts:
+            return tuple(_layout_of(part, columns) for part in parts)
+    return columns[shape]
+
+
+def _items_of(layout: Layout, size: int) -> Iterable[Any]:
+    """For a layout whose columns are lists."""
+    match layout:
+        case Same(value):
+            return itertools.repeat(value, size)
+        case Made(maker, parts):
+            return itertools.starmap(_MAKERS[maker], _items_of(parts, size))
+        case dict():
+            return dicts_of(list(layout), _items_of(tuple(layout.values()), size))
+        case tuple():
+            return zip(*(_items_of(part, size) for part in layout)) if layout else [()] * size
+    values: list[Any] = layout
+    return values

@@ -1,0 +1,76 @@
+"""`MergeJoin` for a range of keys whose pairs are in tables."""
+
+import contextlib
+import itertools
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from mapreduce.api import Context
+from mapreduce.data import batching, columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemTable, Same
+from mapreduce.data.shuffle.tables.key_ranges import KeptTables, KeyRange
+
+_NO_VALUES = ItemTable.of(Same(None), 0)
+
+
+@dataclass(frozen=True)
+class RangeJoin:
+    """The pairs have the values (is_left, value), and those of the right side come first."""
+
+    how: str
+    block_values: int
+    context: Context
+
+    def __call__(self, keys: KeyRange) -> Iterator[ItemTable]:
+        _keys(keys.kinds), _sides(keys.kinds)  # so NeedsRows is raised before anything is read
+        if keys.is_one_key:
+            return self._of_one_key(keys)
+        tables = list(keys.tables)
+        return self._join(tables, keys.group(_keys(tables)), keys.portion_bytes)
+
+    def _join(
+        self, tables: list[ItemTable], groups: "columnar.groups.Groups", portion_bytes: int
+    ) -> Iterator[ItemTable]:
+        rights, lefts = _sides(tables)
+        block = self.block_values
+        return columnar.joins.merge(rights, lefts, groups, self.how, block, portion_bytes)
+
+    def _of_one_key(self, keys: KeyRange) -> Iterator[ItemTable]:
+        for tables in self._meetings(keys):
+            groups = columnar.groups.Groups(_keys(tables))
+            yield from self._join(tables, groups, keys.portion_bytes)
+
+    def _meetings(self, keys: KeyRange) -> Iterator[list[ItemTable]]:
+        """Each block of right pairs with each of left ones; alone if the other side has none."""
+        with contextlib.closing(KeptTables(keys.options.scratch)) as rights:
+            for is_left, tables in itertools.groupby(keys.in_order(), _is_left):
+                if not is_left:
+                    rights.keep(self._blocks(tables))
+                    continue
+                for left in self._blocks(tables) if rights.count > 1 else tables:
+                    yield from ([right, left] for right in rights) if rights.count else [[left]]
+                return
+            yield from ([right] for right in rights)
+
+    def _blocks(self, tables: Iterable[ItemTable]) -> Iterator[ItemTable]:
+        stream = TableStream(tables, self.context).batch(self.block_values, batching.BATCH_BYTES)
+        for block in stream.parts:
+            assert isinstance(block, ItemTable)  # the kinds were checked
+            yield block
+
+
+def _is_left(pairs: ItemTable) -> bool:
+    return bool(pairs.values.pair()[0].value)
+
+
+def _keys(tables: Iterable[ItemTable]) -> ItemTable:
+    return columnar.arrays.concatenate([pairs.keys for pairs in tables])
+
+
+def _sides(tables: Iterable[ItemTable]) -> list[ItemTable]:
+    """The right values and the left ones, without their tags."""
+    sides: tuple[list[ItemTable], ...] = [], []
+    for pairs in tables:
+        sides[_is_left(pairs)].append(pairs.values.values)
+    return [columnar.arrays.concatenate(side or [_NO_VALUES]) for side in sides]

@@ -1,0 +1,62 @@
+"""The kernels agree with Python's own functions on any values."""
+
+import math
+
+import pyarrow as pa
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mapreduce.canonical import comparable
+from mapreduce.data import portable_hash
+from mapreduce.data.columnar import arrays, folds, groups, hashing
+from mapreduce.data.columnar.tables import ItemTable, Same
+
+VALUES = [
+    st.booleans(),
+    st.integers(-(2**63), 2**63 - 1),
+    st.integers(-200, 200),
+    st.floats(allow_nan=False),
+    st.text(max_size=50),
+    st.binary(),
+    st.dates(),
+    st.decimals(-(10**9), 10**9, places=3),
+]
+
+
+@st.composite
+def keys(draw):
+    size = draw(st.integers(1, 30))
+    columns = tuple(
+        pa.array(draw(st.lists(st.none() | values, min_size=size, max_size=size)))
+        for values in draw(st.lists(st.sampled_from(VALUES), min_size=1, max_size=3))
+    )
+    layout = draw(st.sampled_from([columns[0], columns, (Same("x"), *columns)]))
+    return ItemTable.of(layout, size).slice(draw(st.integers(0, size // 2)))
+
+
+@given(keys(), st.integers(1, 1000))
+def test_a_key_has_the_partition_that_it_has_in_a_pair(table, count):
+    expected = portable_hash.partitions_of(list(table), count)
+    assert hashing.partitions_of(table, count).tolist() == expected
+
+
+@given(keys(), st.booleans())
+def test_keys_have_the_order_of_sorted(table, reverse):
+    ranks = list(map(comparable, table))
+    expected = sorted(range(table.size), key=ranks.__getitem__, reverse=reverse)
+    assert groups.codes_of(table, [reverse] * 4).order().tolist() == expected
+    assert groups.Groups(table, [reverse] * 4).order().tolist() == expected
+
+
+@given(keys())
+def test_a_table_survives_its_bytes(table):
+    assert repr(list(arrays.decode(arrays.encode(table)))) == repr(list(table))
+
+
+@given(st.lists(st.tuples(st.integers(0, 5), st.floats(-1e250, 1e250)), min_size=1))
+def test_floats_add_up_as_by_fsum_however_tasks_share_them(shared):
+    tasks, floats = zip(*shared)
+    of_tasks = groups.Groups(ItemTable.of(pa.array(tasks), len(tasks)))
+    partials = folds.FOLDS["sum"].partial(pa.array(floats), of_tasks)
+    total = folds.FOLDS["sum"].final(partials, groups.Groups(ItemTable.of((), of_tasks.count)))
+    assert total.to_pylist() == [math.fsum(floats)]
