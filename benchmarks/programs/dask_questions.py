@@ -1,0 +1,97 @@
+"""The questions of `benchmarks.questions` for Dask's DataFrame: QUESTION OUTPUT FOLDER."""
+
+import sys
+from datetime import date
+
+import dask
+import dask.dataframe as dd
+
+
+def of_visits(name, folder):
+    visits = dd.read_parquet(f"{folder}/visits")
+    match name:
+        case "integers":
+            return visits.groupby("town").agg({"items": "sum"}).reset_index()
+        case "floats":
+            return visits.groupby("aisle").agg({"price": "mean"}).reset_index()
+        case "two_keys":
+            return with_dates(folder).groupby(["day", "town"]).agg({"price": "sum"}).reset_index()
+        case "many_groups":
+            return visits.groupby("person").agg({"items": "sum", "price": "mean"}).reset_index()
+        case "batches":
+            costs = visits[["town", "items", "price"]].map_partitions(with_cost)
+            return costs.groupby("town").agg({"cost": "sum"}).reset_index()
+        case "small_join":
+            return with_dates(folder).merge(with_dates(folder, "shops"), how="left", on="shop")
+        case "large_join":
+            return with_dates(folder).merge(with_dates(folder, "payments"), on="id")
+        case "sort":
+            return with_dates(folder).sort_values("price")
+        case "partitions":
+            return with_dates(folder)
+        case "csv":
+            rows = dd.read_csv(f"{folder}/visits.csv/*.csv")
+            return rows.groupby("aisle").agg({"price": "mean"}).reset_index()
+
+
+def with_dates(folder, table="visits"):
+    """By default dates would be Python objects, and then strings."""
+    return dd.read_parquet(f"{folder}/{table}", dtype_backend="pyarrow")
+
+
+def with_cost(frame):
+    return frame.assign(cost=frame["items"] * frame["price"])
+
+
+def tpch1(folder):
+    items, key = with_dates(folder, "lineitem"), ["l_returnflag", "l_linestatus"]
+    items = items[items.l_shipdate <= date(1998, 9, 2)]
+    items = items[[*key, "l_quantity", "l_extendedprice", "l_discount", "l_tax"]]
+    net = items.l_extendedprice * (1 - items.l_discount)
+    groups = items.assign(net=net, charge=net * (1 + items.l_tax)).groupby(key)
+    results = groups.agg(
+        sum_qty=("l_quantity", "sum"),
+        sum_base_price=("l_extendedprice", "sum"),
+        sum_disc_price=("net", "sum"),
+        sum_charge=("charge", "sum"),
+        avg_qty=("l_quantity", "mean"),
+        avg_price=("l_extendedprice", "mean"),
+        avg_disc=("l_discount", "mean"),
+        count_order=("l_quantity", "count"),
+    )
+    return results.reset_index().sort_values(key)
+
+
+def tpch3(folder):
+    customers, orders, items = (
+        with_dates(folder, one) for one in ("customer", "orders", "lineitem")
+    )
+    day = date(1995, 3, 15)
+    rows = (
+        customers[customers.c_mktsegment == "BUILDING"]
+        .merge(orders[orders.o_orderdate < day], left_on="c_custkey", right_on="o_custkey")
+        .merge(items[items.l_shipdate > day], left_on="o_orderkey", right_on="l_orderkey")
+    )
+    rows = rows.assign(revenue=rows.l_extendedprice * (1 - rows.l_discount))
+    sums = rows.groupby(["l_orderkey", "o_orderdate", "o_shippriority"]).agg({"revenue": "sum"})
+    return sums.reset_index().nlargest(10, "revenue")
+
+
+def tpch6(folder):
+    items = with_dates(folder, "lineitem")
+    day, discount = items.l_shipdate, items.l_discount
+    in_1994 = (day >= date(1994, 1, 1)) & (day < date(1995, 1, 1))
+    items = items[in_1994 & (discount > 0.045) & (discount < 0.075) & (items.l_quantity < 24)]
+    revenue = (items.l_extendedprice * items.l_discount).sum().compute()
+    return dd.from_dict({"revenue": [revenue]}, npartitions=1)
+
+
+def answer(name, output, folder):
+    tpch = {"tpch1": tpch1, "tpch3": tpch3, "tpch6": tpch6}
+    with dask.config.set(scheduler="threads", num_workers=2):
+        rows = tpch[name](folder) if name in tpch else of_visits(name, folder)
+        rows.to_parquet(output, write_index=False, partition_on=["day"] * (name == "partitions"))
+
+
+if __name__ == "__main__":
+    answer(*sys.argv[1:])

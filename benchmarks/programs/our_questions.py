@@ -1,0 +1,54 @@
+"""The questions of `benchmarks.questions` as datasets: QUESTION OUTPUT FOLDER."""
+
+import sys
+
+from mapreduce import Dataset
+
+BATCH_ROWS = 1 << 17
+
+
+def of_visits(name, folder):
+    visits = Dataset.read(f"{folder}/visits")
+    match name:
+        case "integers":
+            return visits.aggregate("town", items=("items", "sum"))
+        case "floats":
+            return visits.aggregate("aisle", price=("price", "mean"))
+        case "two_keys":
+            return visits.aggregate(["day", "town"], price=("price", "sum"))
+        case "many_groups":
+            return visits.aggregate("person", items=("items", "sum"), price=("price", "mean"))
+        case "batches":
+            some = visits.select("town", "items", "price")
+            costs = some.map_batches(with_cost, format="pandas", size=BATCH_ROWS)
+            return costs.aggregate("town", cost=("cost", "sum"))
+        case "small_join":
+            return visits.join(Dataset.read(f"{folder}/shops"), "left", on="shop")
+        case "large_join":
+            return visits.join(Dataset.read(f"{folder}/payments"), on="id", broadcast=False)
+        case "sort":
+            return visits.sort("price")
+        case "partitions":
+            return visits
+        case "csv":
+            rows = Dataset.read(f"{folder}/visits.csv", types={"aisle": int, "price": float})
+            return rows.aggregate("aisle", price=("price", "mean"))
+
+
+def with_cost(frame):
+    return frame.assign(cost=frame["items"] * frame["price"])
+
+
+def answer(name, output, folder, **options):
+    if name.startswith("tpch"):
+        from benchmarks.programs import our_tpch  # the other questions need not import pyarrow
+
+        rows = getattr(our_tpch, name)(folder)
+    else:
+        rows = of_visits(name, folder)
+    partition_by = "day" if name == "partitions" else ()
+    return rows.write(output, format="parquet", partition_by=partition_by, **options)
+
+
+if __name__ == "__main__":
+    answer(*sys.argv[1:], processes=2)

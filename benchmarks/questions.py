@@ -1,0 +1,95 @@
+"""Questions to Parquet tables: `Dataset` beside Dask's DataFrame, Polars and DuckDB.
+
+`python -m benchmarks.questions --help` has the options.
+"""
+
+import argparse
+import os
+import statistics
+from collections.abc import Sequence
+from pathlib import Path
+
+from benchmarks import cache, questions_data
+from benchmarks.contest import ROUNDS, Answer, Contestant, play, python, ratio, read_once
+
+ROWS = 4_000_000
+QUESTIONS = {
+    "integers": "sum of integers by 100 strings",
+    "floats": "mean of floats by 100 integers",
+    "two_keys": "sum of floats by date and string",
+    "many_groups": "sum and mean by 200,000 strings",
+    "batches": "a function of pandas batches, then a sum",
+    "small_join": "left join with 10,000 rows",
+    "large_join": "join with 4 million rows",
+    "sort": "sort by a float",
+    "partitions": "`partition_by` of 30 days",
+    "tpch1": "TPC-H 1",
+    "tpch3": "TPC-H 3",
+    "tpch6": "TPC-H 6",
+    "csv": "the mean of floats from CSV, by rows",
+}
+PEERS = {"dask": "Dask", "polars": "Polars", "duckdb": "DuckDB"}
+AIM = 0.7
+"""For the geometric mean of ours ÷ Dask, without CSV. No question should take longer than Dask."""
+
+
+def same_table(folder: Path) -> Answer:
+    """What the Parquet files below a folder hold, in any order. The others round while they add,
+    so numbers are compared as floats of 32 bits."""
+    import duckdb
+
+    with duckdb.connect() as database:
+        rows = database.read_parquet(f"{folder}/**/*.parquet", hive_partitioning=True)
+        fields = (
+            f'"{name}"' if str(kind) in ("VARCHAR", "DATE") else f'"{name}"::DOUBLE::FLOAT'
+            for name, kind in sorted(zip(rows.columns, rows.types))
+        )
+        return rows.aggregate(f"count(*), sum(hash({', '.join(fields)}))").fetchall()[0]
+
+
+def data_for(name: str, scale: float) -> Path:
+    if name.startswith("tpch"):
+        return cache.made(f"tpch-{scale}", lambda path: questions_data.write_tpch(path, scale))
+    rows = round(ROWS * scale)
+    return cache.made(f"visits-{rows}", lambda path: questions_data.write_visits(path, rows))
+
+
+def main(
+    names: Sequence[str] = (),
+    scale: float = 1.0,
+    peers: Sequence[str] = tuple(PEERS),
+    rounds: int = ROUNDS,
+) -> None:
+    heads = ["seconds", "largest process, MiB", *(f"÷ {PEERS[peer]}" for peer in peers)]
+    rows = [f"| question | {' | '.join(heads)} |", "|---|" + "---:|" * len(heads)]
+    of_parquet = []
+    for name in names or QUESTIONS:
+        folder = data_for(name, scale)
+        read_once(list(folder.iterdir()))
+        chosen = [Contestant(one, python(f"{one}_questions", name)) for one in ("our", *peers)]
+        ours, *others = play(chosen, [folder], same_table, rounds).values()
+        ratios = [ratio(ours, other) for other in others]
+        seconds = statistics.median(one.seconds for one in ours)
+        peak_mib = max(one.peak_bytes for one in ours) >> 20
+        rows.append(_row(f"{QUESTIONS[name]} | {seconds:.1f} | {peak_mib}", ratios))
+        of_parquet += [ratios] * (name != "csv")
+    means = list(map(statistics.geometric_mean, zip(*of_parquet)))
+    print(*rows, _row(f"geometric mean for Parquet (aim: {AIM} of Dask) | |", means), sep="\n")
+
+
+def _row(first_cells: str, ratios: Sequence[float]) -> str:
+    return f"| {first_cells} |" + "".join(f" {one:.2f} |" for one in ratios)
+
+
+def _arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.questions", description=__doc__)
+    parser.add_argument("--only", dest="names", nargs="+", choices=QUESTIONS, default=())
+    parser.add_argument("--scale", type=float, default=1.0, help="times the usual size")
+    parser.add_argument("--peers", nargs="*", choices=PEERS, default=tuple(PEERS))
+    parser.add_argument("--rounds", type=int, default=ROUNDS)
+    return parser.parse_args()
+
+
+if __name__ == "__main__":
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # as in `benchmarks.__main__`
+    main(**vars(_arguments()))

@@ -1,0 +1,74 @@
+"""The tables of `questions`: visits in the manner of H2O's db-benchmark, and three of TPC-H."""
+
+import shutil
+import subprocess
+import sysconfig
+from pathlib import Path
+
+import numpy
+import pyarrow
+import pyarrow.compute
+import pyarrow.csv
+import pyarrow.parquet
+
+FILES = 8
+SHOPS = 10_000
+VISITS_OF_A_USER = 20
+
+
+def write_visits(folder: Path, rows: int) -> None:
+    """`visits` with nine columns, the same as CSV, a `payment` for each, and their `shops`."""
+    random = numpy.random.default_rng(1)
+    for name in ("visits", "visits.csv", "payments", "shops"):
+        (folder / name).mkdir(parents=True, exist_ok=True)
+    ids, paid = (numpy.array_split(random.permutation(rows), FILES) for _ in range(2))
+    for number in range(FILES):
+        visits = _visits(random, ids[number], users=max(1, rows // VISITS_OF_A_USER))
+        pyarrow.parquet.write_table(visits, folder / f"visits/{number}.parquet")
+        pyarrow.csv.write_csv(visits, folder / f"visits.csv/{number}.csv")
+        size = len(paid[number])
+        cards = _names("card", random.integers(0, 20, size))
+        payments = pyarrow.table({"id": paid[number], "card": cards, "tip": random.random(size)})
+        pyarrow.parquet.write_table(payments, folder / f"payments/{number}.parquet")
+    shops = numpy.arange(SHOPS)
+    table = pyarrow.table({"shop": shops, "owner": _names("owner", shops % 700)})
+    pyarrow.parquet.write_table(table, folder / "shops/0.parquet")
+
+
+def _visits(random: numpy.random.Generator, ids: numpy.ndarray, users: int) -> pyarrow.Table:
+    size = len(ids)
+    return pyarrow.table(
+        {
+            "id": ids,
+            "town": _names("town", random.integers(0, 100, size)),
+            "person": _names("person", random.integers(0, users, size)),
+            "aisle": random.integers(0, 100, size),
+            "shop": random.integers(0, SHOPS * 11 // 10, size),
+            "day": pyarrow.array(random.integers(19_800, 19_830, size, "int32"), pyarrow.date32()),
+            "items": random.integers(1, 16, size),
+            "stars": random.integers(1, 6, size),
+            "price": random.random(size) * 100,
+        }
+    )
+
+
+def _names(word: str, numbers: numpy.ndarray) -> pyarrow.Array:
+    return pyarrow.compute.binary_join_element_wise(word, pyarrow.array(numbers).cast("str"), " ")
+
+
+def write_tpch(folder: Path, scale: float, *, for_pandas: bool = True) -> None:
+    """`for_pandas`: without decimals, for which it is slow, and string views, which it refuses."""
+    program = shutil.which("tpchgen-cli") or Path(sysconfig.get_path("scripts"), "tpchgen-cli")
+    options = f"--scale-factor={scale}", f"--parts={FILES}", f"--output-dir={folder}"
+    command = program, "parquet", "--tables=lineitem,orders,customer", *options
+    subprocess.run(command, check=True, capture_output=True)
+    for path in folder.glob("*/*.parquet") if for_pandas else ():
+        table = pyarrow.parquet.read_table(path)
+        columns = {name: _for_pandas(table[name]) for name in table.column_names}
+        pyarrow.parquet.write_table(pyarrow.table(columns), path)
+
+
+def _for_pandas(column: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
+    if pyarrow.types.is_decimal(column.type):
+        return column.cast("str").cast("double")  # a direct cast may miss the nearest float
+    return column.cast("str") if pyarrow.types.is_string_view(column.type) else column

@@ -1,0 +1,85 @@
+"""The questions to tables have DuckDB's answers, on every runner and without a row."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from benchmarks import questions, questions_data
+from benchmarks.programs import dask_questions, duckdb_questions, our_questions, polars_questions
+from mapreduce import Cluster
+from mapreduce.data.formats.parquet.reading import ReadParquet
+from mapreduce.data.formats.parquet.writing import ParquetEncoder
+from tests.integration.job_cluster import JobCluster
+
+pytestmark = pytest.mark.slow
+OF_PARQUET = [name for name in questions.QUESTIONS if name != "csv"]
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("tables")
+    questions_data.write_visits(folder, 2000)
+    questions_data.write_tpch(folder, 0.002, for_pandas=False)
+    return folder
+
+
+def expected(name, folder, tmp_path):
+    duckdb_questions.answer(name, tmp_path / "duckdb", folder)
+    return questions.same_table(tmp_path / "duckdb")
+
+
+def contents(result):
+    assert not [note for note in result.notes if str(note).startswith("rows")]
+    return {part: b"".join(result._read_part(part)) for part in result.parts}
+
+
+@pytest.mark.parametrize("name", OF_PARQUET)
+def test_our_answer_is_that_of_duckdb(name, folder, tmp_path, monkeypatch):
+    monkeypatch.delattr(ReadParquet, "_records")
+    monkeypatch.delattr(ParquetEncoder, "add")
+    assert contents(our_questions.answer(name, tmp_path / "ours", folder, runner="inline"))
+    assert questions.same_table(tmp_path / "ours") == expected(name, folder, tmp_path)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("peer", [dask_questions, polars_questions])
+@pytest.mark.parametrize("name", questions.QUESTIONS)
+def test_the_peers_give_that_answer_too(peer, name, tmp_path, monkeypatch):
+    monkeypatch.setenv("POLARS_MAX_THREADS", "2")  # so that it is restored
+    questions_data.write_visits(folder := tmp_path / "in", 2000)
+    if name.startswith("tpch"):
+        questions_data.write_tpch(folder, 0.002)
+    peer.answer(name, tmp_path / "peer", folder)
+    assert questions.same_table(tmp_path / "peer") == expected(name, folder, tmp_path)
+
+
+@pytest.mark.parametrize("runner", ["local", pytest.param("spark", marks=pytest.mark.long)])
+def test_runners_write_the_same_bytes(runner, folder, tmp_path):
+    inline, other = (
+        our_questions.answer("large_join", tmp_path / one, folder, runner=one)
+        for one in ("inline", runner)
+    )
+    assert contents(other) == contents(inline)
+
+
+@pytest.mark.faults
+@pytest.mark.parametrize(
+    "names", [["tpch6", "tpch1", "tpch3"], pytest.param(OF_PARQUET, marks=pytest.mark.long)]
+)
+def test_a_cluster_that_loses_a_worker_writes_the_same_bytes(names, folder, tmp_path):
+    with (
+        JobCluster(tmp_path, masters=1) as servers,
+        Cluster(servers.config.path) as cluster,
+        ThreadPoolExecutor(len(names)) as threads,
+    ):
+        local = f"file://{folder}"
+        answers = [
+            threads.submit(our_questions.answer, name, f"/{name}", local, cluster=cluster)
+            for name in names
+        ]
+        answers[0].result()
+        servers.kill("worker", "w2")
+        found = [contents(answer.result()) for answer in answers]
+        servers.wait_until_no_orphan()
+    inline = (our_questions.answer(one, tmp_path / one, folder, runner="inline") for one in names)
+    assert found == list(map(contents, inline))
