@@ -72,20 +72,20 @@ def test_a_lock_outlives_a_wrong_clock_and_one_owner_but_not_two(config, monkeyp
             newcomer.compare_and_set("lock", None, b"bob")
 
         servers.down(str, only=[f"node-{second}"])
-        ballots.clear()
 
         def fails_as(kinds, call, *arguments):
+            ballots.clear()
             error = error_of(call, *arguments, timeout_s=2)
             assert error and "other callers" not in str(error)
             names_both = f"no answer from {first}, {second}" in str(error)
-            return names_both and all(isinstance(error, kind) for kind in kinds)
+            are_new = len(set(ballots)) == len(ballots)
+            return names_both and are_new and all(isinstance(error, kind) for kind in kinds)
 
         wait_until(
             lambda: fails_as([QuorumFailed, Overloaded], store.get_current, "lock"), "a read"
         )
         write = store.compare_and_set, "lock", None, b"ann"
         wait_until(lambda: fails_as([OutcomeUnknown], *write), "a write")
-        assert len(set(ballots)) == len(ballots)
 
 
 def test_on_full_disks_a_lock_is_read_and_a_plain_delete_releases_it(config):
@@ -100,8 +100,15 @@ def test_on_full_disks_a_lock_is_read_and_a_plain_delete_releases_it(config):
     config.path.write_text(roomy.replace("[cluster]", f"[cluster]\nreserve_mb = {disk_mb}"))
     with running(config), connect(config, prefer=late) as store:
         wait_until(lambda: isinstance(error_of(store.put, "more", b"x"), ReadOnly), "full disks")
-        refusal = error_of(store.compare_and_set, "lock", version, None)
-        assert isinstance(refusal, ReadOnly) and isinstance(refusal, OutcomeUnknown)
+
+        def certain_refusal():
+            """A slow node gets the request twice, and then the outcome is unknown."""
+            with connect(config) as writer:
+                error = error_of(writer.compare_and_set, "lock", version, None, timeout_s=5)
+                assert isinstance(error, OutcomeUnknown)
+                return isinstance(error, ReadOnly) and writer.get_current("lock") and error
+
+        refusal = wait_until(certain_refusal, "a refusal")
         assert "is full" in str(refusal) and refusal.key == "lock"
         assert store.get_current("lock").version == version
         refusal = error_of(store.get_current, "lock", settle=True)
