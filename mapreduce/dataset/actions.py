@@ -1,5 +1,6 @@
 """Runs the job of a dataset."""
 
+import importlib.util
 import inspect
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -77,11 +78,12 @@ def job_of(
         raise JobError(
             "the format files writes a file for each item: leave out files=N and file_size"
         )
-    writer, written = (
-        (records.PackTables(), "pickle")
-        if output_format == WITH_TABLES
-        else writers.writer_for(output_format, output, is_partitioned)
-    )
+    if output_format == WITH_TABLES:  # workers may have pyarrow although this program has not
+        has_arrow = importlib.util.find_spec("pyarrow") is not None
+        writer: Operation = records.PackTables() if has_arrow else records.Pack()
+        written = "pickle"
+    else:
+        writer, written = writers.writer_for(output_format, output, is_partitioned)
 
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]

@@ -5,9 +5,13 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from mapreduce.api import Given, Step
+from msgspec.structs import replace
+
+from mapreduce.api import Given, Step, inputs_in
 from mapreduce.data import formats
 from mapreduce.dataset import frames
+from mapreduce.dataset.batches import MapTables
+from mapreduce.dataset.chains import Chain
 from mapreduce.job import Job
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.runners.result import RunResult, import_pandas
@@ -30,9 +34,13 @@ class PipelineJob(Job):
         self, *inputs: Given, output: str, as_objects: bool, same_machine: bool = False
     ) -> tuple[JobSpec, bytes]:
         job = self._of_objects() if as_objects else self
-        return Job.pickled(
+        spec, data = Job.pickled(
             job, *inputs, output=output, as_objects=as_objects, same_machine=same_machine
         )
+        if same_machine and _can_do_without_pandas(job.steps):
+            libraries = tuple(one for one in spec.code.libraries if not one.startswith("pandas"))
+            spec = replace(spec, code=replace(spec.code, libraries=libraries))
+        return spec, data
 
     def own_modules(self) -> tuple[str, ...]:
         """The program's modules of which the items may have classes, if these travel by value."""
@@ -44,6 +52,23 @@ class PipelineJob(Job):
         job = copy.copy(self)
         job.steps, job._for_objects = tuple(self._for_objects()), None
         return job
+
+
+def _can_do_without_pandas(steps: Sequence[Step]) -> bool:
+    """True for a program's first action, if no function gets rows or DataFrames. The template would
+    take longer to import pandas than most work on tables takes. If tasks need it after all, they
+    import it side by side, and the template does so for the next action."""
+    from mapreduce.executor.templates import stock  # other runners don't need it
+
+    chains = [one for step in steps for one in (step.mapper, step.reducer)]
+    chains += (given.mapper for step in steps for given in inputs_in(step.inputs))
+    operations = (one for chain in chains if isinstance(chain, Chain) for one in chain.operations)
+    return stock.is_empty() and all(
+        one.batch_format == "arrow"
+        if isinstance(one, MapTables)
+        else one.keeps_tables or not one.may_change
+        for one in operations
+    )
 
 
 class ItemsResult(RunResult):

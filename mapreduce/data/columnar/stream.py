@@ -50,7 +50,8 @@ class TableStream(Iterator[Any]):
         self, of_table: Callable[[Any], Iterable[Part]], of_rows: Callable[[Items], Items] = iter
     ) -> "TableStream":
         """The parts that `of_table` returns for each table. Once a call has raised `NeedsRows`, or
-        a part has rows, `of_rows` gets all remaining items."""
+        a part has rows, `of_rows` gets all remaining items. Only the call may raise that: once
+        its first part is passed on, there is no way back."""
 
         def parts() -> Iterator[Part]:
             for part in self.parts:
@@ -110,22 +111,26 @@ class TableStream(Iterator[Any]):
 
         def parts() -> Iterator[Part]:
             held: list[Any] = []
+            ready: Iterable[ItemTable]
             size = size_bytes = 0
-            try:
-                for part in self.parts:
-                    held.append(part)
-                    size += _as_table(part).size
-                    size_bytes += held[-1].size_bytes
-                    if size >= enough_items or size_bytes >= enough_bytes:
+            for part in itertools.chain(self.parts, [None]):  # None: the end
+                held += [] if part is None else [part]
+                try:
+                    if part is None:
+                        ready, kept = held and [columnar.arrays.concatenate(held)], None
+                    else:
+                        size += _as_table(part).size
+                        size_bytes += held[-1].size_bytes
+                        if size < enough_items and size_bytes < enough_bytes:
+                            continue
                         ready, kept = cut(columnar.arrays.concatenate(held))
-                        held = [kept] if kept is not None and kept.size else []
-                        size, size_bytes = (held[0].size, held[0].size_bytes) if held else (0, 0)
-                        yield from ready
-                if held:
-                    held = [columnar.arrays.concatenate(held)]
-                    yield held.pop()
-            except NeedsRows as reason:
-                yield self._back_to_rows(held, reason)
+                except NeedsRows as reason:
+                    yield self._back_to_rows(held, reason)
+                    return
+                held = [kept] if kept else []
+                size, size_bytes = (kept.size, kept.size_bytes) if kept else (0, 0)
+                yield from ready
+                del ready  # before the next tables are read
 
         return TableStream(parts(), self.context, has_rows_last=True)
 

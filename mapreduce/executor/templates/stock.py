@@ -132,6 +132,10 @@ def fork(origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
         return best.fork(origin, fds, scratch)
 
 
+def is_empty() -> bool:
+    return not _templates
+
+
 def _retire(template: _Template) -> None:
     _templates.remove(template)
     template.retire()

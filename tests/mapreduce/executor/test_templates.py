@@ -245,6 +245,24 @@ def test_the_template_has_what_the_program_has_imported_or_its_formats_need(tmp_
 
 
 @pytest.mark.slow
+def test_a_first_action_on_tables_does_not_wait_for_pandas(tmp_path: Path) -> None:
+    printed = program(
+        tmp_path,
+        f"""
+        import pyarrow.parquet
+        path = "{tmp_path}/in.parquet"
+        pyarrow.parquet.write_table(pyarrow.table({{"n": [1.5]}}), path)
+        sums = Dataset.read(path).aggregate("n", total=("n", "sum")).sort("total")
+        def look(table):
+            return {{"has": ["pandas" in sys.modules]}}
+        for _ in range(2):
+            print(sums.map_batches(look, format="arrow").max("has"))
+        """,
+    )
+    assert printed.split() == ["False", "True"]
+
+
+@pytest.mark.slow
 def test_variables_and_thread_counts_apply_before_a_library_is_imported(tmp_path: Path) -> None:
     pytest.importorskip("threadpoolctl")
     printed = program(

@@ -6,6 +6,7 @@ as texts (`mapreduce.data.formats.arrow.times`). `parse_time` reads such texts. 
 nanoseconds, so they can stand in for Python's.
 """
 
+import array
 import functools
 import operator
 import re
@@ -25,6 +26,14 @@ _DIGITS = {"s": 0, "ms": 3, "us": 6, "ns": 9}
 """Unit -> the number of digits in the fraction of a second."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _ZEROS = re.compile(r"(?:\.0+|(?<=\.\d{3})0+|(?<=\.\d{6})0+)(?!\d)")
+
+
+def of_integers(numbers: Sequence[int], bits: int = 64) -> Any:
+    """A column of int32 or int64. `pyarrow.array` would first import pandas."""
+    data = pyarrow.py_buffer(array.array("q" if bits == 64 else "i", numbers))
+    return pyarrow.Array.from_buffers(
+        pyarrow.type_for_alias(f"int{bits}"), len(numbers), [None, data]
+    )
 
 
 def has_times(kind: Any) -> bool:

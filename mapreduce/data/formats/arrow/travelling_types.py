@@ -31,6 +31,8 @@ from mapreduce.data.formats.arrow.column_types import (
 )
 
 _NONE: Mapping[str, Any] = MappingProxyType({})
+_DETECTED = pyarrow.int64(), pyarrow.float64(), pyarrow.string(), pyarrow.bool_(), pyarrow.date32()
+"""Values of these types get the same type again without being known."""
 
 
 class Line(NamedTuple):
@@ -72,7 +74,7 @@ class Line(NamedTuple):
         """`array` for values that are in a column already. Its own type does not count."""
         if column.null_count == len(column):
             return pyarrow.nulls(len(column))
-        if column.type == self.schema.get(name):
+        if column.type in ([self.schema[name]] if name in self.schema else _DETECTED):
             return column
         if not pyarrow.types.is_nested(column.type):
             with contextlib.suppress(*UNFIT):  # one value tells the type, if the others fit too

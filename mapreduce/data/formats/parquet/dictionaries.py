@@ -4,12 +4,13 @@ pyarrow builds one for every column, and gives up only at 1 MB. For ids and meas
 longer than the rest of the writing, and makes the file larger.
 """
 
-import array
 import math
 import random
 from typing import Any
 
 import pyarrow
+
+from mapreduce.data.formats.arrow.columns import of_integers
 
 LEAST_ROWS = 1 << 13
 """For fewer rows the choice would cost more than it saves."""
@@ -24,8 +25,7 @@ def repeating_columns(table: Any) -> list[str] | bool:
     if rows < LEAST_ROWS or any(map(pyarrow.types.is_nested, kinds)):  # whose leaves have the names
         return True
     count = _SAMPLE_FACTOR * math.isqrt(rows)
-    places = pyarrow.py_buffer(array.array("q", random.Random(0).sample(range(rows), count)))
-    sample = table.take(pyarrow.Array.from_buffers(pyarrow.int64(), count, [None, places]))
+    sample = table.take(of_integers(random.Random(0).sample(range(rows), count)))
     return [name for name in table.column_names if _repeats(sample[name])]
 
 

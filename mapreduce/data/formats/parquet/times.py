@@ -120,7 +120,7 @@ def _ends(leaf: _Leaf, chunk: Any) -> _Ends:
 
 def _all_ends(leaf: _Leaf, statistics: Sequence[_Ends]) -> Any:
     counts = [count for ends in statistics for count in ends or ()]
-    return pyarrow.array(counts, f"int{leaf.kind.bit_width}").view(leaf.kind)
+    return columns.of_integers(counts, leaf.kind.bit_width).view(leaf.kind)
 
 
 def _ends_decide(leaf: _Leaf, ends: _Ends) -> bool:
