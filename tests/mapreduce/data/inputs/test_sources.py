@@ -168,7 +168,11 @@ def test_an_input_that_is_missing_is_told(place: StorePlace, missing: str) -> No
 def test_a_file_that_has_changed_since_it_was_planned_is_noticed(place: StorePlace) -> None:
     place.put("a.txt", b"one\n")
     splits = plan(place, "a.txt")
+    planned = lines(place, splits)
     place.put("a.txt", b"another\n")
+    if splits[0].slices[0].source == "store":  # which keeps replaced files
+        assert lines(place, splits) == planned
+        return
     with pytest.raises(JobError, match=r"a\.txt[^ ]*' was changed"):
         lines(place, splits)
 
