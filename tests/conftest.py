@@ -15,7 +15,7 @@ from mapreduce import end_processes
 from tests import forks, running
 from tests.waiting import wait_until
 
-pytest_plugins = ["tests.common_cluster", "tests.costs", "tests.skips"]
+pytest_plugins = ["tests.budget", "tests.common_cluster", "tests.costs", "tests.skips"]
 pytest.register_assert_rewrite("tests.mapreduce.reuse.rows")
 
 # The simulations make millions of small objects and hardly a circle of them: to look for circles
