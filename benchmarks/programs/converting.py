@@ -12,7 +12,7 @@ from pathlib import Path
 PROCESSES = 2
 
 
-def convert(source: Path, target: Path, milliseconds: int) -> Path:
+def copied(source: Path, target: Path, milliseconds: int) -> Path:
     """Copy a file, and use this much processor time."""
     end = time.thread_time() + milliseconds / 1000
     while time.thread_time() < end:
@@ -23,7 +23,7 @@ def convert(source: Path, target: Path, milliseconds: int) -> Path:
 
 def of_item(item: tuple[str, Path], milliseconds: int) -> tuple[str, Path]:
     name, path = item
-    return name, convert(path, path.with_suffix(".out"), milliseconds)
+    return name, copied(path, path.with_suffix(".out"), milliseconds)
 
 
 def main(side: str, source: str, target: str, milliseconds: str, cluster: str = "") -> int:
@@ -32,7 +32,7 @@ def main(side: str, source: str, target: str, milliseconds: str, cluster: str = 
         import joblib
 
         paths = ((one, target / one.relative_to(source)) for one in Path(source).rglob("*.in"))
-        calls = (joblib.delayed(convert)(*pair, int(milliseconds)) for pair in paths)
+        calls = (joblib.delayed(copied)(*pair, int(milliseconds)) for pair in paths)
         return len(joblib.Parallel(PROCESSES)(calls))
     from mapreduce import Dataset
 

@@ -41,5 +41,9 @@ def _changes(new: Recipe, old: Recipe) -> list[str]:
         (CodePrint(new.files), CodePrint(old.files)),
     ]
     changes = [change for own, other in pairs for change in own.changes(other)]
+    if new.files.keys() != old.files.keys() and any(
+        one.sees_task for one in new.code.maps.values()
+    ):
+        changes.append("later tasks have new numbers, which code with the word `task` may read")
     # The list of inputs also changes with the files of an upload, which say more.
     return list(dict.fromkeys(changes)) or new.of_splits.changes(old.of_splits)

@@ -41,8 +41,6 @@ class Reach:
         """The top-level modules that are not the user's."""
         self.words = {"__getattr__"}
         """All names and words that occur."""
-        self.names: set[str] = set()
-        """Those that occur as code, outside of texts."""
         self.texts: set[str] = set()
         self.functions: list[FunctionType] = []
         """The user's functions that it reaches."""
@@ -115,7 +113,6 @@ class Reach:
     def mention(self, found: Mentions) -> None:
         self.imports.update(one for name in found.imports for one in with_packages(name))
         self.words |= found.names
-        self.names |= found.names
         self.texts |= found.texts
         self._add_words(found.texts)
 

@@ -32,8 +32,6 @@ Roles = Mapping[str, Any]
 
 _ONLY_IN_MAPS = ("mapper", "partitioner", "do_hash")
 _TASK = {"task", "get_task_attempt_id"}
-_TASK_IN_TEXT = re.compile(r"(?<![\w\s])(task|get_task_attempt_id)\b")
-"""As for `getattr` or in a template, but not as a word in a sentence."""
 _TASK_PROPERTY = re.compile(r"task[._](id|attempt|partition)|tip[._]id")
 _JOB_PROPERTY = re.compile(r"job[._]name")
 _RUN_PROPERTY = re.compile(r"mapred(uce)?[._]job[._]id")
@@ -186,8 +184,7 @@ class _Job:
             ingredients["the job's name"] = self._spec.name
         if "argv" in reach.names_in_functions:  # the runner inline lets tasks see them
             ingredients["`sys.argv`"] = ascii(sys.argv[1:])
-        sees_task = bool(_TASK & reach.names or _TASK_PROPERTY.search(properties))
-        sees_task |= any(map(_TASK_IN_TEXT.search, reach.texts))
+        sees_task = bool(_TASK & reach.words or _TASK_PROPERTY.search(properties))
         sees_task |= self._spec.steps[stage.step].max_splits > 0  # `take` marks the last output
         users = (file for file in self._spec.files if not file.name.startswith(OUR_FILES))
         local = (file.path for file in users if file.path and not file.digest)

@@ -216,6 +216,11 @@ def input_format(mapper: Any, name: str) -> str:
     """
     if not isinstance(mapper, Executable):
         return name
+    if name == "files":
+        raise JobError(
+            f"{mapper.__name__!r} reads its standard input, and the format files gives paths: use "
+            "the format whole, or start the program in a Python function (docs/guides/files.md)"
+        )
     if mapper.whole_files and name == "text":
         name = "whole"
     if mapper.whole_files and name.partition(":")[0] != "whole":

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce import Cluster, Dataset, Job
+from mapreduce import Cluster, Dataset, Executable, Job
 from mapreduce.errors import JobError, JobFailed
 
 SCANS = {"a.zip": b"no zip", "b.gz": gzip.compress(b"b"), "k=1/c 20240501.raw": b"c", "x/y/z": b""}
@@ -156,6 +156,11 @@ def test_an_edited_list_deletes_nothing_outside():
 def test_what_does_not_fit_is_refused_before_any_task(options):
     with pytest.raises(JobError, match="files"):
         write(Dataset.range(1).map(lambda number: 1 / number), **options)
+
+
+def test_an_executable_is_told_of_the_format_whole():
+    with pytest.raises(JobError, match="use the format whole"):
+        Job("cat", mapper=Executable("cat"), input_format="files", inputs="scans")
 
 
 def test_a_text_is_neither_content_nor_a_path():

@@ -2,8 +2,6 @@
 
 import os
 import resource
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -12,15 +10,6 @@ from mapreduce import Cluster, Dataset
 from mapreduce.reuse import versions
 
 pytestmark = pytest.mark.slow
-
-SHOUTING = """
-from mapreduce import Dataset
-def shout(line):
-    "Runs in one task for each file."
-    return line.upper()
-how = dict(reuse=True, overwrite=True, task_per_file=True, runner="inline")
-print(Dataset.read("in").map(shout).write("out", **how).summary["steps"][0]["map"]["reused"])
-"""
 
 
 @pytest.fixture(autouse=True)
@@ -80,9 +69,10 @@ def test_a_raised_limit_brings_a_skipped_record_to_all_later_stages(capsys):
         assert ("skipped records: 1" in capsys.readouterr().err) == (limit_gib == 8)
 
 
-def test_a_word_in_a_docstring_does_not_tie_results_to_their_numbers():
-    Path("shouting.py").write_text(SHOUTING)
+def test_the_note_says_why_a_new_file_runs_the_later_ones_again():
     Path("in").mkdir()
-    for reused, name in enumerate("ba"):
+    for name in "ba":
         Path("in", name).write_text(name)
-        assert int(subprocess.check_output([sys.executable, "shouting.py"])) == reused
+        lines = Dataset.read("in").map(lambda line: {"task": line})
+        result = lines.write(name, reuse=True, task_per_file=True, runner="inline")
+    assert "2 tasks had to run: in/a is new, later tasks have new numbers" in str(result.notes)
