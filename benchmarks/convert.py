@@ -1,6 +1,6 @@
 """The format "files": a folder is converted, and again after one new file.
 
-    python -m benchmarks.convert --slow 600 --many 20000 --on-cluster 20000 --large-mb 2000
+    python -m benchmarks.convert --slow 400 --many 20000 --on-cluster 20000 --large-mb 2000
 
 The aims: with a converter of 50 ms a file, a fresh local run takes at most 1.3 of joblib's time,
 and the rerun a tenth of the fresh run. Memory does not grow with the size of a file.
@@ -42,13 +42,17 @@ def print_row(count: int, side: str, milliseconds: int, config: str = "") -> Non
     with tempfile.TemporaryDirectory(prefix="bench-convert-") as folder:
         for number in range(count):
             add_file(folder, number)
-        fresh_s, rerun = converted(folder, count, side, milliseconds, config).seconds, ""
+        fresh, rerun = _cell(converted(folder, count, side, milliseconds, config)), ""
         if side != "joblib":
             add_file(folder, count)
-            rerun_s = converted(folder, count + 1, side, milliseconds, config).seconds
-            rerun = f"{rerun_s:.1f} s ({rerun_s / fresh_s:.2f})"
+            rerun = _cell(converted(folder, count + 1, side, milliseconds, config))
     how = side + ", on a cluster" * bool(config)
-    print(f"| {count:,} | {milliseconds} ms | {how} | {fresh_s:.1f} s | {rerun} |", flush=True)
+    print(f"| {count:,} | {milliseconds} ms | {how} | {fresh} | {rerun} |", flush=True)
+
+
+def _cell(run: Measure) -> str:
+    """The processor time leaves out the servers of a cluster."""
+    return f"{run.seconds:.1f} s (processor {run.cpu_s:.1f} s)"
 
 
 def print_memory(size_mb: int) -> None:
@@ -60,7 +64,7 @@ def print_memory(size_mb: int) -> None:
 
 def main(arguments: Sequence[str] = ()) -> None:
     parser = argparse.ArgumentParser(description="A size of 0 leaves its part out.")
-    parser.add_argument("--slow", type=int, default=600, help="files for a converter of 50 ms")
+    parser.add_argument("--slow", type=int, default=400, help="files for a converter of 50 ms")
     parser.add_argument("--many", type=int, default=20_000, help="files that are only copied")
     parser.add_argument("--on-cluster", type=int, default=20_000, help="the same on a cluster")
     parser.add_argument("--large-mb", type=int, default=2000, help="the size of one large file")
