@@ -74,5 +74,5 @@ def test_the_note_says_why_a_new_file_runs_the_later_ones_again():
     for name in "ba":
         Path("in", name).write_text(name)
         lines = Dataset.read("in").map(lambda line: {"task": line})
-        result = lines.write(name, reuse=True, task_per_file=True, runner="inline")
+        result = lines.write("out", overwrite=True, reuse=True, task_per_file=True, runner="inline")
     assert "2 tasks had to run: in/a is new, later tasks have new numbers" in str(result.notes)
