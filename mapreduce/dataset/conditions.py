@@ -1,6 +1,7 @@
 """`filter` with a `pyarrow.compute.Expression`."""
 
 import itertools
+import pickle
 import sys
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -14,6 +15,7 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.wanted import Wanted, mentions
 from mapreduce.dataset import batches
 from mapreduce.dataset.operations import Items, Operation
+from mapreduce.errors import JobError
 
 LABEL_CHARACTERS = 60
 
@@ -37,6 +39,14 @@ class Where(Operation):
     condition: Any
     holds = keeps_tables = True
 
+    def __post_init__(self) -> None:
+        try:
+            pickle.dumps(self.condition)
+        except NotImplementedError as error:
+            raise JobError(
+                f"filter can't send {self.condition} to tasks: {error}; give fields by their names"
+            ) from None
+
     @property
     def label(self) -> str:
         text = " ".join(str(self.condition).split())
@@ -59,15 +69,18 @@ class Where(Operation):
         return self._of_rows(items, types), types
 
     def _of_rows(self, items: Items, types: KnownTypes) -> Items:
-        from mapreduce.data.formats.arrow.row_tables import table_of  # it needs pyarrow
+        from mapreduce.data.formats.arrow.row_tables import line_of, table_of  # it needs pyarrow
 
         text, names = str(self.condition), dict[str, None]()
+        types = KnownTypes(types)  # a field that is None for a whole batch keeps its earlier type
         for batch in batches.lists(items, *batches.limits(None)):
             rows = list(map(tabular.as_row, batch))
             fields = dict.fromkeys(itertools.chain.from_iterable(rows))
             names |= {name: None for name in fields if type(name) is str and mentions(text, name)}
             narrow = [tabular.plain({name: row.get(name) for name in names}) for row in rows]
-            mask = columnar.filters.mask_of(self.condition, table_of(narrow, types.text), len(rows))
+            table = table_of(narrow, types.text)
+            types.add(str(line_of(table)))
+            mask = columnar.filters.mask_of(self.condition, table, len(rows))
             yield from itertools.compress(batch, mask.to_pylist())
 
     def of_tables(self, tables: TableStream, types: KnownTypes) -> Items:

@@ -18,6 +18,13 @@ except ImportError:
 _STAND_INS = (pyarrow.string(), pyarrow.bool_(), pyarrow.float64(), pyarrow.timestamp("us"))
 """A batch of rows in which a field is always None does not tell its type, and few kernels take a
 column without one. Any type that the expression takes will do."""
+_REMEDIES = {
+    "FieldRef": "check the name; if only some rows have that field, name it in read(columns=...), "
+    "or filter with a function",
+    "string": "convert strings with read(types=...)",
+    "recision": "compare decimals with a float, or with a Decimal of no more places than theirs",
+}
+"""By a part of pyarrow's message."""
 
 
 def mask_of(condition: Any, table: Any, size: int) -> Column:
@@ -34,11 +41,12 @@ def mask_of(condition: Any, table: Any, size: int) -> Column:
             with contextlib.suppress(pyarrow.ArrowException):
                 typed = dict.fromkeys(untyped, pyarrow.nulls(size, kind))
                 return _evaluate(condition, {**named, **typed}, size)
+        cause = str(error).splitlines()[0].removesuffix(" in : null")
         found = ", ".join(f"{name!r} is {column.type}" for name, column in named.items())
+        remedy = next((f"; {text}" for sign, text in _REMEDIES.items() if sign in cause), "")
         raise JobError(
-            f"filter can't compute {condition}: {str(error).splitlines()[0]} "
-            f"({found or 'the rows have none of its fields'}); check the names, convert strings "
-            "with read(types=...), and compare decimals with a Decimal"
+            f"filter can't compute {condition}: {cause} "
+            f"({found or 'the rows have none of its fields'}){remedy}"
         ) from None
 
 

@@ -116,14 +116,12 @@ class _Template:
         if not (names := sorted(names)):
             return
         self._imported.update(names)
-        gc.disable()  # imports make many objects, and hardly any garbage
         for name in names:
             with contextlib.suppress(Exception):  # a task that needs it will show the error
                 importlib.import_module(name)
         child.flush_streams()  # else each fork would print again what an import has printed
         installed.note_for_forks()
         gc.freeze()  # a collection would write to each object, and so copy all pages
-        gc.enable()
 
     def _leave(self) -> None:
         """In a fork: keep nothing of the template's role."""

@@ -144,6 +144,12 @@ def test_an_expression_has_the_meaning_of_pyarrow(sales, condition):
     assert days == expected.select(["day"]).to_pylist()
 
 
+def test_a_field_keeps_its_type_through_a_batch_of_nulls():
+    items = [{"user": {"age": 7}}, *[{"user": None}] * 2100]
+    kept = Dataset.from_items(items, per_task=len(items)).filter(field("user", "age") > 0)
+    assert kept.collect(**INLINE) == items[:1]
+
+
 def test_an_expression_leaves_other_fields_alone():
     items = [{"n": 1, "other": {1}}, {"other": "x"}, {"n": 2, "other": 1j}]
     kept = Dataset.from_items(items, per_task=3).filter(field("n") > 0)
@@ -153,11 +159,12 @@ def test_an_expression_leaves_other_fields_alone():
 @pytest.mark.parametrize(
     ("condition", "message"),
     [
-        (field("prize") > 3, "prize.*none of its fields"),
+        (field("prize") > 3, "prize.*none of its fields.*columns="),
         (field("town") > 3, "'town' is string.*types="),
         (field("price") + 1, "not true or false"),
+        (field(0) > 1, "by their names"),
     ],
-    ids=range(3),
+    ids=range(4),
 )
 def test_a_wrong_expression_is_explained(sales, condition, message):
     for rows in sales, sales.map(dict):
