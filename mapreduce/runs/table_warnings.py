@@ -28,7 +28,7 @@ def dropped(table: str, old: Iterable[str], new: Iterable[str]) -> Iterator[str]
     if gone := sorted(before - after - {""}):
         yield (
             f"overwrite has deleted the partitions of {table} for which the job had no rows: "
-            f'{_some(gone)}; to keep such partitions, give overwrite="partitions" '
+            f'{_some(gone)}; to keep their old rows, give overwrite="partitions" '
             "(--overwrite-partitions)"
         )
 

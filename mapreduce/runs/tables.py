@@ -93,6 +93,10 @@ def _warnings(
         yield from table_warnings.shrunk(table, old, new)
     yield from table_warnings.doubled(table, old, new)
     own = dict.fromkeys(part.schema for part in parts if is_main(part.name))
+    # An old day that is written again need not have the columns that came later.
+    replaced = set(map(tag_in, filter(update.is_replaced(parts), update.files)))
+    before = {one: tags for one, tags in update.known_schemas().items() if replaced & set(tags)}
+    columns = _union(spec, before) or columns
     yield from table_warnings.lacking(table, _names_in(spec, [columns]), _names_in(spec, own))
 
 
@@ -217,14 +221,16 @@ def _first_row(spec: JobSpec, folder: Output, name: str) -> list[Any] | None:
 
 
 def _union(spec: JobSpec, schemas: Schemas) -> str:
-    """One schema with the columns of all."""
+    """One schema with the columns of all, except the partition columns. An older file may have
+    one of those, but new files would get it with nulls, which hide the values of their folders."""
     if not schemas:
         return ""
+    in_folders = spec.partition_by.split(",") if spec.partition_by else []
     if _is_parquet(spec):
         from mapreduce.data.formats.parquet.schemas import of_table  # it needs pyarrow
 
-        return of_table(schemas)
-    return json.dumps(_names_in(spec, schemas))
+        return of_table(schemas, without=in_folders)
+    return json.dumps([name for name in _names_in(spec, schemas) if name not in in_folders])
 
 
 def _names_in(spec: JobSpec, schemas: Iterable[str]) -> list[str]:

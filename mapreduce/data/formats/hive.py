@@ -168,7 +168,8 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
         if lacking := sorted(chosen.keys() - texts.keys()):
             raise JobError(
                 f"partitions names the column {lacking[0]!r}, but {path!r} is not in a folder "
-                f"{lacking[0]}=...: choose rows by their other fields with filter"
+                f"{lacking[0]}=...: move a stray file away, or choose rows by their other "
+                "fields with filter"
             )
         return all(_meaning(texts[name]) in own for name, own in chosen.items())
 

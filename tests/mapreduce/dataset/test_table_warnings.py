@@ -92,3 +92,18 @@ def test_a_partition_that_is_spelled_otherwise_is_named(hour, warns, capsys):
     load("t", hours("07"))
     Dataset.read("t", partitions={"hour": hour}).collect(**INLINE)
     assert ("hour=07 is not read" in capsys.readouterr().err) == warns
+
+
+@pytest.mark.parametrize("format", ["parquet", "csv"])
+def test_a_file_with_the_partition_column_does_not_pass_it_on(format, capsys):
+    Dataset.from_items(hours(1)).write("table/hour=1", format=format, **INLINE)
+    load("table", hours(2), format=format, append=True)
+    assert [int(row["hour"]) for row in Dataset.read("table").collect(**INLINE)] == [1, 2]
+    assert not capsys.readouterr().err
+
+
+def test_an_old_partition_is_compacted_without_the_later_columns_in_silence(capsys):
+    load("table", hours(1))
+    load("table", [{"hour": 2, "n": 1, "later": 1}], append=True)
+    load("table", hours(1), overwrite="partitions")
+    assert not capsys.readouterr().err

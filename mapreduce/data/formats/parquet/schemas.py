@@ -107,12 +107,12 @@ def of_file(file: IO[bytes], name: str) -> str:
     return describe(schema) if metadata.num_rows else ""
 
 
-def of_table(descriptions: Iterable[str]) -> str:
+def of_table(descriptions: Iterable[str], without: Collection[str] = ()) -> str:
     """The description of a table whose files have these. A column has its earliest type."""
     schema: Schema = {}
     for description in descriptions:
         schema = _grown(schema, _columns(description))
-    return describe(schema)
+    return describe({name: kind for name, kind in schema.items() if name not in without})
 
 
 def check_fits(description: str, table: str) -> None:
