@@ -20,6 +20,8 @@ def blocks_of(name: str, content: object) -> Iterator[tuple[bytes, int]]:
         data = bytes(content)
         yield from ((data[at : at + _BLOCK_BYTES], 0) for at in range(0, len(data), _BLOCK_BYTES))
     elif isinstance(content, os.PathLike):
+        if Path(content).is_dir():
+            raise JobError(f"the content of {name!r} is a folder: return its files with flat_map")
         with Path(content).open("rb") as file:
             while block := file.read(_BLOCK_BYTES):
                 yield block, 0

@@ -7,6 +7,7 @@ this order. Only the names and sizes of files decide; the nodes of a slice are l
 
 import contextlib
 import itertools
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -32,6 +33,8 @@ from mapreduce.data.inputs.split_sizes import (
 from mapreduce.data.locations import Files, file_name, source_of
 from mapreduce.data.slices import InputSpec, Slice, Source, Split
 from mapreduce.errors import JobError
+
+_SURROGATE = re.compile("[\ud800-\udfff]")
 
 
 class _Found(NamedTuple):
@@ -143,7 +146,13 @@ def find(
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
     source, is_parquet = source_of(kind, given.path), given.format.startswith("parquet")
     opened = Sources(store)[source]
-    return lake_tables.find(opened, source, given.path, uncut_bytes, is_parquet=is_parquet)
+    files = lake_tables.find(opened, source, given.path, uncut_bytes, is_parquet=is_parquet)
+    if odd := next((file.path for file in files if _SURROGATE.search(file.path)), None):
+        raise JobError(
+            f"the name of the input {odd!a} is not valid UTF-8, so it can't be sent to a task: "
+            "rename it, as with convmv"
+        )
+    return files
 
 
 def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:

@@ -213,3 +213,14 @@ def test_a_cluster_warns_of_hidden_data_in_uploads_and_in_its_store(common_clust
         assert "x/_DSC1.raw" in caplog.text
         copy.run("scans", "scans/x/_*", output="/a", cluster=cluster)
         assert "leaves out '_DSC1.raw'" in str(copy.run("/a", output="/b", cluster=cluster).notes)
+
+
+def test_a_name_that_is_not_utf8_is_refused_before_any_task(scans):
+    put("scans", {"caf\udce9.txt": b""})
+    with pytest.raises(JobError, match=r"caf.*not valid UTF-8.*rename"):
+        write(scans, runner="local")
+
+
+def test_a_folder_is_no_content(scans):
+    with pytest.raises(JobError, match=r"is a folder.*flat_map"):
+        write(scans.map(lambda item: (item[0], item[1].parent)))
