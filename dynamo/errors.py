@@ -247,7 +247,7 @@ class OutcomeUnknown(Unreachable):
             "or may come from a faster clock; get the key and decide again, and check the clocks "
             "with `dynamo status`"
         )
-        why = f"{reason}; `get_current` settles it" if reason else overtaken
+        why = f"{reason}; before any retry, `get_current` settles it" if reason else overtaken
         super().__init__(f"the outcome of the {operation} of {key!r} is unknown: {why}")
         self.operation = operation
         self.key = key

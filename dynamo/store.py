@@ -157,7 +157,7 @@ class Store:
         check_value(value)
         if isinstance(if_context, UpdateContext):
             copy = if_context.seen or self._read_with_versions(key)[1]
-            ttl_s, was_ephemeral = if_context.lifetime(copy, ttl_s, time.time())
+            ttl_s, was_ephemeral = if_context.lifetime(copy, ttl_s, self._now())
             if_context, ephemeral = dict(if_context), ephemeral or was_ephemeral
         options = PutOptions(
             context, n, w, timeout_s, durable, ttl_s, ephemeral, if_absent, if_context
@@ -382,6 +382,10 @@ class Store:
     def _read_versions(self, keys: Sequence[str], options: ReadOptions) -> dict[str, Siblings]:
         raise NotImplementedError
 
+    def _now(self) -> float:
+        """By the clock with which values expire."""
+        return time.time()
+
     def _read_with_versions(self, key: str) -> tuple[Reading, Siblings]:
         reading = self._read(key, _DEFAULTS)
         return reading, Siblings(reading.context, ())
@@ -512,6 +516,9 @@ class MemoryStore(Store):
     def _read(self, key: str, options: ReadOptions) -> Reading:
         copy = self._read_versions([key], options)[key]
         return Reading(copy.values, copy.context, ("memory",))
+
+    def _now(self) -> float:
+        return self._clock()
 
     def _read_with_versions(self, key: str) -> tuple[Reading, Siblings]:
         copy = self._read_versions([key], _DEFAULTS)[key]

@@ -32,8 +32,8 @@ def update(
     value would have, and never if there was none.
 
     `store` may be your own wrapper or subclass: only its `get(key)` and its
-    `put(key, value, if_context=...)` are called. With a `get` of your own, finding the time to live
-    takes a second read.
+    `put(key, value, if_context=...)` are called, the latter with `ttl_s` if you give that. With a
+    `get` of your own, finding the time to live takes a second read.
 
     Raises the last `Conflict` after `attempts` attempts. This is best effort, like every
     conditional put: writers that use different nodes may leave siblings. Where that matters, use

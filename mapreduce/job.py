@@ -234,6 +234,8 @@ class Job:
         self.merged = merged
         self.overwrite_partitions = overwrite == "partitions"
         self.overwrite = not self.overwrite_partitions and _overwrites(overwrite)
+        if isinstance(append, str):
+            raise JobError(f"append must be True or False, not {append!r}")
         self.append = append
         self.partition_by = (
             partition_by if isinstance(partition_by, str) else ",".join(partition_by)

@@ -231,7 +231,7 @@ def revoke(name: str, config: ClusterConfig) -> None:
     """Revoke the key of the person or tool NAME. Needs the role admin.
 
     Servers refuse the key, and the S3 credentials of NAME, within seconds. Data and jobs of NAME
-    stay.
+    stay. If this command fails, the key may still be valid: run it again.
 
     \b
     Example:

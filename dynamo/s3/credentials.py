@@ -108,6 +108,8 @@ def _checked(bucket: str) -> str:
         raise RequestError(
             f"{bucket!r} is not a bucket: name a top-level folder without slashes, such as reports"
         )
+    if "," in bucket or "*" in bucket:
+        raise RequestError(f"{bucket!r} is a list or a pattern: repeat --bucket for each bucket")
     if bucket in SHARED_BUCKETS or bucket.startswith("_"):
         raise RequestError(f"/{bucket} is for the data of everybody's jobs; choose another bucket")
     return bucket

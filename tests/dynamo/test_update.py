@@ -74,3 +74,15 @@ def test_a_value_that_expires_during_the_update_does_not_become_eternal(ephemera
     update(store, "cart", longer)
     times.append(times[-1] + 1000)
     assert store.get("cart").value == b"x"
+
+
+def test_the_time_to_live_follows_the_clock_of_a_memory_store():
+    now = 1000.0
+    store = MemoryStore(lambda: now)
+    store.put("key", b"1", ttl_s=60)
+    now += 50
+    update(store, "key", lambda reading: b"2")
+    now += 9
+    assert store.get("key").value == b"2"
+    now += 2
+    assert store.get("key").value is None
