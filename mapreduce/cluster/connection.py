@@ -333,10 +333,9 @@ def _translated(error: zerorpc.RemoteError) -> DynamoError:
         return _NotLeading(error.msg)
     if error.name == "TermOver":
         return _TermOver(error.msg)
-    if (error.name, error.msg) == ("NameError", "describe"):
+    if (error.name, error.msg) == ("NameError", "leader"):
         return job_errors.JobError(
-            "that is a store node, or a master of an older release; `mapreduce status` shows the "
-            "addresses of the masters"
+            "that is a store node; `mapreduce status` shows the addresses of the masters"
         )
     kind = getattr(job_errors, error.name, None) or getattr(store_errors, error.name, None)
     if isinstance(kind, type) and issubclass(kind, store_errors.RequestError):
