@@ -233,10 +233,10 @@ class Job:
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
         self.overwrite_partitions = overwrite == "partitions"
-        self.overwrite = not self.overwrite_partitions and _overwrites(overwrite)
-        if isinstance(append, str):
-            raise JobError(f"append must be True or False, not {append!r}")
-        self.append = append
+        self.overwrite = not self.overwrite_partitions and _is_on(
+            overwrite, 'overwrite must be True, False or "partitions"'
+        )
+        self.append = _is_on(append, "append must be True or False")
         self.partition_by = (
             partition_by if isinstance(partition_by, str) else ",".join(partition_by)
         )
@@ -433,14 +433,14 @@ class Job:
         )
 
 
-def _overwrites(given: object) -> bool:
-    """A text may come from an environment variable. A misspelled "partitions" is refused, as it
-    would delete the other partitions."""
+def _is_on(given: object, rule: str) -> bool:
+    """A text may come from an environment variable. An unknown one is refused: as True, a
+    misspelled "partitions" would delete the other partitions."""
     if not isinstance(given, str):
         return bool(given)
     is_yes = given.lower() in ("1", "true", "yes", "y", "on")
     if not is_yes and given.lower() not in ("", "0", "false", "no", "n", "off"):
-        raise JobError(f'overwrite must be True, False or "partitions", not {given!r}')
+        raise JobError(f"{rule}, not {given!r}")
     return is_yes
 
 

@@ -116,6 +116,7 @@ def refusal(config, line):
         ("add tracker", "has a key already"),
         ("s3 new --bucket reports --role admin", "not one of"),
         *((f"s3 new --bucket={name}", "not a bucket") for name in ("", "a/b", "/a", "..")),
+        *((f"s3 new --bucket={name}", "repeat --bucket") for name in ("a,b", "reports-*")),
         *((f"s3 new --bucket={name}", "everybody's") for name in ("tmp", "uploads", "_jobs")),
     ],
 )

@@ -62,12 +62,13 @@ def test_lines_are_appended_to_an_output_without_partitions(table):
 
 
 @pytest.mark.parametrize(("no", "yes"), [("", "1"), (None, "yes"), ("0", "True")])
-def test_overwrite_may_come_from_an_environment_variable(table, no, yes):
+def test_overwrite_and_append_may_come_from_an_environment_variable(table, no, yes):
     load(table, [{"day": 1, "n": 1}], overwrite=no)
     with pytest.raises(JobError, match="exists"):
-        load(table, [{"day": 2, "n": 2}], overwrite=no)
+        load(table, [{"day": 2, "n": 2}], overwrite=no, append=no)
     load(table, [{"day": 3, "n": 3}], overwrite=yes)
-    assert read(table) == [{"day": 3, "n": 3}]
+    load(table, [{"day": 4, "n": 4}], append=yes)
+    assert read(table) == [{"day": 3, "n": 3}, {"day": 4, "n": 4}]
 
 
 def test_only_the_innermost_partitions_are_replaced(table):
