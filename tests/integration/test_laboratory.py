@@ -26,6 +26,7 @@ from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.cli.options import open_master
 from dynamo.errors import DynamoError
 from dynamo.files.publishing import PUBLISHING
+from mapreduce.errors import JobError
 from tests import lengths
 from tests.cli.pages import blocks, commands, prints
 from tests.integration.job_cluster import HeldJob, JobCluster
@@ -112,7 +113,8 @@ def jobs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, HeldJob
         }
         for record in cluster.master.jobs():
             if record["state"] == "running":
-                cluster.master.kill_job(record["name"])
+                with contextlib.suppress(JobError):  # it has just ended
+                    cluster.master.kill_job(record["name"])
 
 
 def trouble(seed: int, stall_s: float, victim: str = "task") -> dict[str, str]:
