@@ -6,6 +6,7 @@ longer than the rest of the writing, and makes the file larger.
 
 import math
 import random
+import struct
 from typing import Any
 
 import pyarrow
@@ -25,7 +26,8 @@ def repeating_columns(table: Any) -> list[str] | bool:
     if rows < LEAST_ROWS or any(map(pyarrow.types.is_nested, kinds)):  # whose leaves have the names
         return True
     count = _SAMPLE_FACTOR * math.isqrt(rows)
-    sample = table.take(of_integers(random.Random(0).sample(range(rows), count)))
+    draws = struct.unpack(f"<{count}I", random.Random(0).randbytes(4 * count))
+    sample = table.take(of_integers(sorted({draw % rows for draw in draws})))
     return [name for name in table.column_names if _repeats(sample[name])]
 
 

@@ -67,6 +67,8 @@ class ReadParquet(ReadFormat):
         from mapreduce.data.formats.parquet.times import check_zones, text_columns
 
         file, selection = self._opened(part, reader, as_tables=False)
+        if file.metadata.num_rows and not any(groups_in(file, part)):
+            return  # a slice within a large row group; deciding the types may read many pages
         if self.times != "text":
             check_zones(part.path, file, selection.stored)
         with explained(part):
