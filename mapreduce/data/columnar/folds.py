@@ -34,6 +34,10 @@ def _counts(column: Column | None, groups: Groups) -> Vector:
     return numpy.bincount(groups.numbers[validity_of(column)], minlength=groups.count)
 
 
+def _has_values(column: Column, groups: Groups) -> Vector:
+    return _counts(column, groups) > 0 if column.null_count else numpy.ones(groups.count, bool)
+
+
 # Extremes ----------------------------------------------------------------------------------------
 
 
@@ -50,7 +54,7 @@ def _extreme(column: Column, groups: Groups, *, is_greatest: bool) -> Column:
     if types.is_nested(column.type):
         raise NeedsRows(f"has the type {column.type}")
     codes = codes_of_column(column)
-    numbers, span, _ = codes.reverse() if is_greatest else codes
+    numbers, span, *_ = codes.reverse() if is_greatest else codes
     if column.null_count:
         numbers = numpy.where(validity_of(column), numbers, span)
     least = numpy.full(groups.count, span)
@@ -64,7 +68,7 @@ def _extreme(column: Column, groups: Groups, *, is_greatest: bool) -> Column:
 
 def total(column: Column, groups: Groups) -> Column:
     """The exact sums; null for a group without values. Those of floats are lists of terms."""
-    kind, has_values = column.type, _counts(column, groups) > 0
+    kind, has_values = column.type, _has_values(column, groups)
     if types.is_null(kind):
         return pyarrow.nulls(groups.count)
     if types.is_floating(kind):
@@ -92,7 +96,8 @@ def _add(integers: Vector, groups: Groups) -> Vector:
 
 def _check_sums(column: Column, groups: Groups, limit: int | Fraction) -> None:
     ends = pyarrow.compute.min_max(column).as_py().values()
-    if max(abs(Fraction(end or 0)) for end in ends) * int(groups.sizes.max()) >= limit:
+    largest = max(abs(Fraction(end or 0)) for end in ends)
+    if largest * len(column) >= limit and largest * int(groups.sizes.max()) >= limit:
         raise NeedsRows(f"may have sums that are too large for {column.type}")
 
 
@@ -151,7 +156,7 @@ def _final_total(totals: Column, groups: Groups) -> Column:
     """The sums of some results of `total`. Floats are rounded once, as by `math.fsum`."""
     if not types.is_large_list(totals.type):
         return total(totals, groups)
-    has_values = _counts(totals, groups) > 0
+    has_values = _has_values(totals, groups)
     numbers = groups.numbers.repeat(vector_of(totals.value_lengths()))
     terms = _terms(vector_of(totals.flatten()), numbers, has_values)
     lengths = vector_of(terms.value_lengths())

@@ -14,7 +14,7 @@ import pyarrow.compute
 from pyarrow import types
 
 from mapreduce.data.columnar.tables import Column, ItemTable, Same
-from mapreduce.data.columnar.vectors import Vector, starts_of, validity_of, vector_of
+from mapreduce.data.columnar.vectors import Vector, column_of, starts_of, validity_of, vector_of
 
 Directions = Iterable[bool] | None
 """For each part of a key, True if it descends. None: any order will do."""
@@ -35,6 +35,8 @@ class Codes(NamedTuple):
     span: int
     is_dense: bool = False
     """True if each of these is known to occur."""
+    former: Vector | None = None
+    """After `dense` has closed gaps, the code that each of these was before."""
 
     def order(self) -> Vector:
         """The places of the codes from the least on. Equal ones keep their order."""
@@ -58,11 +60,12 @@ class Codes(NamedTuple):
             return _by_sorting(self.numbers)
         is_used = numpy.zeros(self.span, bool)
         is_used[self.numbers] = True
-        if is_used.all():
-            return self
-        used, ranks = numpy.flatnonzero(is_used), numpy.empty(self.span, "int32")
-        ranks[used] = numpy.arange(len(used))
-        return Codes(ranks[self.numbers].astype("int64"), len(used), is_dense=True)
+        used, numbers = numpy.flatnonzero(is_used), self.numbers
+        if len(used) < self.span:
+            ranks = numpy.empty(self.span, "int32")
+            ranks[used] = numpy.arange(len(used), dtype="int32")
+            numbers = ranks.take(numbers).astype("int64")
+        return Codes(numbers, len(used), is_dense=True, former=used)
 
     def reverse(self) -> "Codes":
         return Codes(self.span - 1 - self.numbers, self.span, self.is_dense)
@@ -120,6 +123,12 @@ def _by_sorting(numbers: Vector) -> Codes:
     return Codes(ranks, len(different), is_dense=True)
 
 
+def _are_integers(keys: ItemTable) -> bool:
+    column = keys.layout
+    is_whole = isinstance(column, pyarrow.Array) and not column.null_count
+    return is_whole and types.is_integer(column.type)
+
+
 class Groups:
     """The groups of equal keys in a table that is not empty, numbered in the order of the keys.
 
@@ -130,8 +139,11 @@ class Groups:
 
     def __init__(self, keys: ItemTable, directions: Directions = None) -> None:
         self._keys = keys
-        self.numbers, self.count, _ = codes_of(keys, directions).dense()
+        codes = codes_of(keys, directions).dense()
+        self.numbers, self.count = codes.numbers, codes.span
         """The group of each row, and the number of groups."""
+        self._distances = codes.former if directions is None and _are_integers(keys) else None
+        """Of each group's key from the least one. They spare the search for first rows."""
 
     @functools.cached_property
     def sizes(self) -> Vector:
@@ -150,7 +162,11 @@ class Groups:
     @property
     def keys(self) -> ItemTable:
         """The first key of each group."""
-        return self._keys.take(self.firsts)
+        if self._distances is None:
+            return self._keys.take(self.firsts)
+        column = self._keys.layout
+        least = column[0].as_py() - int(self._distances[self.numbers[0]])
+        return ItemTable.of(column_of(self._distances + least).cast(column.type), self.count)
 
     def first_of(self, places: Vector) -> Vector:
         """For each group, the first of some ascending places that is in it; -1 if none is."""
@@ -188,7 +204,7 @@ def first_pairs(pairs: ItemTable) -> ItemTable:
 
 def largest(keys: ItemTable, count: int) -> Vector:
     """The places of the `count` largest keys, as from `heapq.nlargest`."""
-    numbers, span, _ = codes_of(keys, DESCENDING)
+    numbers, span, *_ = codes_of(keys, DESCENDING)
     last = min(count, keys.size) - 1
     candidates = numpy.flatnonzero(numbers <= numpy.partition(numbers, last)[last])
     return candidates[Codes(numbers[candidates], span).order()[:count]]

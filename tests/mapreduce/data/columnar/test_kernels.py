@@ -2,7 +2,9 @@
 
 import math
 
+import numpy
 import pyarrow as pa
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -46,6 +48,16 @@ def test_keys_have_the_order_of_sorted(table, reverse):
     expected = sorted(range(table.size), key=ranks.__getitem__, reverse=reverse)
     assert groups.codes_of(table, [reverse] * 4).order().tolist() == expected
     assert groups.Groups(table, [reverse] * 4).order().tolist() == expected
+
+
+@pytest.mark.parametrize("kind", ["int8", "uint8", "int64", "uint64"])
+@pytest.mark.parametrize("distances", [[0], [1, 0, 1], [5, 0, 9, 5], [200, 0]])
+def test_groups_have_their_integers_at_both_ends_of_a_type(kind, distances):
+    ends = numpy.iinfo(kind)
+    for values in [ends.min + n for n in distances], [ends.max - n for n in distances]:
+        column = pa.array(values, kind)
+        found = groups.Groups(ItemTable.of(column, len(values)))
+        assert found.keys.layout.take(found.numbers).equals(column)
 
 
 @given(keys())
