@@ -25,6 +25,8 @@ _PLACES_PER_ROW = 4
 """Codes that are this close together index an array, which is faster than to sort or hash them."""
 _EARLY_ROWS = 32
 """Mostly each group begins within so many times as many rows as there are groups."""
+_SAMPLE_ROWS = 1 << 14
+"""So many rows show whether values repeat."""
 _GREATEST = numpy.iinfo("int64").max
 
 
@@ -57,7 +59,7 @@ class Codes(NamedTuple):
         if self.is_dense:
             return self
         if self.span > _PLACES_PER_ROW * len(self.numbers):
-            return _by_sorting(self.numbers)
+            return _ranks(self.numbers)
         is_used = numpy.zeros(self.span, bool)
         is_used[self.numbers] = True
         used, numbers = numpy.flatnonzero(is_used), self.numbers
@@ -98,6 +100,10 @@ def codes_of_column(column: Column, *, is_ordered: bool = True) -> Codes:
         return Codes(numbers, valid.span + 1)
     if types.is_primitive(column.type) and not types.is_fixed_size_binary(column.type):
         return _of_numbers(vector_of(column))
+    return _by_hashing(column, is_ordered=is_ordered)
+
+
+def _by_hashing(column: Column, *, is_ordered: bool) -> Codes:
     encoded = column.dictionary_encode()
     places, span = vector_of(encoded.indices), len(encoded.dictionary)
     if not is_ordered:
@@ -114,11 +120,14 @@ def _of_numbers(numbers: Vector) -> Codes:
         numbers = numpy.where(bits < 0, -(bits & _GREATEST), bits)
     least, greatest = int(numbers.min()), int(numbers.max())
     if greatest - least >= _SPAN_LIMIT or greatest > _GREATEST:
-        return _by_sorting(numbers)
+        return _ranks(numbers)
     return Codes(numbers.astype("int64", copy=False) - least, greatest - least + 1)
 
 
-def _by_sorting(numbers: Vector) -> Codes:
+def _ranks(numbers: Vector) -> Codes:
+    """A hash table beats a sort while it fits into the processor's caches."""
+    if 2 * len(column_of(numbers[:_SAMPLE_ROWS]).unique()) < min(len(numbers), _SAMPLE_ROWS):
+        return _by_hashing(column_of(numbers), is_ordered=True)
     different, ranks = numpy.unique(numbers, return_inverse=True)
     return Codes(ranks, len(different), is_dense=True)
 

@@ -17,6 +17,7 @@ VALUES = [
     st.booleans(),
     st.integers(-(2**63), 2**63 - 1),
     st.integers(-200, 200),
+    st.sampled_from([-(2**63), 7, 2**40]),  # far apart, and repeating
     st.floats(allow_nan=False),
     st.text(max_size=50),
     st.binary(),
@@ -51,7 +52,7 @@ def test_keys_have_the_order_of_sorted(table, reverse):
 
 
 @pytest.mark.parametrize("kind", ["int8", "uint8", "int64", "uint64"])
-@pytest.mark.parametrize("distances", [[0], [1, 0, 1], [5, 0, 9, 5], [200, 0]])
+@pytest.mark.parametrize("distances", [[0], [1, 0, 1], [5, 0, 9, 5], [200, 0], [200, 0] * 3])
 def test_groups_have_their_integers_at_both_ends_of_a_type(kind, distances):
     ends = numpy.iinfo(kind)
     for values in [ends.min + n for n in distances], [ends.max - n for n in distances]:
