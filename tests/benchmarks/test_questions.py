@@ -10,6 +10,7 @@ from mapreduce import Cluster
 from mapreduce.data.formats.parquet.reading import ReadParquet
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
 from tests.integration.job_cluster import JobCluster
+from tests.spark import needs_spark, stop_java
 
 pytestmark = pytest.mark.slow
 OF_PARQUET = [name for name in questions.QUESTIONS if name != "csv"]
@@ -53,8 +54,12 @@ def test_the_peers_give_that_answer_too(peer, name, tmp_path, monkeypatch):
     assert questions.same_table(tmp_path / "peer") == expected(name, folder, tmp_path)
 
 
-@pytest.mark.parametrize("runner", ["local", pytest.param("spark", marks=pytest.mark.long)])
-def test_runners_write_the_same_bytes(runner, folder, tmp_path):
+@pytest.mark.parametrize(
+    "runner", ["local", pytest.param("spark", marks=[pytest.mark.long, needs_spark])]
+)
+def test_runners_write_the_same_bytes(runner, folder, tmp_path, request):
+    if runner == "spark":
+        request.addfinalizer(stop_java)
     inline, other = (
         our_questions.answer("large_join", tmp_path / one, folder, runner=one)
         for one in ("inline", runner)
