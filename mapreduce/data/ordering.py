@@ -100,9 +100,9 @@ class Ordering(NamedTuple):
             raise unsortable(error) from error
 
     def _incomparable(self, keys: Iterable[Any], error: TypeError) -> BadPair:
-        one, other = _first_incomparable(keys, self.rank)
+        key, other = _first_incomparable(keys, self.rank)
         return BadPair(
-            f"the keys {shown(one)} and {shown(other)} can't be compared: {error}; use keys that "
+            f"the keys {shown(key)} and {shown(other)} can't be compared: {error}; use keys that "
             "can, or give a Job a sort_key, a function of the key with comparable results"
         ).of_key(other)
 
@@ -140,11 +140,11 @@ def unsortable(error: TypeError) -> BadPair:
 
 
 @functools.cmp_to_key
-def _tie_break(one: Any, other: Any) -> int:
+def _tie_break(key: Any, other: Any) -> int:
     """Orders keys with the same `written` form, such as times within one microsecond."""
-    if canonical(one) == canonical(other):
+    if canonical(key) == canonical(other):
         return 0
-    return -1 if order(one) < order(other) else 1
+    return -1 if order(key) < order(other) else 1
 
 
 class Descending:

@@ -47,7 +47,7 @@ _BYTES = crc32(b"b")
 """The checksum of the prefix that `written` puts before bytes."""
 _NUMBERS = frozenset([int, bool, float])
 _UNORDERED = vars(object)["__lt__"]
-_PLAIN = {frozenset([one]) for one in (str, bytes, Decimal, Fraction, date, timedelta, UUID)}
+_PLAIN = {frozenset([kind]) for kind in (str, bytes, Decimal, Fraction, date, timedelta, UUID)}
 
 
 # Partitions --------------------------------------------------------------------------------------
@@ -247,12 +247,12 @@ def shape_of(keys: Collection[Any]) -> Shape:
     return tuple(shape_of(list(map(itemgetter(place), keys))) for place in range(lengths.pop()))
 
 
-def common_shape(one: Shape, other: Shape) -> Shape:
+def common_shape(shape: Shape, other: Shape) -> Shape:
     """The shape of a collection with keys of both shapes."""
-    if isinstance(one, frozenset) and isinstance(other, frozenset):
-        return one | other
-    if isinstance(one, tuple) and isinstance(other, tuple) and len(one) == len(other):
-        return tuple(map(common_shape, one, other))
+    if isinstance(shape, frozenset) and isinstance(other, frozenset):
+        return shape | other
+    if isinstance(shape, tuple) and isinstance(other, tuple) and len(shape) == len(other):
+        return tuple(map(common_shape, shape, other))
     return MIXED
 
 

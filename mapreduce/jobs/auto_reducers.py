@@ -36,7 +36,8 @@ def most_for(size_bytes: int) -> int:
 
 
 def for_size(size_bytes: int) -> int:
-    """
+    """The number of reducers for an input of this size.
+
     >>> [for_size(size * MIB) for size in (0, 1, 3, 100, 1024, 10**6)]
     [1, 1, 4, 8, 16, 1024]
     """

@@ -25,31 +25,31 @@ def plan_first(store: Store, run: Run) -> None:
         subjob.layout = plan_splits(store, run, subjob)
     for step in filter(run.plan.needs, range(len(run.spec.steps))):
         read = zip(run.inputs(step), run.plan.input_steps(step))
-        if own := [one for one, writer in read if writer is None]:
+        if own := [given for given, writer in read if writer is None]:
             inputs.check(run.files, own, store)
 
 
 def plan_splits(store: Store, run: Run, subjob: Subjob) -> Layout:
-    """The tasks of a subjob. Raises `InputMissing` and `OutputChanged`."""
+    """List and split a subjob's inputs. Raises `InputMissing` and `OutputChanged`."""
     with overlooked.collected() as hidden:
-        splits = _splits(store, run, subjob)
+        splits = _split_inputs(store, run, subjob)
     warnings = hidden.warnings(part.path for split in splits for part in split.slices)
     run.driver_notes += [Note(topic="warning", text=text) for text in warnings]
     splits = splits[: run.spec.steps[subjob.step].max_splits or None]
-    partitions = _partitions(run, subjob, splits)
+    partitions = _choose_partitions(run, subjob, splits)
     if subjob.sampling:  # one partition has no split points, so nothing is read for them
         splits = sampling.chosen(splits if partitions > 1 else [inputs.Split(())], partitions)
-    return layout_of(store, run, subjob, splits, partitions)
+    return make_layout(store, run, subjob, splits, partitions)
 
 
-def _splits(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
+def _split_inputs(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
     spec, step, writers = run.spec, run.spec.steps[subjob.step], run.plan.input_steps(subjob.step)
     reads_files = None in writers
     of_steps = {index for index, writer in enumerate(writers) if writer is not None}
     listed = run.listings.of(store, subjob.step)
-    for given in filter(lambda one: one.partitions, run.plan.files(subjob.step)):
+    for given in filter(lambda given: given.partitions, run.plan.files(subjob.step)):
         missed = hive.near_misses(
-            given.partitions, (one.path for one in listed.get(given.path, ()))
+            given.partitions, (file.path for file in listed.get(given.path, ()))
         )
         run.driver_notes += [Note(topic="warning", text=text) for text in missed]
     splits = inputs.plan(
@@ -70,19 +70,19 @@ def _splits(store: Store, run: Run, subjob: Subjob) -> list[inputs.Split]:
     return splits
 
 
-def _partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split]) -> int:
+def _choose_partitions(run: Run, subjob: Subjob, splits: Sequence[inputs.Split]) -> int:
     wanted = run.spec.steps[subjob.step].reducers
     if wanted != "auto":
         return wanted
     samples = (need.result for need in subjob.needs if need.sampling and need.result)
-    sampled = next((one.partitions for one in samples), 0)
+    sampled = next((sample.partitions for sample in samples), 0)
     return sampled or auto_reducers.for_splits(splits, run.spec)
 
 
-def layout_of(
+def make_layout(
     store: Store, run: Run, subjob: Subjob, splits: Sequence[inputs.Split], partitions: int
 ) -> Layout:
-    """The layout with the nodes that will store the pieces of each reduce task."""
+    """Make the layout: ask which nodes will store the pieces of each reduce task."""
     reducers = 1 if subjob.sampling else partitions
     if run.files == "local":
         return Layout(splits, ((),) * reducers, partitions)
@@ -91,6 +91,7 @@ def layout_of(
 
 
 def publish(store: Store, run: Run, request: Publish, *, sandboxed: bool = False) -> None:
+    """Make the winners' parts visible in the subjob's output folder."""
     subjob, is_last = request.subjob, request.subjob is run.last
     if run.files == "store":
         between = store_keys.step_digests(run.id, subjob.step)
@@ -131,7 +132,7 @@ def delete(store: Store, run: Run, results: Iterable[tuple[AttemptId, TaskResult
 def delete_pieces(
     store: Store, run: Run, subjob: Subjob, results: Sequence[TaskResult] | None
 ) -> None:
-    """See `DeletePieces`."""
+    """Delete the pieces of a subjob, as `DeletePieces` asks."""
     pieces = (piece for result in results or () for piece in result.pieces)
     deleted = _delete_blocks(store, run, store_keys.own_block_keys(subjob.name, pieces))
     if run.files == "store" and (deleted or results is None):
@@ -139,12 +140,12 @@ def delete_pieces(
 
 
 def _delete_blocks(store: Store, run: Run, keys: Iterable[str]) -> int:
-    """Returns their number. Only the store of a cluster has replicas that may miss a delete."""
+    """Delete the keys, and count them. Only a cluster has replicas that may miss a delete."""
     if run.files == "store":
         return piece_deletion.delete(store, keys)
     return sum(len(store.multi_delete(some)) for some in piece_deletion.in_slices(keys))
 
 
 def delete_files(store: Store, run: Run, subjob: Subjob) -> None:
-    """See `DeleteFiles`."""
+    """Delete the files that a subjob has written for later steps."""
     outputs.open_output(run.files, run.folder(subjob.step), store, run.id).retract()

@@ -116,7 +116,7 @@ class Lifecycle:
         return not self._procedures
 
     def handle(self, event: Event, now: float) -> list[Action]:
-        """The actions that `event` requires. `now` is in seconds and never decreases."""
+        """Apply `event`, and return the actions it requires. `now`, in seconds, never decreases."""
         self._now, self._actions = now, []
         match event:
             case Begin() if self.hooks.supplies:
@@ -143,20 +143,20 @@ class Lifecycle:
             case Answer(request, result, error):
                 self._procedures.answer(request, result, error)
             case _:
-                self._scheduler_decided(event)
+                self._on_scheduler_action(event)
         self._procedures.wake()
         if not self.run.ending and (procedure := self.hooks.background()):
             self._procedures.start(procedure)
         return self._actions
 
-    def _scheduler_decided(self, action: events.Action) -> None:
+    def _on_scheduler_action(self, action: events.Action) -> None:
         subjobs = self.run.subjobs
         match action:
             case events.AttemptWon(attempt=attempt, result=result):
                 self._emit(action)
                 self.hooks.task_changed(action)
                 if attempt.task.kind == "map":
-                    subjobs[attempt.task.job].map_won(result)
+                    subjobs[attempt.task.job].on_map_won(result)
                 # This is in time, because a stage gets no backups before its first result.
                 if result.is_async and self.run.spec.backups is None:
                     self._emit(events.BackupsForbidden(attempt.task.job))
@@ -175,7 +175,7 @@ class Lifecycle:
             case events.CommitJob(job=job):
                 self._procedures.start(self._commit(subjobs[job]))
             case events.JobEnded(job=job, state=state, error=error):
-                self._subjob_ended(subjobs[job], End(state, error))
+                self._on_subjob_ended(subjobs[job], End(state, error))
 
     def _emit(self, action: Action) -> None:
         self._actions.append(action)
@@ -195,8 +195,8 @@ class Lifecycle:
                     self._procedures.start(self._begin(subjob))
 
     def _settle_whole(self) -> Procedure:
-        """Which subjobs are supplied as a whole is settled once for all leaders: one of them lacks
-        its output if only others of them read it."""
+        """Decide which subjobs are supplied as a whole, once for all leaders: such a subjob lacks
+        its output if only other such subjobs read it."""
         is_settled = self._whole is not None
         whole = yield from self.hooks.run_begins(self._spare_attempt, is_settled=is_settled)
         if not (is_settled or self.run.ending):
@@ -210,6 +210,7 @@ class Lifecycle:
             self._advance()
 
     def _begin(self, subjob: Subjob) -> Procedure:
+        """Plan the subjob's splits, store them, and give its tasks to the scheduler."""
         if not subjob.layout.splits:
             try:
                 subjob.layout = yield from requests.PlanSplits(subjob)
@@ -294,7 +295,7 @@ class Lifecycle:
     # Committing ----------------------------------------------------------------------------------
 
     def _commit(self, subjob: Subjob) -> Procedure:
-        """All tasks of the subjob are done: publish its output, for users or for later steps."""
+        """Publish the output of a subjob whose tasks are done, for users or for later steps."""
         try:
             yield from self.hooks.subjob_is_done(subjob)
             commit = yield from self._decide_commit(subjob)
@@ -311,6 +312,7 @@ class Lifecycle:
             self._emit(events.JobCommitted(subjob.name))
 
     def _decide_commit(self, subjob: Subjob) -> Steps[Commit]:
+        """Have the masters agree on the winners, unless an earlier leader has done so."""
         decision = self._decided.get(subjob.name)
         if decision is None:
             entries = yield from requests.LastEntries(subjob)
@@ -336,7 +338,7 @@ class Lifecycle:
             self.run.driver_notes += yield from requests.FindDropped(parts)
 
     def _unify_schemas(self, parts: Sequence[Part]) -> Steps[bytes]:
-        """This waits for tasks, so the user can still kill the run."""
+        """Rewrite parts to one schema. This waits for tasks, so the user can still kill the run."""
         try:
             return (yield from requests.UnifySchemas(parts))
         except Exception:
@@ -368,7 +370,7 @@ class Lifecycle:
             return str(failed)
         return reason
 
-    def _subjob_ended(self, subjob: Subjob, end: End) -> None:
+    def _on_subjob_ended(self, subjob: Subjob, end: End) -> None:
         if end.state is JobState.FAILED and len(self.run.spec.steps) > 1:
             end = End(end.state, f"step {subjob.step + 1}: {end.error}")
         subjob.has_ended = True
@@ -404,7 +406,7 @@ class Lifecycle:
     # Ending --------------------------------------------------------------------------------------
 
     def _kill_if_wanted(self) -> None:
-        """The scheduler ends the subjobs that run, unless they are being committed."""
+        """Have the scheduler end a killed run's subjobs, unless they are being committed."""
         if self.run.kill_wanted and not (self.is_loading or self.run.ending):
             for subjob in self.run.running():
                 self._emit(events.JobKilled(subjob.name))
@@ -433,7 +435,7 @@ class Lifecycle:
         is_clean = False
         if _is_traceable(run) and not self.hooks.supplies:
             is_clean = yield from _delete_pieces(run.last, run.last.map_results())
-        yield from _persistently(
+        yield from _ask_with_retries(
             requests.SaveHistory(),
             requests.Sweep(has_pieces=not is_clean),
             requests.SaveEnd(),
@@ -446,7 +448,7 @@ class Lifecycle:
 
     def _sweep_later(self) -> Procedure:
         yield from requests.Wait(LATE_CLEANUP_S)
-        yield from _persistently(requests.SweepAgain())
+        yield from _ask_with_retries(requests.SweepAgain())
 
     def _discard(self, attempt: AttemptId, result: TaskResult) -> None:
         self._unused.append((attempt, result))
@@ -466,7 +468,7 @@ class Lifecycle:
 
 
 def _delete_pieces(subjob: Subjob, map_results: Sequence[TaskResult] | None) -> Steps[bool]:
-    """Returns False if it has failed. Then the sweep finds what is left."""
+    """Delete a subjob's pieces. Returns False after a failure; the sweep finds what is left."""
     subjob.has_pieces = False
     try:
         yield from requests.DeletePieces(subjob, map_results)
@@ -475,7 +477,7 @@ def _delete_pieces(subjob: Subjob, map_results: Sequence[TaskResult] | None) -> 
     return True
 
 
-def _persistently(*cleanup: Request[None]) -> Procedure:
+def _ask_with_retries(*cleanup: Request[None]) -> Procedure:
     """Ask for all requests in order, and again after a failure, `CLEANUP_TRIES` times at most."""
     for _ in range(CLEANUP_TRIES):
         try:
@@ -496,5 +498,7 @@ def _is_traceable(run: Run) -> bool:
         and len(run.subjobs) == 1
         and not run.spec.output.startswith(KEYS)
         and not (run.takeovers or run.rewritten or run.spec.attempts_outlive_processes)
-        and all(one.state == "succeeded" for task in run.last.tasks() for one in task.attempts)
+        and all(
+            attempt.state == "succeeded" for task in run.last.tasks() for attempt in task.attempts
+        )
     )

@@ -56,7 +56,7 @@ class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):
     sizes: dict[str, int] = {}
     """The files that it has written for later steps: name -> size in bytes."""
     partitions: int = 0
-    """That of its layout."""
+    """`Layout.partitions` of the subjob."""
     versions: dict[str, str] = {}
     """Of the same files, a digest of the content."""
 
@@ -68,17 +68,17 @@ class WholeSubjob(NamedTuple, Generic[Result]):
     maps: tuple[Result, ...]
     reduces: tuple[Result, ...]
     partitions: int = 0
-    """That of its layout."""
+    """`Layout.partitions` of the subjob."""
 
     @property
     def layout(self) -> Layout:
-        """One with the right numbers of tasks, which have nothing to read."""
+        """A layout with the right numbers of tasks, which have nothing to read."""
         return Layout([Split(())] * len(self.maps), ((),) * len(self.reduces), self.partitions)
 
     def by_task(self, subjob: str) -> dict[TaskId, Result]:
-        return {TaskId(subjob, "map", index): one for index, one in enumerate(self.maps)} | {
-            TaskId(subjob, "reduce", index): one for index, one in enumerate(self.reduces)
-        }
+        maps = (TaskId(subjob, "map", index) for index in range(len(self.maps)))
+        reduces = (TaskId(subjob, "reduce", index) for index in range(len(self.reduces)))
+        return dict(zip(maps, self.maps)) | dict(zip(reduces, self.reduces))
 
 
 class Subjob:
@@ -109,7 +109,7 @@ class Subjob:
         self.has_pieces = self.has_files = True
         """False once this leader has begun to delete its pieces, or its files for later steps."""
         self.digests: dict[str, bytes] = {}
-        """Those of the pickled files that this leader has published, by name."""
+        """The digests of the pickled files that this leader has published, by name."""
         self.hook_notes: Callable[[Subjob], Iterable[Note]] = lambda subjob: ()
         """What the run's hooks have to tell the user about it."""
         self.updates = MapOutputUpdates()
@@ -145,11 +145,11 @@ class Subjob:
             known_maps=self.updates.won,
         )
 
-    def map_won(self, result: TaskResult) -> None:
-        """A map has finished. Running reduces get its pieces with the next updates."""
+    def on_map_won(self, result: TaskResult) -> None:
+        """Note a finished map. Running reduces get its pieces with the next updates."""
         self.updates.map_finished(result)
 
-    def due_updates(self) -> list[tuple[str, MapOutputUpdate]]:
+    def take_due_updates(self) -> list[tuple[str, MapOutputUpdate]]:
         """The updates to send to early reduces now, each with its worker."""
         if not self.updates:
             return []
@@ -168,7 +168,7 @@ class Subjob:
         return self._tables.map_results(self.name)
 
     def results(self) -> list[Any]:
-        """Those of the winning attempts: the maps, then the reduces."""
+        """The results of the winning attempts: the maps, then the reduces."""
         return self._tables.results(self.name)
 
     def parts(self) -> list[Part]:

@@ -74,7 +74,8 @@ Observer = Callable[[events.Event, list[events.Action]], None]
 
 
 class Tracker:
-    """Drivers carry out its actions in order. Runs must have been created with its `scheduler`."""
+    """Passes events between the runs and `scheduler`, with which they must have been created.
+    Drivers carry out its actions in order."""
 
     def __init__(
         self,
@@ -117,30 +118,30 @@ class Tracker:
             life.run.subjobs[attempt.task.job].updates.started(attempt, worker, None)
 
     def handle(self, event: events.Event | RunEvent, now: float) -> list[Action]:
-        """The actions that `event` requires. `now` is in seconds and never decreases."""
+        """Apply `event`, and return the actions it requires. `now`, in seconds, never decreases."""
         self._now = now
         actions: list[Action] = []
         if isinstance(event, RunEvent):
             if isinstance(event.event, lifecycle.Begin | lifecycle.TakeOver):
                 run = event.run
                 self._lives[run.id] = Lifecycle(run, self._hooks(run), self._reporter)
-            actions += self._tell(self._lives[event.run.id], event.event)
+            actions += self._tell_run(self._lives[event.run.id], event.event)
         else:
             self._events.append(event)
         while self._events:
-            actions += self._schedule(self._events.popleft())
+            actions += self._tell_scheduler(self._events.popleft())
         if isinstance(event, events.Tick):
-            actions += self._updates()
+            actions += self._send_updates()
         if isinstance(event, events.Tick) or len(self._ended) > REMEMBERED_SUBJOBS:
             self._forget()
         return actions
 
     def _life_of(self, subjob: str) -> Lifecycle | None:
-        """None unless the scheduler knows the subjob. It takes every result of an unknown one for
-        unused, though an earlier leader may have published it."""
+        """The lifecycle of a subjob's run; None unless the scheduler knows the subjob. It takes the
+        results of other subjobs for unused, though an earlier leader may have published them."""
         return self._lives[store_keys.run_of(subjob)] if subjob in self._scheduled else None
 
-    def _tell(self, life: Lifecycle, event: lifecycle.Event) -> Iterator[Action]:
+    def _tell_run(self, life: Lifecycle, event: lifecycle.Event) -> Iterator[Action]:
         for action in life.handle(event, self._now):
             if isinstance(action, events.Event):
                 self._events.append(action)
@@ -149,7 +150,7 @@ class Tracker:
             else:
                 yield RunEnded(life.run) if isinstance(action, lifecycle.Ended) else action
 
-    def _schedule(self, event: events.Event) -> Iterator[Action]:
+    def _tell_scheduler(self, event: events.Event) -> Iterator[Action]:
         if isinstance(event, events.JobStarted) and event.group:
             run = self._lives[event.group].run
             self._scheduled[event.job] = run.subjob_spec(run.subjobs[event.job])
@@ -164,20 +165,20 @@ class Tracker:
             elif life and isinstance(action, events.JobEnded):
                 self._ended.append(subjob)
             if life and isinstance(action, events.RunAttempt):
-                yield self._assignment(life.run, action)
+                yield self._assign(life.run, action)
             elif life:
-                yield from self._tell(life, action)
+                yield from self._tell_run(life, action)
 
-    def _assignment(self, run: Run, action: events.RunAttempt) -> Assign:
+    def _assign(self, run: Run, action: events.RunAttempt) -> Assign:
         subjob, task = action.attempt.task.job, run.task_spec(action.attempt, action.failures)
         if is_early(task):
             run.subjobs[subjob].updates.started(action.attempt, action.worker, task.known_maps)
         return Assign(action.worker, self._scheduled[subjob], task)
 
-    def _updates(self) -> Iterator[SendUpdate]:
+    def _send_updates(self) -> Iterator[SendUpdate]:
         for run in self.runs():
             for subjob in run.running():
-                yield from map(SendUpdate._make, subjob.due_updates())
+                yield from map(SendUpdate._make, subjob.take_due_updates())
 
     def _forget(self) -> None:
         """Free old subjobs that their runs no longer read, and closed runs that have none left."""

@@ -29,7 +29,7 @@ def choose(
 ) -> tuple[Task, Worker] | None:
     """The next task of `job` that should get a backup, and a worker for it; or None."""
     for task in _candidates(job, now, policy) if job.has_room else ():
-        worker = _place(job, task, workers, reserved)
+        worker = _choose_worker(job, task, workers, reserved)
         if worker:
             return task, worker
     return None
@@ -43,7 +43,7 @@ def to_preempt(
     if job.paused or job.is_recovering:
         return None
     for task in _candidates(job, now, policy):
-        barred = _barred(job, task)
+        barred = _barred_workers(job, task)
         waiting = (a for a in job.early_reduces if a.worker not in barred)
         if reduce := slow_start.youngest(a for a in waiting if _leaves_a_slot(a, workers)):
             return reduce
@@ -59,11 +59,11 @@ def _candidates(job: ScheduledSubjob, now: float, policy: Policy) -> Iterator[Ta
     allowed = max(1, int(policy.backup_share * len(stage.tasks)))
     if sum(1 for a in stage.running.values() if a.backup) >= allowed:
         return
-    for attempt in _slow(job, stage, median(stage.durations), now, policy):
+    for attempt in _stragglers(job, stage, median(stage.durations), now, policy):
         yield stage.tasks[attempt.id.task.index]
 
 
-def _slow(
+def _stragglers(
     job: ScheduledSubjob, stage: Stage, usual_s: float, now: float, policy: Policy
 ) -> Iterator[Attempt]:
     """Attempts that a backup would probably overtake, longest time left first."""
@@ -112,17 +112,17 @@ def seconds_left(attempt: Attempt, began_at: float, now: float) -> float:
     return max(0.0, total_s - age_s)
 
 
-def _place(
+def _choose_worker(
     job: ScheduledSubjob, task: Task, workers: Workers, reserved: reservations.Reserved
 ) -> Worker | None:
     """A worker with an idle slot that has had no attempt of the task, near its data if possible."""
-    barred = _barred(job, task)
+    barred = _barred_workers(job, task)
     free = [w for w in reservations.with_room(job, workers, reserved, 1) if w.name not in barred]
     near = (w for w in free if w.node in task.nodes)
     return next(near, free[0] if free else None)
 
 
-def _barred(job: ScheduledSubjob, task: Task) -> set[str]:
+def _barred_workers(job: ScheduledSubjob, task: Task) -> set[str]:
     """The workers that must not get a backup of `task`."""
     return job.excluded.keys() | {a.worker for a in task.attempts.values()}
 

@@ -69,29 +69,33 @@ def choose(
                 return task, first
     avoids = partial(avoids_worker, job, workers=workers, now=now, policy=policy)
     return (
-        _retried(job, stage.waiting, workers, free, avoids)
-        or _at_node(stage.waiting, workers, free, avoids)
-        or _on_host(stage.waiting, workers, free, avoids, now)
-        or _anywhere(stage.waiting, free, avoids, now)
+        _choose_retry(job, stage.waiting, workers, free, avoids)
+        or _choose_at_node(stage.waiting, workers, free, avoids)
+        or _choose_on_host(stage.waiting, workers, free, avoids, now)
+        or _choose_anywhere(stage.waiting, free, avoids, now)
     )
 
 
-def _retried(
+def _choose_retry(
     job: ScheduledSubjob, waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
 ) -> Pair | None:
-    """A worker on which a task has failed may be broken. So the task goes first there only if it
-    has failed on all that could run it."""
+    """Choose a task that has failed, and a worker for it. A worker on which it has failed may be
+    broken, so the task goes first there only if it has failed on all that could run it."""
     for task in _first(waiting.failed):
         has_untried = any(
-            one.name not in task.failed_on for one in reservations.capable(job, workers)
+            worker.name not in task.failed_on for worker in reservations.capable(job, workers)
         )
         shunned = task.failed_on if has_untried else ()
-        if accepted := [one for one in free() if not (one.name in shunned or avoids(task, one))]:
-            return task, next((one for one in accepted if one.node in task.nodes), accepted[0])
+        allowed = (worker for worker in free() if worker.name not in shunned)
+        if accepted := [worker for worker in allowed if not avoids(task, worker)]:
+            near = (worker for worker in accepted if worker.node in task.nodes)
+            return task, next(near, accepted[0])
     return None
 
 
-def _at_node(waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids) -> Pair | None:
+def _choose_at_node(
+    waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
+) -> Pair | None:
     if workers.free_nodes.keys().isdisjoint(waiting.at_node):
         return None
     for worker in free():
@@ -101,7 +105,7 @@ def _at_node(waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
     return None
 
 
-def _on_host(
+def _choose_on_host(
     waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids, now: float
 ) -> Pair | None:
     if waiting.host_from > now or workers.free_hosts.keys().isdisjoint(waiting.at_host):
@@ -113,7 +117,7 @@ def _on_host(
     return None
 
 
-def _anywhere(waiting: PendingTasks, free: Free, avoids: Avoids, now: float) -> Pair | None:
+def _choose_anywhere(waiting: PendingTasks, free: Free, avoids: Avoids, now: float) -> Pair | None:
     tasks = waiting.for_any_worker(now)
     if tasks and (tasks[0].failed_on or tasks[0].unread_on):
         tasks = waiting.for_any_worker(now, TRIED)

@@ -37,11 +37,12 @@ def backoff_s(failures: int, policy: Policy) -> float:
 
 
 def kept_for(job: ScheduledSubjob, task: Task, workers: Workers) -> list[Worker]:
-    """If a task has failed and has one attempt left: the workers that could run it, and on which it
-    has not failed. The others may be broken, so the attempt is kept for one of these."""
+    """The workers for which the last attempt of a failed task is kept: those that could run it,
+    and on which it has not failed. The others may be broken."""
     if not task.failed_on or task.failures < job.options.max_attempts - 1:
         return []
-    return [one for one in reservations.capable(job, workers) if one.name not in task.failed_on]
+    capable = reservations.capable(job, workers)
+    return [worker for worker in capable if worker.name not in task.failed_on]
 
 
 def exclude_worker(

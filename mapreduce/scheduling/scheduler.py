@@ -76,33 +76,33 @@ class Scheduler(SchedulerTables):
     def __init__(self, policy: Policy | None = None) -> None:
         super().__init__(policy)
         self._handlers: dict[type[events.Event], Callable[[Any], None]] = {
-            events.JobStarted: self._job_started,
-            events.JobKilled: self._job_killed,
+            events.JobStarted: self._on_job_started,
+            events.JobKilled: self._on_job_killed,
             events.JobPaused: lambda event: self._pause(event.job, True),
             events.JobResumed: lambda event: self._pause(event.job, False),
             events.BackupsForbidden: self._forbid_backups,
-            events.JobCommitted: self._job_committed,
-            events.CommitFailed: self._commit_failed,
-            events.JournalFailed: self._journal_failed,
-            events.TaskKilled: self._task_killed,
-            events.WorkerReported: self._worker_reported,
-            events.WorkerLost: self._worker_left,
+            events.JobCommitted: self._on_job_committed,
+            events.CommitFailed: self._on_commit_failed,
+            events.JournalFailed: self._on_journal_failed,
+            events.TaskKilled: self._on_task_killed,
+            events.WorkerReported: self._on_worker_reported,
+            events.WorkerLost: self._on_worker_left,
             events.WorkerForgotten: lambda event: self._workers.forget(event.worker),
-            events.AttemptSucceeded: self._attempt_succeeded,
-            events.AttemptFailed: self._attempt_failed,
-            events.AttemptReturned: self._attempt_returned,
+            events.AttemptSucceeded: self._on_attempt_succeeded,
+            events.AttemptFailed: self._on_attempt_failed,
+            events.AttemptReturned: self._on_attempt_returned,
             events.ProcessPaused: lambda event: self._workers.excuse(event.seconds, self._now),
             events.Tick: lambda event: None,
         }
 
     def handle(self, event: events.Event, now: float) -> list[events.Action]:
-        """The actions that `event` requires. `now` is in seconds and never decreases."""
+        """Apply `event`, and return the actions it requires. `now`, in seconds, never decreases."""
         self._step += 1
         self._now = now
         self._actions = []
         self._handlers[type(event)](event)
         for name in self._workers.strike(now, self.policy.worker_timeout_s, self.policy.strikes):
-            self._worker_lost(events.WorkerLost(name))
+            self._on_worker_lost(events.WorkerLost(name))
         self._fire_timers()
         if self._places:
             self._places.expire(now)
@@ -114,7 +114,7 @@ class Scheduler(SchedulerTables):
 
     # Jobs ----------------------------------------------------------------------------------------
 
-    def _job_started(self, event: events.JobStarted) -> None:
+    def _on_job_started(self, event: events.JobStarted) -> None:
         if event.job in self._jobs or event.job in self._forgotten:
             return
         person = self._people.setdefault(event.person, Person(event.person))
@@ -134,30 +134,32 @@ class Scheduler(SchedulerTables):
         if event.resumed:
             job.is_recovering = True
             job.awaited_workers = set(event.workers)
-            self._later(self._now + self.policy.takeover_wait_s, partial(self._recovered, job))
+            self._set_timer(
+                self._now + self.policy.takeover_wait_s, partial(self._end_recovery, job)
+            )
             self._advance(job)
         else:
             self._begin(job)
 
     def _begin(self, job: ScheduledSubjob) -> None:
-        """From now on tasks of `job` may be assigned."""
+        """Open the maps of `job`: from now on its tasks may be assigned."""
         if not job.state.ended:
             job.is_recovering = False
             self._open(job.maps)
             self._advance(job)
 
-    def _recovered(self, job: ScheduledSubjob) -> None:
-        """The workers have reported their attempts of a job that an earlier leader started."""
+    def _end_recovery(self, job: ScheduledSubjob) -> None:
+        """Continue a job of an earlier leader, as the workers have reported its attempts."""
         if job.is_recovering:
             self._begin(job)
 
     def _stop_waiting_for(self, worker: str) -> None:
-        """`worker` has reported all that it has of jobs that an earlier leader started."""
+        """Note that `worker` has reported all that it has of an earlier leader's jobs."""
         for job in list(self._active.values()):
             if worker in job.awaited_workers:
                 job.awaited_workers.remove(worker)
                 if not job.awaited_workers:
-                    self._recovered(job)
+                    self._end_recovery(job)
 
     def _pause(self, name: str, paused: bool) -> None:
         if job := self._active.get(name):
@@ -167,27 +169,28 @@ class Scheduler(SchedulerTables):
         if job := self._active.get(event.job):
             job.options = replace(job.options, backups=False)
 
-    def _job_killed(self, event: events.JobKilled) -> None:
+    def _on_job_killed(self, event: events.JobKilled) -> None:
         job = self._active.get(event.job)
         if job and job.committing:
             job.kill_wanted = True
         elif job:
             self._end(job, JobState.KILLED)
 
-    def _job_committed(self, event: events.JobCommitted) -> None:
+    def _on_job_committed(self, event: events.JobCommitted) -> None:
         job = self._active.get(event.job)
         if job and job.committing:
             self._end(job, JobState.SUCCEEDED)
 
-    def _commit_failed(self, event: events.CommitFailed) -> None:
+    def _on_commit_failed(self, event: events.CommitFailed) -> None:
         job = self._active.get(event.job)
         if job and job.committing and job.kill_wanted:
             self._end(job, JobState.KILLED)
         elif job and job.committing:
             self._end(job, JobState.FAILED, f"the output could not be committed: {event.error}")
 
-    def _journal_failed(self, event: events.JournalFailed) -> None:
-        """A commit may be decided already. If not, it fails by itself when it lacks entries."""
+    def _on_journal_failed(self, event: events.JournalFailed) -> None:
+        """Fail the job, unless its commit has begun. That commit may be decided already; if not,
+        it fails by itself when it lacks entries."""
         job = self._active.get(event.job)
         if job and not job.committing:
             self._end(job, JobState.FAILED, event.error)
@@ -224,7 +227,7 @@ class Scheduler(SchedulerTables):
 
     # Workers -------------------------------------------------------------------------------------
 
-    def _worker_reported(self, event: events.WorkerReported) -> None:
+    def _on_worker_reported(self, event: events.WorkerReported) -> None:
         usable = self._workers.usable
         worker = self._workers.report(event, self._now)
         if self._workers.usable < usable:
@@ -245,23 +248,23 @@ class Scheduler(SchedulerTables):
         worker.orphans = running - worker.attempts.keys()
         for orphan in sorted(worker.orphans):
             self._actions.append(events.KillAttempt(worker.name, orphan))
-        self._workers.changed(worker)
+        self._workers.reindex(worker)
         if event.complete:
             self._stop_waiting_for(worker.name)
 
-    def _worker_left(self, event: events.WorkerLost) -> None:
-        """The worker has signed off, which clears its strikes, or was killed: it gets them all."""
+    def _on_worker_left(self, event: events.WorkerLost) -> None:
+        """Remove a worker: without strikes if it has signed off, with all if it was killed."""
         if worker := self._workers.get(event.worker):
             worker.strikes = 0 if event.signed_off else self.policy.strikes
-        self._worker_lost(event)
+        self._on_worker_lost(event)
 
-    def _worker_lost(self, event: events.WorkerLost) -> None:
+    def _on_worker_lost(self, event: events.WorkerLost) -> None:
         worker = self._workers.remove(event.worker)
         if worker:
             self._readmit_workers(worker)
             for attempt in list(worker.attempts.values()):
                 if event.hands_back:
-                    self._attempt_returned(events.AttemptReturned(attempt.id, worker.name))
+                    self._on_attempt_returned(events.AttemptReturned(attempt.id, worker.name))
                 else:
                     self._lose_running(attempt, f"worker {worker.name} was lost")
 
@@ -271,7 +274,7 @@ class Scheduler(SchedulerTables):
 
     # Attempts ------------------------------------------------------------------------------------
 
-    def _attempt_succeeded(self, event: events.AttemptSucceeded) -> None:
+    def _on_attempt_succeeded(self, event: events.AttemptSucceeded) -> None:
         job, task, attempt = self._find(event.attempt)
         attempt = attempt or self._adopt(event.attempt, event.worker)
         if event.attempt.task.job in self._forgotten:
@@ -295,6 +298,7 @@ class Scheduler(SchedulerTables):
         self._actions.append(events.DiscardResult(event.attempt, event.result, winner))
 
     def _win(self, job: ScheduledSubjob, task: Task, attempt: Attempt, result: Any) -> None:
+        """Make the attempt the winner of its task, and kill the task's other attempts."""
         self._close(attempt, AttemptState.SUCCEEDED)
         stage = job.stage(task.id.kind)
         stage.win(task, attempt, result)
@@ -310,13 +314,13 @@ class Scheduler(SchedulerTables):
         if stage.complete:
             self._places.stage_ended(job, attempt.worker, self._now + self.policy.keep_place_s)
 
-    def _attempt_failed(self, event: events.AttemptFailed) -> None:
+    def _on_attempt_failed(self, event: events.AttemptFailed) -> None:
         job, task, attempt = self._find(event.attempt)
         attempt = attempt or self._adopt(event.attempt, event.worker)
         if not job or not task or not attempt or attempt.state is not AttemptState.RUNNING:
             return
         attempt.usage = event.usage or attempt.usage
-        lost = [m for m in map(job.task, event.lost) if m and m.id.kind == "map"]
+        lost = [named for named in map(job.task, event.lost) if named and named.id.kind == "map"]
         if not lost:
             self._fail(job, task, attempt, event.error)
             return
@@ -325,10 +329,10 @@ class Scheduler(SchedulerTables):
         self._lose(attempt, f"it could not read the output of {lost[0].id}: {event.error}")
         for map_task in lost:
             if map_task.winner and map_task.winner.ended <= attempt.began and not job.state.ended:
-                self._output_unreadable(job, map_task, attempt.worker, again, event.error)
+                self._on_output_unreadable(job, map_task, attempt.worker, again, event.error)
 
     def _fail(self, job: ScheduledSubjob, task: Task, attempt: Attempt, error: str) -> None:
-        """An attempt has failed: count it, and retry its task after a pause."""
+        """Count a failed attempt, and retry its task after a pause."""
         self._close(attempt, AttemptState.FAILED)
         self._count_failure(job, task, attempt)
         self._workers.failed[attempt.worker] += 1
@@ -336,18 +340,21 @@ class Scheduler(SchedulerTables):
         job.first_error = job.first_error or f"{task.id} on {attempt.worker}: {error}"
         self._try_again(job, task, error, retry.backoff_s(task.failures, self.policy))
 
-    def _attempt_returned(self, event: events.AttemptReturned) -> None:
+    def _on_attempt_returned(self, event: events.AttemptReturned) -> None:
         job, task, attempt = self._find(event.attempt)
         if job and task and attempt and attempt.state is AttemptState.RUNNING:
             self._close(attempt, AttemptState.RETURNED)
             self._try_again(job, task, "")
 
-    def _output_unreadable(
+    def _on_output_unreadable(
         self, job: ScheduledSubjob, map_task: Task, worker: str, again: bool, error: str
     ) -> None:
-        """A reduce on `worker` can't read the output of a finished map. The output is lost if a
-        second worker can't read it either, or if the reduce came to this worker `again` because no
-        other took it. Otherwise only this worker may be cut off, and the reduce runs elsewhere."""
+        """Decide whether a map runs again, as a reduce on `worker` can't read its output.
+
+        The output is lost if a second worker can't read it either, or if the reduce came to this
+        worker `again` because no other took it. Otherwise only this worker may be cut off, and the
+        reduce runs elsewhere.
+        """
         unread_by = {*map_task.unread_by, worker}
         map_task.unread_by = tuple(sorted(unread_by))
         if again or len(unread_by) > 1 or not self._workers.any_but(unread_by):
@@ -362,12 +369,12 @@ class Scheduler(SchedulerTables):
         self._try_again(job, map_task, error)
 
     def _lose_running(self, attempt: Attempt, error: str) -> None:
-        """Kill the attempt too: its worker may only seem lost, and may still receive the task."""
+        """Count an attempt as lost, and kill it: its worker may only seem to be lost."""
         self._actions.append(events.KillAttempt(attempt.worker, attempt.id))
         self._lose(attempt, error)
 
     def _lose(self, attempt: Attempt, error: str) -> None:
-        """An attempt was lost, not failed: run its task again."""
+        """Close an attempt as lost, which is no failure, and run its task again."""
         self._close(attempt, AttemptState.LOST)
         job, task, _ = self._find(attempt.id)
         if job and task:
@@ -387,7 +394,7 @@ class Scheduler(SchedulerTables):
         elif not task.running:
             self._queue(job.stage(task.id.kind), task, backoff_s)
 
-    def _task_killed(self, event: events.TaskKilled) -> None:
+    def _on_task_killed(self, event: events.TaskKilled) -> None:
         job = self._active.get(event.task.job)
         task = job.task(event.task) if job else None
         if job and task and task.running:
@@ -399,16 +406,16 @@ class Scheduler(SchedulerTables):
 
     def _assign(self) -> None:
         """Fill free slots. Preempt early reduces whose slots are needed, and fill these too."""
-        self._fill()
+        self._fill_slots()
         while attempt := slow_start.to_preempt(self._active.values(), self._workers):
-            self._task_killed(events.TaskKilled(attempt.id.task))
-            self._fill()
+            self._on_task_killed(events.TaskKilled(attempt.id.task))
+            self._fill_slots()
 
-    def _fill(self) -> None:
-        while self._workers.any_free and (start := self._next()):
+    def _fill_slots(self) -> None:
+        while self._workers.any_free and (start := self._choose_next()):
             self._start(*start)
 
-    def _next(self) -> tuple[ScheduledSubjob, Task, Worker] | None:
+    def _choose_next(self) -> tuple[ScheduledSubjob, Task, Worker] | None:
         """The next task to start, and its worker. Maps go before early reduces."""
         jobs = self._in_turn()
         reserved: reservations.Reserved = {}
@@ -452,11 +459,11 @@ class Scheduler(SchedulerTables):
         for job in self._in_turn():
             reservations.add(reserved, job, self._workers)
         for job in list(self._active.values()):
-            while backup := self._next_backup(job, reserved):
+            while backup := self._choose_backup(job, reserved):
                 self._start(job, *backup, backup=True)
                 job.backups_started += 1
 
-    def _next_backup(
+    def _choose_backup(
         self, job: ScheduledSubjob, reserved: reservations.Reserved
     ) -> tuple[Task, Worker] | None:
         """The next task that gets a backup, and its worker. Preempts an early reduce if no slot is
@@ -464,6 +471,6 @@ class Scheduler(SchedulerTables):
         arguments = job, self._workers, self._now, self.policy
         backup = backups.choose(*arguments, reserved) if self._workers.any_free else None
         if not backup and (attempt := backups.to_preempt(*arguments)):
-            self._task_killed(events.TaskKilled(attempt.id.task))
+            self._on_task_killed(events.TaskKilled(attempt.id.task))
             backup = backups.choose(*arguments, reserved)
         return backup

@@ -48,7 +48,7 @@ class SchedulerTables(StatusViews):
 
     # Time ----------------------------------------------------------------------------------------
 
-    def _later(self, at: float, call: Callable[[], None]) -> None:
+    def _set_timer(self, at: float, call: Callable[[], None]) -> None:
         self._timers_set += 1
         heapq.heappush(self._timers, (at, self._timers_set, call))
 
@@ -109,21 +109,21 @@ class SchedulerTables(StatusViews):
         return attempt
 
     def _register(self, job: ScheduledSubjob, task: Task, attempt: Attempt) -> None:
-        """The attempt begins and takes a slot."""
+        """Enter a new attempt in the tables, where it takes a slot."""
         attempt.early = task.id.kind == "reduce" and not job.maps.complete
         if worker := self._workers.get(attempt.worker):
             worker.attempts[attempt.id] = attempt
             attempt.claim = worker.claim(job.options.request)
             worker.claimed = worker.claimed.plus(attempt.claim)
             worker.early += attempt.early
-            self._workers.changed(worker)
+            self._workers.reindex(worker)
         job.stage(task.id.kind).begin(task, attempt)
         job.person.slots += attempt.claim.slots
         if self._places:
             self._places.give_up(job.group)
 
     def _close(self, attempt: Attempt, state: AttemptState) -> None:
-        """The attempt ends and frees its slot."""
+        """End the attempt in `state`, and free its slot."""
         job = self._jobs[attempt.id.task.job]
         if attempt.state is AttemptState.RUNNING:
             job.person.slots -= attempt.claim.slots
@@ -133,7 +133,7 @@ class SchedulerTables(StatusViews):
         if worker and worker.attempts.pop(attempt.id, None):
             worker.claimed = worker.claimed.minus(attempt.claim)
             worker.early -= attempt.early
-            self._workers.changed(worker)
+            self._workers.reindex(worker)
 
     def _kill(self, attempt: Attempt, preempted_for: str | None = None) -> None:
         self._close(attempt, AttemptState.KILLED)
@@ -154,9 +154,9 @@ class SchedulerTables(StatusViews):
             placement.queue(stage, task, self._workers, self._now, self.policy)
             return
         stage.backing_off[task.id.index] = self._now + backoff_s
-        self._later(self._now + backoff_s, partial(self._backoff_over, stage, task))
+        self._set_timer(self._now + backoff_s, partial(self._end_backoff, stage, task))
 
-    def _backoff_over(self, stage: Stage, task: Task) -> None:
+    def _end_backoff(self, stage: Stage, task: Task) -> None:
         if stage.backing_off.get(task.id.index, math.inf) <= self._now:
             del stage.backing_off[task.id.index]
             self._queue(stage, task)

@@ -65,7 +65,7 @@ class Stage:
         self.backing_off.clear()
 
     def unqueue(self, task: Task) -> None:
-        """`task` is neither pending nor backing off any more."""
+        """Remove `task` from the tasks that are pending or backing off."""
         self.waiting.remove(task)
         self.backing_off.pop(task.id.index, None)
 
@@ -78,7 +78,7 @@ class Stage:
         self.slots += attempt.claim.slots
 
     def end(self, attempt: Attempt, state: AttemptState) -> None:
-        """`attempt` ends in `state`, or an ended attempt changes its state."""
+        """End `attempt` in `state`, or change the state of an attempt that has ended."""
         task = self.tasks[attempt.id.task.index]
         before, attempt.state = attempt.state, state
         self.ended[state] += 1
@@ -98,7 +98,7 @@ class Stage:
         self.localities[attempt.locality.value] += 1
 
     def lose_output(self, task: Task) -> None:
-        """The output of the finished `task` is lost: the task is not done any more."""
+        """Count the finished `task` as not done, because its output is lost."""
         if task.winner:
             self.end(task.winner, AttemptState.OUTPUT_LOST)
             self.localities[task.winner.locality.value] -= 1

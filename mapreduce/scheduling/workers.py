@@ -67,7 +67,7 @@ class Workers:
             self._count(worker, -1)
             worker.node, worker.host, worker.slots, worker.draining = indexed
             self._count(worker, 1)
-            self.changed(worker)
+            self.reindex(worker)
         return worker
 
     def remove(self, name: str) -> Worker | None:
@@ -98,7 +98,7 @@ class Workers:
             if not counted:
                 break
             worker.strikes = counted
-            self.changed(worker)
+            self.reindex(worker)
             if counted == strikes:
                 names.append(worker.name)
         return names
@@ -153,7 +153,7 @@ class Workers:
         """The first worker of `by_freedom`, or None."""
         return next(self.by_freedom(barred), None)
 
-    def changed(self, worker: Worker) -> None:
+    def reindex(self, worker: Worker) -> None:
         """Update the index after a change of the worker's idle slots."""
         bucket = worker.idle if worker.is_free else None
         if bucket != worker.idle_bucket and worker.name in self._by_name:

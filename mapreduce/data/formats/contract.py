@@ -270,7 +270,7 @@ class BlockEncoder:
 
     def add(self, pairs: list[Pair]) -> bytes:
         with in_full():
-            data = self._write(checked(pairs))
+            data = self._write(check_pairs(pairs))
         self.next_pairs = fitting_pairs(len(pairs), len(data))
         return self._compressed(self._with_head(data))
 
@@ -317,7 +317,7 @@ def check_pyarrow(what: str) -> None:
 # Pairs -------------------------------------------------------------------------------------------
 
 
-def checked(pairs: list[Any]) -> list[Pair]:
+def check_pairs(pairs: list[Any]) -> list[Pair]:
     """The output of user code as pairs. Raises `NotAPair` if an object is not a pair."""
     if set(map(type, pairs)) <= {tuple} and set(map(len, pairs)) <= {2}:
         return pairs

@@ -84,10 +84,10 @@ def cut(name: str, size_bytes: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
     starts = range(sizes.split_bytes, last_start + 1, sizes.split_bytes)
     for start, stop in pairwise([0, *starts, size_bytes]):
         is_open = sizes.input_bytes is not None
-        yield from _halved(name, start, stop, sizes) if is_open else [(start, stop)]
+        yield from _halve(name, start, stop, sizes) if is_open else [(start, stop)]
 
 
-def _halved(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
+def _halve(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[int, int]]:
     """Cut near the middle, at a multiple of a power of two: such a place stays while the file grows
     a little, and is near the end of a chunk in the store."""
     step = 1 << ((stop - start) // 4).bit_length()
@@ -95,8 +95,8 @@ def _halved(name: str, start: int, stop: int, sizes: Sizes) -> Iterator[tuple[in
     if stop - start <= SMALL_BYTES or stop - start <= sizes.limit(rank_of(name, middle)):
         yield start, stop
     else:
-        yield from _halved(name, start, middle, sizes)
-        yield from _halved(name, middle, stop, sizes)
+        yield from _halve(name, start, middle, sizes)
+        yield from _halve(name, middle, stop, sizes)
 
 
 def cut_stably(

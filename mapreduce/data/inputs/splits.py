@@ -55,7 +55,7 @@ class _Found(NamedTuple):
 
 
 class _TooManySplits(JobError):
-    """Larger ones would help."""
+    """The input would have more than `SPLITS_LIMIT` splits. Larger splits would help."""
 
 
 def plan(
@@ -87,40 +87,44 @@ def plan(
 
     `listed` has the result of `find` for some paths, which are not listed again.
     """
-    sizes = _checked(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
+    sizes = _check_sizes(MOST_BYTES if split_bytes is None else split_bytes, least_split_bytes)
     if not inputs:
         raise JobError("a job needs an input: name a file or a folder")
     known, sources = listed or {}, Sources(store)
     listings = (
-        known[one.path] if one.path in known else find(kind, one, store, split_bytes, task_per_file)
-        for one in inputs
+        known[spec.path]
+        if spec.path in known
+        else find(kind, spec, store, split_bytes, task_per_file)
+        for spec in inputs
     )
     left_out: dict[int, list[str]] = {}
-    files = list(_files(kind, inputs, listings, left_out))
+    files = list(_choose_files(kind, inputs, listings, left_out))
     if len(files) == 1 and not files[0].file.name:  # so a copy may have any name, or be a pipe
         files = [files[0]._replace(name="")]
     if split_bytes is None:
-        counted = (one for one in files if one.source != "range" and one.input not in stable_inputs)
+        counted = (
+            found for found in files if found.source != "range" and found.input not in stable_inputs
+        )
         sizes = sizes._replace(input_bytes=sum(found.file.size_bytes for found in counted))
     keeps_apart = task_per_file or not combine_files
 
     def divide(sizes: Sizes) -> list[Split]:
         named = [
-            (found.name, _slice(found, start, stop, inputs[found.input].format))
+            (found.name, _make_slice(found, start, stop, inputs[found.input].format))
             for found in files
-            for start, stop in _ranges(
+            for start, stop in _cut_file(
                 found, None if task_per_file else sizes, keeps_apart, found.input in stable_inputs
             )
         ]
         slices = hive.with_columns(marked((part for _, part in named), sources), inputs, left_out)
         groups = itertools.groupby(
             zip((name for name, _ in named), slices, strict=True),
-            lambda one: one[0] if keeps_apart else one[1].input,
+            lambda entry: entry[0] if keeps_apart else entry[1].input,
         )
         splits = [
             split
             for _, group in groups
-            for split in _splits(group, sizes, least_numbers, stable_inputs)
+            for split in _combine_slices(group, sizes, least_numbers, stable_inputs)
         ]
         if len(splits) > SPLITS_LIMIT:
             option = "task_per_file" if task_per_file else "combine_files=False"
@@ -142,11 +146,11 @@ def plan(
 def find(
     kind: Files, given: InputSpec, store: Store, split_bytes: int | None, task_per_file: bool
 ) -> list[InputFile]:
-    """The files that an input names now, in all partitions. The options are those of `plan`."""
+    """List the files that an input names now, in all partitions. The options are as in `plan`."""
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
     source, is_parquet = source_of(kind, given.path), given.format.startswith("parquet")
-    opened = Sources(store)[source]
-    files = lake_tables.find(opened, source, given.path, uncut_bytes, is_parquet=is_parquet)
+    storage = Sources(store)[source]
+    files = lake_tables.find(storage, source, given.path, uncut_bytes, is_parquet=is_parquet)
     if odd := next((file.path for file in files if _SURROGATE.search(file.path)), None):
         raise JobError(
             f"the name of the input {odd!a} is not valid UTF-8, so it can't be sent to a task: "
@@ -165,7 +169,7 @@ def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
         next(iter(sources[source_of(kind, spec.path)].find(spec.path, 1)), None)
 
 
-def _checked(split_bytes: int, least_split_bytes: int) -> Sizes:
+def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
     if split_bytes < 1:
         raise JobError(f"split_bytes is at least 1, not {split_bytes}")
     if not 0 <= least_split_bytes <= split_bytes:
@@ -189,7 +193,7 @@ def _too_many(count: int, sizes: Sizes) -> JobError:
     )
 
 
-def _files(
+def _choose_files(
     kind: Files,
     inputs: Sequence[InputSpec],
     listings: Iterable[Sequence[InputFile]],
@@ -225,7 +229,7 @@ def _files(
             offset += file.size_bytes
 
 
-def _ranges(
+def _cut_file(
     found: _Found, sizes: Sizes | None, keeps_empty: bool, is_stable: bool
 ) -> Iterable[tuple[int, int]]:
     """The start and stop of each slice of a file. Without `sizes` it is not cut."""
@@ -243,7 +247,7 @@ def _ranges(
     return cut(found.name, size_bytes, sizes)
 
 
-def _slice(found: _Found, start: int, stop: int, input_format: str) -> Slice:
+def _make_slice(found: _Found, start: int, stop: int, input_format: str) -> Slice:
     file, is_named = found.file, input_format == formats.FILES
     return Slice(
         file.path,
@@ -264,7 +268,7 @@ def _slice(found: _Found, start: int, stop: int, input_format: str) -> Slice:
     )
 
 
-def _splits(
+def _combine_slices(
     named: Iterable[tuple[str, Slice]],
     sizes: Sizes,
     least_numbers: int,

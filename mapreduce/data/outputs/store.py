@@ -49,7 +49,7 @@ class StoreOutput(Output):
             lambda: found.extend(self._store.list(self._folder + "/", limit=2)),
             self.check_writable,
         )
-        if any(one != self._path(paths.MARKER) for one in found):
+        if any(path != self._path(paths.MARKER) for path in found):
             raise OutputExists(self._folder)
 
     def check_writable(self) -> None:
@@ -66,8 +66,9 @@ class StoreOutput(Output):
         return StorePartWriter(self._store, name, self._run)
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
-        """All files get the time of `_SUCCESS`, which shows later that they belong together."""
-        success = self._success(summary)
+        """Give the parts their paths, and write `_SUCCESS`. All files get its time, which shows
+        later that they belong together."""
+        success = self._find_or_make_success(summary)
         manifests = {part.name: _manifest(part) for part in parts}
         with contextlib.ExitStack() as stack:
             if merged:
@@ -94,10 +95,10 @@ class StoreOutput(Output):
         files.publish_new(self._store, {self._path(name): files.of_small_file(content)})
 
     def unmark(self, name: str = PUBLISHING) -> None:
-        """Without a context, so that the mark of a former leader loses if it arrives later."""
+        """Delete the mark. Without a context, so that a former leader's late mark loses."""
         self._store.delete(self._path(name))
 
-    def _success(self, summary: Mapping[str, Any]) -> Manifest:
+    def _find_or_make_success(self, summary: Mapping[str, Any]) -> Manifest:
         """The manifest of `_SUCCESS`: that of an earlier try of this commit, or a new one."""
         found = self.summary()
         if found is not None and found.get("job") != summary.get("job"):
@@ -107,7 +108,8 @@ class StoreOutput(Output):
         return files.of_small_file(as_json(summary), self._owner)
 
     def retract(self, late: Iterable[str] = ()) -> None:
-        """Deletes without a context make late puts lose, also of files that are not there yet."""
+        """Remove what a commit has made. Deletes without a context make late puts lose, also of
+        files that are not there yet."""
         self._store.delete(self._path(SUCCESS))
         for name in self.made():
             self.remove(name)
@@ -133,8 +135,8 @@ class StoreOutput(Output):
         self._backup(run).drop()
 
     def _backup(self, run: str) -> StoreBackup:
-        """An update may take `run` from a file of the table, which users can write. So its backups
-        are found only from their own folder."""
+        """The backup that `run` makes of this folder. An update may take `run` from a file of the
+        table, which users can write. So its backups are found only from their own folder."""
         own = f"{run}.{tag_for(self._folder)}" if self.update else run
         return StoreBackup(self._store, self._folder, own)
 

@@ -50,7 +50,7 @@ def load(
                 splits = saved_subjobs.read_splits(store, keys)
                 wanted = run.spec.steps[subjob.step].reducers
                 partitions = flags.partitions if wanted == "auto" else wanted
-                layout = effects.layout_of(store, run, subjob, splits, partitions)
+                layout = effects.make_layout(store, run, subjob, splits, partitions)
                 begun[name] = StoredSubjob(layout, journal.read(store, name))
         elif not subjob.needs:
             raise CorruptData(f"the start of {name} is not in the store")

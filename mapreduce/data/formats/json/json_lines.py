@@ -33,7 +33,7 @@ from mapreduce.data.formats.contract import (
 from mapreduce.data.formats.json.json_depth import is_deeper
 from mapreduce.data.formats.json.json_encoder import ENCODER
 from mapreduce.data.formats.text.encodings import UTF8
-from mapreduce.data.formats.text.textfile import LineFormat, TextBlock, decoded, place
+from mapreduce.data.formats.text.textfile import LineFormat, TextBlock, decode, place
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
 
@@ -153,7 +153,7 @@ def too_deep(part: Slice, position: int, max_depth: int) -> BadRecord:
 
 def _one_by_one(block: TextBlock, lines: list[bytes], positions: Iterable[int]) -> Values:
     values = [
-        (_value(block.part, at, decoded(block.part, at, line, UTF8, block.errors)), at)
+        (_value(block.part, at, decode(block.part, at, line, UTF8, block.errors)), at)
         for line, at in zip(lines, positions)
         if line.strip()
     ]

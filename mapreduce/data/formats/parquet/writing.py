@@ -26,7 +26,7 @@ from mapreduce.data.formats.arrow.column_types import (
 )
 from mapreduce.data.formats.arrow.columns import values as python_values
 from mapreduce.data.formats.arrow.travelling_types import Line, merged
-from mapreduce.data.formats.contract import BLOCK_PAIRS, checked, fitting_pairs, shown
+from mapreduce.data.formats.contract import BLOCK_PAIRS, check_pairs, fitting_pairs, shown
 from mapreduce.data.formats.parquet.dictionaries import repeating_columns
 from mapreduce.data.formats.parquet.options import ParquetOptions
 from mapreduce.data.formats.parquet.row_groups import RowGroups
@@ -81,7 +81,7 @@ class ParquetEncoder:
             ) from None
 
     def add(self, pairs: list[Pair]) -> bytes:
-        pairs = checked(pairs)
+        pairs = check_pairs(pairs)
         self._prefer_known()
         try:
             columns = {name: self._array(name, values) for name, values in self._fields(pairs)}

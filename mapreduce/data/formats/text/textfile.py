@@ -59,12 +59,12 @@ class TextFormat(ReadFormat):
         Raises `BadRecord` for a line that is too long, and if the file must be converted to UTF-8
         first and has invalid bytes.
         """
-        opened = _opened(part, reader, encodings.canonical_name(self.encoding), self.errors)
+        opened = _open_slice(part, reader, encodings.canonical_name(self.encoding), self.errors)
         if self.ends_with_cr:
             opened = opened._replace(
                 blocks=_with_newlines(opened.blocks), reader=_CrReader(opened.reader)
             )
-        line_blocks = _line_blocks(opened, self.max_line_bytes)
+        line_blocks = _read_line_blocks(opened, self.max_line_bytes)
         for position, data in _without_mark(line_blocks, opened.mark_bytes):
             yield TextBlock(part, position, data, opened.encoding, self.errors)
 
@@ -122,7 +122,7 @@ class TextBlock(NamedTuple):
             # Line by line, so that an invalid character can't swallow the newline after it.
             lines = self.data.split(b"\n")
             return "\n".join(line.decode(self.encoding, self.errors) for line in lines)
-        return decoded(self.part, self.position, self.data, self.encoding, self.errors)
+        return decode(self.part, self.position, self.data, self.encoding, self.errors)
 
     def utf8(self) -> bytes:
         """All lines as UTF-8. If the file is in UTF-8, the bytes are not checked."""
@@ -153,7 +153,7 @@ def _starts(position: int, lines: list[str] | list[bytes]) -> Iterator[int]:
     return itertools.accumulate(with_newlines, initial=position)
 
 
-def decoded(part: Slice, position: int, data: bytes, encoding: str, errors: Errors) -> str:
+def decode(part: Slice, position: int, data: bytes, encoding: str, errors: Errors) -> str:
     """Decode the bytes at `position`. Raises `BadRecord` for invalid bytes."""
     try:
         return data.decode(encoding, errors)
@@ -185,7 +185,7 @@ zero byte in each space, digit and newline. It needs no extra read of the mark a
 the file."""
 
 
-class _Opened(NamedTuple):
+class _OpenSlice(NamedTuple):
     """A slice in which every byte LF is a newline. `blocks` begin at `start`."""
 
     part: Slice
@@ -196,7 +196,7 @@ class _Opened(NamedTuple):
     mark_bytes: int = 0
 
 
-def _opened(part: Slice, reader: Reader, encoding: str, errors: Errors) -> _Opened:
+def _open_slice(part: Slice, reader: Reader, encoding: str, errors: Errors) -> _OpenSlice:
     # The byte before the slice shows whether a line begins exactly at its start.
     start = part.start if part.starts_record else part.start - 1
     first, blocks = peek(reader.read(part, start, part.stop), _BEGINNING_BYTES)
@@ -210,17 +210,17 @@ def _opened(part: Slice, reader: Reader, encoding: str, errors: Errors) -> _Open
         detected, _ = _detect_mark(part, b"".join(reader.read(part, 0, _BEGINNING_BYTES)))
         encoding = detected or encoding
     if encodings.has_plain_newlines(encoding):
-        return _Opened(part, reader, start, blocks, encoding, mark_bytes)
+        return _OpenSlice(part, reader, start, blocks, encoding, mark_bytes)
     if part.start > 0:  # the file's first slice reads all of it
-        return _Opened(part, reader, start, iter(()))
+        return _OpenSlice(part, reader, start, iter(()))
     if part.splittable:
         blocks = itertools.chain(blocks, reader.read(part, part.stop, sys.maxsize))
     content = encodings.as_utf8(blocks, encoding, errors, functools.partial(place, part))
-    return _Opened(whole_file(part.path), reader, 0, content)
+    return _OpenSlice(whole_file(part.path), reader, 0, content)
 
 
 def _detect_mark(part: Slice, beginning: bytes) -> tuple[str | None, int]:
-    """As `encodings.detect_mark`. Raises `BadRecord` for the beginning of a binary format."""
+    """Detect a byte order mark. Raises `BadRecord` for the beginning of a binary format."""
     if beginning.startswith(PARQUET_MAGIC):
         raise BadRecord(
             f"{part.path!r} is not text but a Parquet file: read it with the input format parquet "
@@ -267,7 +267,7 @@ def _with_newlines(blocks: Iterator[bytes]) -> Iterator[bytes]:
 # Lines -------------------------------------------------------------------------------------------
 
 
-def _line_blocks(opened: _Opened, max_line_bytes: int) -> Iterator[tuple[int, bytes]]:
+def _read_line_blocks(opened: _OpenSlice, max_line_bytes: int) -> Iterator[tuple[int, bytes]]:
     """The complete lines that begin in a slice, in large blocks, each with its position in the
     file. Every block ends with a newline, except the last one of a file."""
     part, position, blocks = opened.part, opened.start, opened.blocks
@@ -275,7 +275,7 @@ def _line_blocks(opened: _Opened, max_line_bytes: int) -> Iterator[tuple[int, by
         position, blocks = _skip_line(position, blocks)
     unfinished: list[bytes] = []
     length = _LineLength(part, position, max_line_bytes)
-    for block in map(length.checked, blocks):
+    for block in map(length.check, blocks):
         cut = block.rfind(b"\n") + 1
         if cut:
             lines = b"".join([*unfinished, block[:cut]])
@@ -285,7 +285,7 @@ def _line_blocks(opened: _Opened, max_line_bytes: int) -> Iterator[tuple[int, by
         if cut < len(block):
             unfinished.append(block[cut:])
     if unfinished:
-        unfinished += map(length.checked, _end_of_line(part, opened.reader))
+        unfinished += map(length.check, _read_end_of_line(part, opened.reader))
         yield position, b"".join(unfinished)
 
 
@@ -297,7 +297,7 @@ class _LineLength:
         self._max_bytes = max_bytes
         self._block_start = self._line_start = position
 
-    def checked(self, block: bytes) -> bytes:
+    def check(self, block: bytes) -> bytes:
         """Return the next block of the file, or raise `BadRecord`."""
         start = self._line_start - self._block_start  # negative if the line began earlier
         while cut := block.rfind(b"\n", max(start, 0), start + self._max_bytes + 1) + 1:
@@ -323,7 +323,7 @@ def _skip_line(position: int, blocks: Iterator[bytes]) -> tuple[int, Iterator[by
     return position, iter(())
 
 
-def _end_of_line(part: Slice, reader: Reader) -> Iterator[bytes]:
+def _read_end_of_line(part: Slice, reader: Reader) -> Iterator[bytes]:
     """The bytes after the slice up to the next newline or the file's end."""
     for block in bytes_after(part, reader, part.stop):
         cut = block.find(b"\n") + 1
