@@ -5,11 +5,13 @@ import sys
 import pytest
 
 from benchmarks import (
+    cache,
     dashboard,
     deaths,
     jobs,
     large_plan,
     real_sorts,
+    releases,
     straggler,
     tables,
     tasks,
@@ -109,3 +111,19 @@ def test_each_page_of_the_dashboard_is_loaded_and_its_cost_is_told(monkeypatch, 
     assert min(pages.values()) > 0
     assert {"the running job", "4 nodes and workers", "its past runs"} <= pages.keys()
     assert lines[-1].startswith("the master's processor time: ")
+
+
+@pytest.mark.long
+def test_two_installations_take_turns(monkeypatch, tmp_path, capsys):
+    monkeypatch.setattr(cache, "FOLDER", tmp_path)
+    releases.main([sys.executable, "--scale", "0.001", "--rounds", "1"])
+    rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:]]
+    assert [float(row[3]) > 0 for row in rows] == [True] * len(releases.ROWS)
+
+
+def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
+    ours = [{"sort": 7.0, "checksum": 1}, {"sort": 9.0, "checksum": 1}]
+    releases.report(ours, [{"sort": 10.0, "checksum": 1}])
+    assert "| 8.0 | 10.0 | 0.80 |" in capsys.readouterr().out
+    with pytest.raises(SystemExit, match="the outputs of the sorts differ"):
+        releases.report(ours, [{"sort": 10.0, "checksum": 2}])

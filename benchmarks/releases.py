@@ -1,0 +1,142 @@
+"""This release beside another one on a cluster: a sort, a tiny `collect()`, and empty tasks.
+
+    python -m benchmarks.releases PYTHON [--scale 0.1] [--rounds 2] [--only sort action tasks]
+
+PYTHON is the interpreter of an environment with the other release. The two take turns, and each
+turn has a fresh cluster: three nodes with keys and fsync, three masters, a worker with two slots.
+The sort's processor time is that of the servers, the tasks and the client, until its pieces are
+deleted. The sorted outputs are compared.
+"""
+
+import argparse
+import io
+import json
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import zlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from benchmarks import cache, tables, tasks, tiny, warm
+from benchmarks.cluster import Running, cluster
+from benchmarks.programs import our_jobs
+from dynamo import files
+from mapreduce.runners.cluster.client import Cluster
+
+RECORDS = 2_000_000
+ACTIONS = 30
+TASKS = 5_000
+DELETION_S = 60.0
+
+Figures = dict[str, float]
+
+
+class Row(NamedTuple):
+    title: str
+    aim: str
+    """As a ratio to release 0.2.0."""
+
+
+ROWS = {
+    "sort": Row("a sort, processor seconds", "at most 0.85"),
+    "action": Row("a tiny `collect()`, median ms", "at most 0.7"),
+    "tasks": Row("empty tasks a second", "at least 1.3"),
+}
+
+
+def main(arguments: Sequence[str] = ()) -> None:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("python", help="the interpreter that has the other release")
+    parser.add_argument("--scale", type=float, default=1.0, help="1 sorts 200 MB")
+    parser.add_argument("--rounds", type=int, default=2)
+    parser.add_argument("--only", nargs="+", choices=ROWS, default=list(ROWS))
+    options = parser.parse_args(arguments)
+    other = shutil.which(options.python) or parser.error(f"{options.python} is not a program")
+    source = tables.records(int(RECORDS * options.scale), folder=cache.FOLDER)
+    ours: list[Figures] = []
+    theirs: list[Figures] = []
+    turns = [(Path(sys.executable), ours), (Path(other).absolute(), theirs)]
+    for _ in range(options.rounds):
+        for python, found in turns:
+            found.append(take_turn(python, source, options.scale, options.only))
+            print(f"  {python}: {found[-1]}", file=sys.stderr)
+        turns.reverse()  # a machine that becomes slower or faster then favors neither
+    report(ours, theirs)
+
+
+def report(ours: Sequence[Figures], theirs: Sequence[Figures]) -> None:
+    if len({figures.get("checksum") for figures in (*ours, *theirs)}) > 1:
+        raise SystemExit("the outputs of the sorts differ")
+    print("| | this release | the other | ratio | aim, beside 0.2.0 |")
+    print("|---|---:|---:|---:|---:|")
+    for name, row in ROWS.items():
+        if name in ours[0]:
+            one, other = (statistics.median(turn[name] for turn in side) for side in (ours, theirs))
+            print(f"| {row.title} | {one:,.1f} | {other:,.1f} | {one / other:.2f} | {row.aim} |")
+
+
+def take_turn(python: Path, source: Path, scale: float, names: Sequence[str]) -> Figures:
+    """Let `python` run `measure`. It gets a copy of the benchmarks: in this checkout it would
+    import this release."""
+    call = f"releases.measure({str(source.absolute())!r}, {scale}, {names})"
+    program = f"import json; from benchmarks import releases; print(json.dumps({call}))"
+    with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
+        hidden = shutil.ignore_patterns(".*", "__pycache__")
+        shutil.copytree(Path(__file__).parent, Path(folder, "benchmarks"), ignore=hidden)
+        return dict(json.loads(subprocess.check_output([python, "-c", program], cwd=folder)))
+
+
+def measure(source: str, scale: float, names: Sequence[str]) -> Figures:
+    """The figures of the rows `names`, for the release that this process has imported."""
+    found: Figures = {}
+    with cluster(masters=3, workers=1, slots=tasks.SLOTS, settings="keys = keys") as running:
+        tasks.run(running.config, running.processes, 10)  # warm
+        if "action" in names:
+            files.write(running.client, "/tiny.txt", io.BytesIO("\n".join(warm.LINES).encode()))
+            seconds = tiny.actions(running.config.path, max(int(ACTIONS * scale), 3))
+            found["action"] = warm.tail(seconds).median_ms
+        if "tasks" in names:
+            count = max(int(TASKS * scale), 10)
+            found["tasks"] = count / tasks.run(running.config, running.processes, count).seconds
+        if "sort" in names:
+            found |= measure_sort(running, Path(source))
+    return {name: round(figure, 2) for name, figure in found.items()}
+
+
+def measure_sort(running: Running, source: Path) -> Figures:
+    """Processor seconds in all and by kind of process, and the checksum of the output."""
+    with source.open("rb") as file:
+        files.write(running.client, "/records", file)
+    with Cluster(running.config.path) as ours:
+        before = _processor_seconds(running)
+        output = ours.run(our_jobs.sort("/records"), output="/sorted").output
+        _wait_for_deletion(running)
+        used = {kind: now - before[kind] for kind, now in _processor_seconds(running).items()}
+    checksum = 0
+    for path in sorted(files.paths_under(running.client, output)):
+        if Path(path).name.startswith("part-"):
+            for block in files.read(running.client, path):
+                checksum = zlib.crc32(block, checksum)
+    return {"sort": sum(used.values()), **used, "checksum": checksum}
+
+
+def _processor_seconds(running: Running) -> Figures:
+    servers = tasks.processor_seconds(running.config, running.processes)
+    return servers | {"client": time.process_time()}
+
+
+def _wait_for_deletion(running: Running) -> None:
+    deadline = time.monotonic() + DELETION_S
+    while any(running.client.list("piece:")):
+        if time.monotonic() > deadline:
+            raise SystemExit(f"pieces are left {DELETION_S:.0f} s after the sort")
+        time.sleep(0.5)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
