@@ -313,7 +313,9 @@ class Job:
             )
             streaming.check_installed(self.steps, spec.files)
             program = self._program(inputs)
-            result = choice.run(runner, spec, code, progress, processes=processes, program=program)
+            result = choice.run_with(
+                runner, spec, code, progress, processes=processes, program=program
+            )
         except BaseException as error:
             if isinstance(error, InputMissing) and any(error.path in one for one in lists):
                 error.add_note("texts in a list are paths; to map the texts, write Items([...])")

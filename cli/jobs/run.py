@@ -95,6 +95,6 @@ def run(
                 click.echo(safe_text(line))
         return
     own: dict[str, Any] = {"limit": limit, "master": master, "settings": settings}
-    result = choice.run(runner, spec, code, progress=True, processes=processes, **own)
+    result = choice.run_with(runner, spec, code, progress=True, processes=processes, **own)
     for line in job_view.at_the_end(of_summary(result.summary, output), details):
         click.echo(safe_text(line), err=True)

@@ -29,7 +29,7 @@ class Chain:
     def __init__(self, method: str, operations: Sequence[Operation], name: str = "") -> None:
         self.method = method
         self.operations = tuple(operations)
-        labels = filter(None, (one.label for one in operations))
+        labels = filter(None, (operation.label for operation in operations))
         self.__name__ = name or " > ".join(labels) or "items"
 
     def between(self, before: Sequence[Operation], after: Sequence[Operation]) -> "Chain":
@@ -50,23 +50,28 @@ class _Method(OwnMethod):
         self.__self__ = chain
         self._task = task
         self.converted = {
-            name for one in chain.operations if isinstance(one, Typed) for name in one.types
+            name
+            for operation in chain.operations
+            if isinstance(operation, Typed)
+            for name in operation.types
         }
         self.wanted = _wanted(chain.operations, None, _gains_from_tables(chain.operations))
         self.wanted_for_keys = _wanted_for_keys(chain.operations)
         match chain.operations:
             case [Values(), *rest]:
-                self.of_values = functools.partial(self._run, begun=1)
-            case [AllValues() as first, *rest] if not any(type(one) is First for one in rest):
+                self.of_values = functools.partial(self._apply_operations, begun=1)
+            case [AllValues() as first, *rest] if not any(
+                type(operation) is First for operation in rest
+            ):
                 # The groups of sorted pairs are counted at their end, which `First` never reaches.
-                self.of_pairs = lambda pairs: self._run(first.of_pairs(pairs), begun=1)
+                self.of_pairs = lambda pairs: self._apply_operations(first.of_pairs(pairs), begun=1)
 
     def __call__(self, items: Items) -> Items:
-        return self._run(items, begun=0)
+        return self._apply_operations(items, begun=0)
 
-    def _run(self, items: Items, begun: int) -> Items:
-        """`items` are the results of the first `begun` operations. They are copied only where an
-        operation could notice that they are not its own."""
+    def _apply_operations(self, items: Items, begun: int) -> Items:
+        """Apply all but the first `begun` operations, whose results are `items`. These are copied
+        only where an operation could notice that they are not its own."""
         context = self._task.context
         types, are_shared, are_reused = context.input_types, False, False
         operations = self.__self__.operations
@@ -92,21 +97,22 @@ def _apply(
     types: KnownTypes,
     context: Context,
 ) -> tuple[Items, KnownTypes]:
-    """Tables begin at a source or at `ToRows`, and end at an operation that doesn't keep them."""
+    """Apply one operation. Tables begin at a source or at `ToRows`, and end at an operation that
+    doesn't keep them."""
     if isinstance(items, TableStream):
         if operation.keeps_tables:
             return operation.of_tables(items, types), operation.types_after(types, context)
         items = iter(items)
     # Tables are gathered, which would call the user's function for batches that nobody needs.
-    is_lazy = isinstance(operation, ToRows) and any(one.stops_early for one in following)
+    is_lazy = isinstance(operation, ToRows) and any(later.stops_early for later in following)
     if isinstance(operation, ToRows) and not is_lazy and _gains_from_tables(following):
         return operation.in_tables(items, context), types
     return operation.typed(items, types, context)
 
 
 def _gains_from_tables(operations: Sequence[Operation]) -> bool:
-    on_tables = itertools.takewhile(lambda one: one.keeps_tables, operations)
-    return any(not one.only_passes_tables for one in on_tables)
+    on_tables = itertools.takewhile(lambda operation: operation.keeps_tables, operations)
+    return any(not operation.only_passes_tables for operation in on_tables)
 
 
 def _wanted(operations: Sequence[Operation], wanted: Wanted | None, as_tables: bool) -> Wanted:

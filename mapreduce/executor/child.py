@@ -264,7 +264,7 @@ class Child:
             self._next_update,
             tell,
         )
-        return handlers.run(host, subjob, task_spec)
+        return handlers.dispatch(host, subjob, task_spec)
 
     def _tell_of_installing(self, attempt: AttemptId, line: str) -> None:
         """While the job's requirements are installed, that is the attempt's status."""

@@ -320,7 +320,7 @@ class Executor:
             if error := self._provide_requirements(slot, task):
                 return Outcome(attempt=task_spec.attempt, error=error)
             if isinstance(task_spec, TaskSpec) and search.is_due(subjob.spec, task_spec):
-                return search.run(task_spec, subjob.spec.skip_bad_records, attempt)
+                return search.skip_bad_records(task_spec, subjob.spec.skip_bad_records, attempt)
             return attempt(task_spec)
         except _Killed:
             return Outcome(attempt=task_spec.attempt)

@@ -57,15 +57,15 @@ class Host(NamedTuple):
     """Hears how the job's requirements are installed."""
 
 
-def run(host: Host, subjob: SubjobSpec, task: Task) -> FullResult:
-    """Run one attempt. Raises as `mapreduce.tasks.attempts.run` does."""
+def dispatch(host: Host, subjob: SubjobSpec, task: Task) -> FullResult:
+    """Call the function for the task's kind. Raises as `attempts.run_attempt` does."""
     return _HANDLERS[type(task)](host, subjob, task)
 
 
-def _map_or_reduce(
+def _run_map_or_reduce(
     host: Host, subjob: SubjobSpec, task_spec: TaskSpec, selection: Selection | None = None
 ) -> FullResult:
-    """The engine's attempt, while the features watch."""
+    """Run the engine's attempt, while the features watch."""
     _refuse_outside(host.allowance, subjob, task_spec)
     loaded, env = host.load(), subjob.spec.env
     selection = selection or all_records(subjob.spec)
@@ -81,14 +81,14 @@ def _map_or_reduce(
     )
     with (
         loaded.code.task(subjob, task_spec) as program,
-        attempts.opened(subjob, task_spec, program, environment, selection) as task,
+        attempts.open_attempt(subjob, task_spec, program, environment, selection) as task,
     ):
         with (
             watching.watched(subjob, task_spec, host.scratch, loaded.side_files) as watch,
-            _reporting(host.reporter, task),
+            _report_progress(host.reporter, task),
             host.meter.measuring(task),
         ):
-            done = attempts.run(task, functools.partial(masking.counter_name, env=env))
+            done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
         result = FullResult(
             **asdict(done), reads=watch.reads(task.context), isolation=loaded.code.cost
         )
@@ -101,7 +101,7 @@ def _map_or_reduce(
     return masking.result(result, env)
 
 
-def _reporting(
+def _report_progress(
     reporter: ProgressReporter | None, task: AttemptContext
 ) -> contextlib.AbstractContextManager[None]:
     if reporter is None:
@@ -132,7 +132,9 @@ def _rewrite(host: Host, subjob: SubjobSpec, task: RewriteTask) -> FullResult:
 
 def _select(host: Host, subjob: SubjobSpec, task: SelectedTask) -> FullResult:
     selection = SomeRecords(task)
-    result = selection.completed(_map_or_reduce(host, subjob, task.task, selection), subjob.spec)
+    result = selection.completed(
+        _run_map_or_reduce(host, subjob, task.task, selection), subjob.spec
+    )
     return masking.result(result, subjob.spec.env)
 
 
@@ -158,8 +160,8 @@ def _fingerprint(host: Host, subjob: SubjobSpec, task: FingerprintTask | LookTas
 
 
 _HANDLERS: Mapping[type[Task], Callable[[Host, SubjobSpec, Any], FullResult]] = {
-    MapTask: _map_or_reduce,
-    ReduceTask: _map_or_reduce,
+    MapTask: _run_map_or_reduce,
+    ReduceTask: _run_map_or_reduce,
     RewriteTask: _rewrite,
     SelectedTask: _select,
     InstallTask: _install,

@@ -9,7 +9,7 @@ from mapreduce.runners.result import Progress, RunResult
 from mapreduce.usercode.shipping.loading import Program
 
 
-def run(
+def run_with(
     runner: str,
     spec: JobSpec,
     code: bytes,
@@ -21,7 +21,7 @@ def run(
     master: str | None = None,
     settings: Mapping[str, str] | None = None,
 ) -> RunResult:
-    """Each runner takes its own options, and is imported only when it is chosen."""
+    """Import the chosen runner, and run the job with the options that this runner takes."""
     with (
         pipes.copied(spec, progress=progress is True) as spec,
         bars.progress_callback(progress) as tell,

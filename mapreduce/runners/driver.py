@@ -71,7 +71,7 @@ class Driver:
         progress: Progress | None = None,
     ) -> None:
         self._began_ns = time.time_ns()
-        spec, notes = _with_local_output(spec)
+        spec, notes = _make_output_local(spec)
         check_spec(spec)
         if limit is not None and spec.reuses:
             raise JobError("a run with a limit of records can't reuse tasks: leave out one of them")
@@ -126,7 +126,7 @@ class Driver:
             raise
 
     @contextlib.contextmanager
-    def keeping_work(self) -> Iterator[None]:
+    def keep_work_on_error(self) -> Iterator[None]:
         """If an exception ends the block, such as Ctrl-C, save the finished tasks as a run that
         fails would. A note on the exception says how to continue."""
         try:
@@ -140,7 +140,7 @@ class Driver:
             raise
 
     def preview(self) -> list[str]:
-        """What a run would reuse, instead of the run."""
+        """Describe what the run would reuse, without running it."""
         from mapreduce.reuse.preview import preview
 
         return carry_out(preview(self.run), self._perform)
@@ -196,11 +196,11 @@ class Driver:
             self._summary = {}  # nothing of this run is visible
             return lifecycle.Answer(request, error=error)
 
-    def _fingerprinted(self, look_at: tuple[str, ...] = ()) -> FullResult:
+    def _take_fingerprints(self, look_at: tuple[str, ...] = ()) -> FullResult:
         subjob_spec, task_spec = fingerprinting(self.run, f"{self.run.id}.code", look_at)
         return self.fingerprint(msgspec.structs.replace(subjob_spec, code=self._code), task_spec)
 
-    def _unified(self, parts: Sequence[Part]) -> list[Part]:
+    def _unify_schemas(self, parts: Sequence[Part]) -> list[Part]:
         errand = store_keys.errand(self.run.id, 0, 1)
         empty, tasks = schemas.unify(self.run, self._output, parts, errand)
         results = self.run_errand(schemas.subjob_of(self.run, errand), tasks) if tasks else []
@@ -213,9 +213,9 @@ class Driver:
             case FingerprintCode() if self._is_partial:
                 raise JobError("the tasks have not read all their input")
             case FingerprintCode():
-                return self._fingerprinted().code_prints
+                return self._take_fingerprints().code_prints
             case LookAtFiles(paths):
-                return self._fingerprinted(paths).reads.files
+                return self._take_fingerprints(paths).reads.files
             case UseCache(effect):
                 from mapreduce.reuse.local.cache import LocalCache  # with the shuffle
 
@@ -231,7 +231,9 @@ class Driver:
             case requests.CheckNames(names):
                 named_files.check(self._store, self.run, names)
             case requests.UnifySchemas(parts):
-                return msgspec.msgpack.encode({part.name: part for part in self._unified(parts)})
+                return msgspec.msgpack.encode(
+                    {part.name: part for part in self._unify_schemas(parts)}
+                )
             case requests.ReadRewritten(rewritten):
                 return msgspec.msgpack.decode(rewritten, type=dict[str, Part])
             case requests.Publish(subjob, _, summary):
@@ -247,8 +249,8 @@ class Driver:
         return None  # No later leader needs the others. A folder undoes a failed commit itself.
 
 
-def _with_local_output(spec: JobSpec) -> tuple[JobSpec, list[Note]]:
-    """Only a cluster has a store for keys. Here keys:NAME is a folder, as in earlier versions."""
+def _make_output_local(spec: JobSpec) -> tuple[JobSpec, list[Note]]:
+    """Turn the output keys:NAME into a folder, as only a cluster has a store for keys."""
     if not spec.output.startswith(KEYS):
         return spec, []
     folder = f"./{spec.output}"

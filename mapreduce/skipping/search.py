@@ -69,10 +69,12 @@ def _search_failed(
         yield from _search_failed(middle, stop, bad, limit)
 
 
-def run(task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outcome]) -> Outcome:
+def skip_bad_records(
+    task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outcome]
+) -> Outcome:
     """Find the records that make a task fail, at most `limit`, and run the task without them.
     `attempt` runs a task once."""
-    without_any = attempt(_probe(task_spec, (0, 0)))
+    without_any = attempt(_make_probe(task_spec, (0, 0)))
     if without_any.result is None:
         return without_any  # it fails without any record
     errors: dict[int, str] = {}
@@ -80,7 +82,7 @@ def run(task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outco
     try:
         probe = next(binary_search)
         while True:
-            outcome = attempt(_probe(task_spec, probe))
+            outcome = attempt(_make_probe(task_spec, probe))
             if outcome.lost or outcome.is_input_changed or outcome.is_returned:
                 return outcome
             if outcome.result is None and probe[1] - probe[0] == 1:
@@ -89,28 +91,28 @@ def run(task_spec: TaskSpec, limit: int, attempt: Callable[[SelectedTask], Outco
     except StopIteration as end:
         bad: list[int] = end.value
     if len(bad) > limit:
-        return Outcome(attempt=task_spec.attempt, error=_too_many(limit, errors[bad[-1]]))
+        return Outcome(attempt=task_spec.attempt, error=_describe_too_many(limit, errors[bad[-1]]))
     without_bad = SelectedTask(attempt=task_spec.attempt, task=task_spec, without=tuple(bad))
-    return _with_errors(attempt(without_bad), errors)
+    return _add_errors(attempt(without_bad), errors)
 
 
-def _probe(task_spec: TaskSpec, probe: Range) -> SelectedTask:
+def _make_probe(task_spec: TaskSpec, probe: Range) -> SelectedTask:
     return SelectedTask(attempt=task_spec.attempt, task=task_spec, probe=probe)
 
 
-def _too_many(limit: int, error: str) -> str:
+def _describe_too_many(limit: int, error: str) -> str:
     return (
         f"the task has more bad records than the {limit:,} that it may skip "
         f"(skip_bad_records); the error of one of them:\n{error}"
     )
 
 
-def _with_errors(outcome: Outcome, errors: dict[int, str]) -> Outcome:
+def _add_errors(outcome: Outcome, errors: dict[int, str]) -> Outcome:
     """Add to each skipped record the error that it caused."""
     if outcome.result is None:
         return outcome
     with_errors = tuple(
-        msgspec.structs.replace(skipped, error=in_a_line(errors.get(skipped.number, "")))
+        msgspec.structs.replace(skipped, error=summarize_error(errors.get(skipped.number, "")))
         for skipped in outcome.result.skipped
     )
     return msgspec.structs.replace(
@@ -118,10 +120,10 @@ def _with_errors(outcome: Outcome, errors: dict[int, str]) -> Outcome:
     )
 
 
-def in_a_line(error: str) -> str:
-    """The most informative line of an error: its type and message.
+def summarize_error(error: str) -> str:
+    """Return the most informative line of an error: its type and message.
 
-    >>> in_a_line("Traceback (most recent call last):\\n  File ...\\nValueError: no\\nin map")
+    >>> summarize_error("Traceback (most recent call last):\\n  File ...\\nValueError: no\\nin map")
     'ValueError: no'
     """
     lines = [

@@ -55,7 +55,7 @@ class SomeRecords(Selection):
         """True for a probe that has read its range. If that is empty, it counts all records."""
         return self._probe is not None and 0 < self._probe[1] <= self.records
 
-    def of_batch(self, batch: Batch, input: str) -> Iterator[Batch]:
+    def select_records(self, batch: Batch, input: str) -> Iterator[Batch]:
         first = self.records
         self.records += batch.size
         for number in self._without:
@@ -65,7 +65,7 @@ class SomeRecords(Selection):
         for start, stop in chosen(first, self.records, self._probe, self._without):
             yield batch.part(start - first, stop - first)
 
-    def of_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
+    def select_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
         for number, group in enumerate(groups):
             self.records = number + 1
             if number in self._without:
@@ -75,7 +75,7 @@ class SomeRecords(Selection):
             if self.is_done:
                 break
 
-    def again(self) -> Selection:
+    def restart(self) -> Selection:
         return SomeRecords(self._task)
 
     def _skip(self, number: int, input: str, key: Any) -> None:

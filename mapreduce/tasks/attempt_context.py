@@ -54,16 +54,16 @@ class Selection:
         """True if no further record will be selected."""
         return False
 
-    def of_batch(self, batch: Batch, input: str) -> Iterator[Batch]:
-        """The selected records of a batch from the file `input`."""
+    def select_records(self, batch: Batch, input: str) -> Iterator[Batch]:
+        """Yield the selected records of a batch from the file `input`."""
         yield batch
 
-    def of_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
-        """The selected groups of a partition."""
+    def select_groups(self, groups: Iterator[Group]) -> Iterator[Group]:
+        """Return the selected groups of a partition."""
         return groups
 
-    def again(self) -> "Selection":
-        """The same selection for a second pass over the records."""
+    def restart(self) -> "Selection":
+        """Return the same selection for a second pass over the records."""
         return self
 
 
@@ -93,7 +93,7 @@ class AttemptContext:
         assert isinstance(self.task_spec, MapTask)
         return self.task_spec
 
-    def next_update(self) -> MapOutputUpdate:
+    def wait_for_update(self) -> MapOutputUpdate:
         """Wait for further pieces of an early reduce."""
         assert self.environment.next_update is not None
         began = time.perf_counter()

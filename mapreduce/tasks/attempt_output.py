@@ -84,8 +84,8 @@ class AttemptOutput:
         self._write_part(name, pairs, make_encoder)
 
     def _write_each(self, pairs: Iterable[Pair]) -> None:
-        """A file for each pair. It is read at once, as user code may go on to delete it."""
-        for key, content in map(calling.checked, pairs):
+        """Write a file for each pair. It is read at once, as user code may go on to delete it."""
+        for key, content in map(calling.check_pair, pairs):
             blocks = returned_files.blocks_of(name := listed.checked(key), content)
             self._closed.append(self._folder.write(USER_NAMED + name, str(self._attempt), blocks))
 
@@ -179,11 +179,11 @@ class AttemptOutput:
         return stream
 
 
-def _checked_first(pairs: Iterator[Pair]) -> Iterator[Pair]:
+def _check_first(pairs: Iterator[Pair]) -> Iterator[Pair]:
     """Check the first pair alone. Most errors affect all pairs, and for the first one the record
     that it came from is still known."""
     for pair in pairs:
-        return itertools.chain((calling.checked(pair),), pairs)
+        return itertools.chain((calling.check_pair(pair),), pairs)
     return pairs
 
 
@@ -238,13 +238,13 @@ class _PartStream:
             error.output = self._output
             raise
         except BadRecord as error:  # what the format can't write
-            bad_pair = BadPair(str(error)).late(self._refuser())
+            bad_pair = BadPair(str(error)).late(self._make_refusal_test())
             bad_pair.output = self._output
             raise bad_pair from error
         self._write(data, len(batch))
 
     def add_all(self, pairs: Iterable[Pair]) -> None:
-        pairs = _checked_first(iter(pairs))
+        pairs = _check_first(iter(pairs))
         while batch := self._batcher.take(pairs, self.next_pairs, taken):
             self.add(batch)
 
@@ -310,8 +310,8 @@ class _PartStream:
         else:
             self._write(self._encoder.add_lines(text), len(lines))
 
-    def _refuser(self) -> Callable[[Any], bool]:
-        """A function that returns True for a pair that the format refuses. It uses the current
+    def _make_refusal_test(self) -> Callable[[Any], bool]:
+        """Make a function that is True for a pair that the format refuses. It uses the current
         encoder if that has encoded pairs: some formats take column types from the first pairs."""
         encoder = self._encoder if self._added else None
 
@@ -341,10 +341,10 @@ class _PartStream:
             self._writer.write(rest, 0)
         part = self._writer.close()
         if getattr(self._encoder, "restarts", ()):
-            part = self._as_one_file(self._encoder, part)
+            part = self._rewrite_part(self._encoder, part)
         return msgspec.structs.replace(part, schema=self._encoder.schema)
 
-    def _as_one_file(self, encoder: Any, part: Part) -> Part:
+    def _rewrite_part(self, encoder: Any, part: Part) -> Part:
         """Write a part again whose schema has widened after its first rows were stored."""
         try:
             content = encoder.rewritten(self._folder.read_part(part))

@@ -36,27 +36,39 @@ from mapreduce.usercode.task_context import RunningContext
 
 
 @contextlib.contextmanager
-def opened(
+def open_attempt(
     subjob: SubjobSpec,
     task_spec: TaskSpec,
     program: Program,
     environment: AttemptEnvironment,
     selection: Selection = ALL_RECORDS,
 ) -> Iterator[AttemptContext]:
-    """An attempt that is about to run. If the block raises, its output is discarded."""
-    with _output(subjob, task_spec, environment, is_kept=selection.keeps_output) as output:
-        yield context_of(subjob, task_spec, program, environment, output, selection)
+    """Open the output of an attempt, and yield its context. An error discards the output."""
+    with _open_output(subjob, task_spec, environment, is_kept=selection.keeps_output) as output:
+        yield make_context(subjob, task_spec, program, environment, output, selection)
 
 
-def run(task: AttemptContext, rename: Callable[[str], str] = lambda name: name) -> TaskResult:
+def run_attempt(
+    task: AttemptContext, rename: Callable[[str], str] = lambda name: name
+) -> TaskResult:
     """Run an attempt at a map or reduce task. `rename` changes the names of the user's counters.
 
     Errors of user code are raised unchanged. Raises `PieceLost` for pieces that can't be read, and
     `BadRecord` for input in a wrong format.
     """
     started = time.perf_counter()
-    with output_types.with_hints(task), explained(task), counting_second_passes(task.counters):
-        pieces = _run_task(task)
+    with (
+        output_types.with_hints(task),
+        enter_user_code(task),
+        counting_second_passes(task.counters),
+    ):
+        if task.subjob.sampling:
+            pieces = _sample(task)
+        elif isinstance(task.task_spec, MapTask):
+            pieces = store_pairs(task, mapping.map_split(task))
+        else:
+            task.output.write(reduce_partition(task), output_types.encoder_factory(task))
+            pieces = ()
         parts = task.output.close()
     counters = +task.counters
     for name, count in task.context.counters.items():  # they are kept even if 0 or negative
@@ -76,7 +88,7 @@ def run(task: AttemptContext, rename: Callable[[str], str] = lambda name: name) 
     )
 
 
-def context_of(
+def make_context(
     subjob: SubjobSpec,
     task_spec: TaskSpec,
     program: Program,
@@ -84,7 +96,7 @@ def context_of(
     output: AttemptOutput,
     selection: Selection = ALL_RECORDS,
 ) -> AttemptContext:
-    """The context of an attempt that writes to `output`."""
+    """Make the context of an attempt that writes to `output`."""
     context = RunningContext(
         subjob.spec.name,
         str(task_spec.attempt),
@@ -93,7 +105,7 @@ def context_of(
         reducers=subjob.reducers,
         params=subjob.spec.params,
         split=task_spec.share_name,
-        file_names=[one.name for one in subjob.spec.files if not one.name.startswith(OUR_FILES)],
+        file_names=[file.name for file in subjob.spec.files if not file.name.startswith(OUR_FILES)],
         scratch=environment.scratch,
         find_file=environment.side_files.find,
         find_broadcast=functools.partial(broadcast.table, subjob, environment),
@@ -104,8 +116,8 @@ def context_of(
 
 
 @contextlib.contextmanager
-def explained(task: AttemptContext) -> Iterator[None]:
-    """The block in which user code runs. Adds the user's method and record to errors, and closes
+def enter_user_code(task: AttemptContext) -> Iterator[None]:
+    """Let user code run in the block. Adds the user's method and record to errors, and closes
     the task's resources at the end."""
     with (
         current.running(task.context, task.subjob.spec.outputs),
@@ -123,13 +135,13 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     is_about, found = error.is_about, list[str]()
     if is_about is None or task.task_spec.attempt.task.kind != "map":
         return ""
-    again = context_of(
+    again = make_context(
         task.subjob,
         task.task_spec,
         task.program,
         task.environment,
         task.output,
-        task.selection.again(),
+        task.selection.restart(),
     )
 
     def check(pair: Any, output: str = "") -> None:
@@ -139,7 +151,7 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     again.context.write_named = lambda name, key, value: check((key, value), name)
     # User code may behave differently the second time.
     with again.context.ending, contextlib.suppress(Exception):
-        for pair in mapping.mapped(again):
+        for pair in mapping.map_split(again):
             check(pair)
             if found:
                 break
@@ -147,10 +159,10 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
 
 
 @contextlib.contextmanager
-def _output(
+def _open_output(
     subjob: SubjobSpec, task_spec: TaskSpec, environment: AttemptEnvironment, *, is_kept: bool
 ) -> Iterator[AttemptOutput]:
-    """The output of the attempt. One that is not kept goes to a temporary folder."""
+    """Open the output of the attempt. One that is not kept goes to a temporary folder."""
     files, paths = environment.files, (subjob.output, subjob.spec.output)
     if files == "local":
         paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
@@ -167,13 +179,11 @@ def _output(
         )
 
 
-def _run_task(task: AttemptContext) -> tuple[Piece, ...]:
+def _sample(task: AttemptContext) -> tuple[Piece, ...]:
+    """Run a task of the sampling before a total order."""
     if isinstance(task.task_spec, MapTask):
-        return totalorder.sample_keys(task) if task.subjob.sampling else map_task(task)
-    if task.subjob.sampling:
-        totalorder.store_split_points(task)
-    else:
-        task.output.write(reduced(task), output_types.encoder_factory(task))
+        return totalorder.sample_keys(task)
+    totalorder.store_split_points(task)
     return ()
 
 
@@ -191,17 +201,12 @@ def _count_output(
 # Map and reduce ----------------------------------------------------------------------------------
 
 
-def map_task(task: AttemptContext) -> tuple[Piece, ...]:
-    """Read a split, map it, and store pieces, or output if the step has no reducer."""
-    return stored(task, mapping.mapped(task))
-
-
-def stored(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
+def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
     """Store the pairs of a map task, as pieces or as output."""
     if task.step.reducer is None:
         task.output.write(pairs, output_types.encoder_factory(task))
         return ()
-    partitioner = shuffle_io.partitioner_of(task.step, task.subjob.reducers)
+    partitioner = shuffle_io.make_partitioner(task.step, task.subjob.reducers)
     if task.step.total_order and task.subjob.reducers > 1:
         partitioner = totalorder.range_partitioner(task)
     combiner = task.step.combiner
@@ -211,32 +216,33 @@ def stored(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
     return shuffle_io.store_map_output(task, pairs, partitioning, combiner)
 
 
-def reduced(task: AttemptContext) -> Iterator[Pair]:
-    """All pairs that the reducer returns for the partition."""
+def reduce_partition(task: AttemptContext) -> Iterator[Pair]:
+    """Fetch the partition and call the reducer. It runs while the returned pairs are read."""
     assert task.step.reducer is not None and not isinstance(task.step.reducer, str)
     reducer = calling.instantiate(functions.factory(task.step.reducer, Reducer), task.context)
-    gather: shuffle_io.Gather = shuffle.grouped
+    gather: shuffle_io.Gather = shuffle.group_by_key
     if is_partition_reducer(reducer):
         check_partition_reducer(task.step, task.selection.may_leave_out)
-        gather = shuffle.by_map
+        gather = shuffle.group_by_map
     if isinstance(reducer, ExecutableTask):
-        return reducer.reduced(shuffle_io.gathered(task, gather), task.counters)
+        return reducer.run_reducer(shuffle_io.fetch_groups(task, gather), task.counters)
     if aggregate := shuffle_io.aggregate_of(task):
-        gather = functools.partial(shuffle.reduced_or_grouped, aggregate)
-        groups = shuffle_io.gathered(task, gather)
+        gather = functools.partial(shuffle.reduce_or_group, aggregate)
+        groups = shuffle_io.fetch_groups(task, gather)
         if isinstance(groups, shuffle.ReducedGroups):
-            return _reduced_in_columns(groups.pairs, task.subjob)
+            return _keep_table(groups.pairs, task.subjob)
         return calling.reduce_pairs(reducer, groups, task.counters)
     if calling.reduces_tables(reducer) and not task.selection.may_leave_out:
-        gather = functools.partial(shuffle.ranges_or_grouped, task.context)
-        return calling.reduce_pairs(reducer, shuffle_io.gathered(task, gather), task.counters)
+        gather = functools.partial(shuffle.group_in_ranges, task.context)
+        return calling.reduce_pairs(reducer, shuffle_io.fetch_groups(task, gather), task.counters)
     # While pieces are on their way, `setup` can run, unless the reducer does nothing.
-    read = shuffle_io.gathered if calling.takes_pairs(reducer) else shuffle_io.reduce_groups
-    return calling.reduce_pairs(reducer, read(task, gather), task.counters)
+    waits_now = calling.takes_pairs(reducer)
+    fetch = shuffle_io.fetch_groups if waits_now else shuffle_io.fetch_groups_lazily
+    return calling.reduce_pairs(reducer, fetch(task, gather), task.counters)
 
 
-def _reduced_in_columns(pairs: Iterable[Pair], subjob: SubjobSpec) -> Iterator[Pair]:
-    """Pairs that are a table stay one for later steps."""
+def _keep_table(pairs: Iterable[Pair], subjob: SubjobSpec) -> Iterator[Pair]:
+    """Pass pairs that are a table on to later steps as a table."""
     if subjob.is_last_step or not hasattr(pairs, "table"):
         return iter(pairs)
     from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow

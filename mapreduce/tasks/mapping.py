@@ -21,21 +21,21 @@ from mapreduce.usercode import async_mappers, calling, functions
 from mapreduce.usercode.executables.running import ExecutableTask
 
 
-def mapped(task: AttemptContext) -> Iterator[Pair]:
-    """All pairs that the mapper returns for the split."""
-    mapper = mapper_of(task)
+def map_split(task: AttemptContext) -> Iterator[Pair]:
+    """Read the split and call the mapper. Both happen while the returned pairs are read."""
+    mapper = make_mapper(task)
     own = calling.own_method(mapper)
     if own is not None:
         task.context.warnings += partition_values.warnings(task.map_task.split.slices, own)
     # These two count single records, and show them.
     needs_rows = task.selection.may_leave_out or task.map_task.limit is not None
     wanted = None if own is None or needs_rows else own.wanted
-    records = _records(task, wanted, as_tables=calling.maps_tables(mapper))
+    records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
     return call_mapper(task, mapper, records, task.map_task.split)
 
 
-def mapper_of(task: AttemptContext) -> Any:
-    """A mapper for the split's input. Without one in the job, it returns the records unchanged."""
+def make_mapper(task: AttemptContext) -> Any:
+    """Make the mapper for the split's input. The default returns the records unchanged."""
     own = task.input.mapper
     make = task.program.mappers[own] if own else task.step.mapper
     return calling.instantiate(functions.factory(make or Mapper, Mapper), task.context)
@@ -44,20 +44,20 @@ def mapper_of(task: AttemptContext) -> Any:
 def call_mapper(
     task: AttemptContext, mapper: Any, records: Iterator[Batch], split: Split
 ) -> Iterator[Pair]:
-    """All pairs that a mapper returns for records of a split."""
+    """Call an executable, async or plain mapper with records of a split. Returns its pairs."""
     if split.slices:
         task.context.input = split.slices[0].path  # `setup` may use it before anything is read
     if isinstance(mapper, ExecutableTask):
-        return mapper.mapped(records, split.slices, of_step=task.input_step is not None)
+        return mapper.run_mapper(records, split.slices, of_step=task.input_step is not None)
     if async_mappers.is_async(mapper):
         return async_mappers.map_pairs(mapper, records, task.subjob.step_spec.concurrency)
     return calling.map_pairs(mapper, records)
 
 
-def read(
+def read_batches(
     task: AttemptContext, split: Split, wanted: Wanted | None = None, *, as_tables: bool
 ) -> Iterator[Batch]:
-    """The records of `split`, which is the task's split or a sample of it. Sets `context.input` to
+    """Read `split`, which is the task's split or a sample of it. Sets `context.input` to
     the file of the current records. With `as_tables` each batch is a `TableBatch`."""
     input_format = task.input.format
     wanted = wanted and wanted._replace(note=task.context.reasons_for_rows.update)
@@ -76,8 +76,10 @@ def read(
     for part in split.slices:
         name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
         if name != last_name:  # a split may have thousands of small files
-            read_format, last_name = _reading(task, part, name), name
-            read_file = table_reader(read_format) if as_tables else _reader(read_format, wanted)
+            read_format, last_name = _choose_format(task, part, name), name
+            read_file = (
+                table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
+            )
         for file, its_reader in inputs.files_of(part, reader, read_format, task.environment.folder):
             task.context.input = file.path
             for batch in read_file(file, its_reader):
@@ -89,8 +91,8 @@ def read(
                 yield batch
 
 
-def sections(task: AttemptContext) -> list[Slice]:
-    """The task's split in slices that can be read on their own: see `ReadFormat.sections`."""
+def find_sections(task: AttemptContext) -> list[Slice]:
+    """Cut the task's split into slices that can be read alone: see `ReadFormat.sections`."""
     reader = AnyReader(Sources(task.environment.store, task.environment.folder))
     reader.prepare(task.map_task.split.slices)
     input_format = formats.reading(task.input.format)
@@ -106,7 +108,7 @@ def sections(task: AttemptContext) -> list[Slice]:
     return found
 
 
-def _reader(
+def _choose_reader(
     read_format: ReadFormat, wanted: Wanted | None
 ) -> Callable[[Slice, Reader], Iterator[Batch]]:
     read_wanted = getattr(read_format, "read_wanted", None)
@@ -115,7 +117,7 @@ def _reader(
     return functools.partial(read_wanted, wanted=wanted)
 
 
-def _reading(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
+def _choose_format(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
     if part.source == "range" and part.path.startswith(ITEMS):
         from mapreduce.usercode.shipping.items import ReadItems
 
@@ -127,17 +129,19 @@ def _reading(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
     return inputs.reading(part, name)
 
 
-def _records(task: AttemptContext, wanted: Wanted | None, *, as_tables: bool) -> Iterator[Batch]:
-    """The selected records of the task's split. Counts them."""
+def _read_selected(
+    task: AttemptContext, wanted: Wanted | None, *, as_tables: bool
+) -> Iterator[Batch]:
+    """Read the task's split, and yield and count the selected records."""
     split, left = task.map_task.split, task.map_task.limit
     task.counters["map_input_bytes"] += split.size_bytes
     if left == 0:
         return
-    for batch in read(task, split, wanted, as_tables=as_tables):
+    for batch in read_batches(task, split, wanted, as_tables=as_tables):
         if left is not None:
             batch = batch.part(0, left)
             left -= batch.size
-        for selected in task.selection.of_batch(batch, task.context.input):
+        for selected in task.selection.select_records(batch, task.context.input):
             task.counters["map_input_records"] += selected.size
             yield selected
         if left == 0 or task.selection.is_done:

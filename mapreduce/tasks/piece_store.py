@@ -47,9 +47,11 @@ class PieceSink:
             self.flush()
             return pieces
         self.stored_bytes = self._waiting_bytes
-        return tuple(msgspec.structs.replace(piece, attached=self._of(piece)) for piece in pieces)
+        return tuple(
+            msgspec.structs.replace(piece, attached=self._blocks_of(piece)) for piece in pieces
+        )
 
-    def _of(self, piece: Piece) -> tuple[bytes, ...]:
+    def _blocks_of(self, piece: Piece) -> tuple[bytes, ...]:
         return tuple(
             self._waiting[key] for key in store_keys.block_keys(self._attempt.task.job, piece)
         )
@@ -62,8 +64,8 @@ class PieceSink:
         self._waiting, self._waiting_bytes = {}, 0
 
 
-def piece_fetch(store: Store, job: str) -> shuffle.Fetch:
-    """A function that reads blocks of pieces: first from one replica, then missing and corrupt ones
+def make_fetch(store: Store, job: str) -> shuffle.Fetch:
+    """Make a function that reads blocks: first from one replica, then missing and corrupt ones
     from a quorum, then from all replicas. Those that are corrupt everywhere are returned, too."""
 
     def fetch(wanted: Sequence[BlockId]) -> list[bytes | None]:
@@ -73,8 +75,8 @@ def piece_fetch(store: Store, job: str) -> shuffle.Fetch:
             for key, (piece, index) in zip(keys, wanted)
             if piece.attached
         }
-        blocks = _values(store, [key for key in keys if key not in attached], 1) | attached
-        for read in (_values, _values_of_all):
+        blocks = _read_blocks(store, [key for key in keys if key not in attached], 1) | attached
+        for read in (_read_blocks, _read_from_all_replicas):
             if bad := [key for key, data in blocks.items() if data is None or not is_intact(data)]:
                 blocks.update(read(store, bad))
         return [blocks[key] for key in keys]
@@ -82,13 +84,15 @@ def piece_fetch(store: Store, job: str) -> shuffle.Fetch:
     return fetch
 
 
-def _values(store: Store, keys: Sequence[str], r: int | None = None) -> dict[str, bytes | None]:
+def _read_blocks(
+    store: Store, keys: Sequence[str], r: int | None = None
+) -> dict[str, bytes | None]:
     return {key: reading.value for key, reading in store.multi_get(keys, r=r).items()}
 
 
-def _values_of_all(store: Store, keys: Sequence[str]) -> dict[str, bytes | None]:
-    """The first intact value on any replica. Keys with a replica that does not answer are left out:
-    their map task can run again."""
+def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, bytes | None]:
+    """Read the first intact value on any replica. Keys with a replica that does not answer are left
+    out: their map task can run again."""
     blocks: dict[str, bytes | None] = {}
     for key in keys:
         replicas = len(store.locate(key)) or 1

@@ -23,7 +23,7 @@ from mapreduce.data.shuffle.tables.item_collector import ItemCollector
 from mapreduce.jobs.specs import ReduceTask
 from mapreduce.tasks import output_types, piece_fetcher
 from mapreduce.tasks.attempt_context import AttemptContext
-from mapreduce.tasks.piece_store import PieceSink, piece_fetch
+from mapreduce.tasks.piece_store import PieceSink, make_fetch
 from mapreduce.usercode import calling, error_context
 from mapreduce.usercode.executables.running import ExecutableTask
 from mapreduce.usercode.executables.streaming import Executable
@@ -41,12 +41,12 @@ def store_map_output(
     are_kept = task.environment.keeps_pieces
     sink = PieceSink(store, attempt, KEPT_PIECE_TTL_S if are_kept else PIECE_TTL_S)
     writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
-    collector = _collector(task, pairs, writer, partitioning, combiner)
+    collector = _make_collector(task, pairs, writer, partitioning, combiner)
     stays_here = task.environment.files == "local" and not are_kept
     in_a_hurry = blocks.for_one_machine(task.subjob.uncompressed_bytes)
     with in_a_hurry if stays_here else contextlib.nullcontext():
         collector.collect(pairs)
-        pieces = _with_types(collector.finish(), output_types.for_reducers(task), writer)
+        pieces = _add_types(collector.finish(), output_types.for_reducers(task), writer)
     pieces = sink.finish(pieces, task.subjob.attached_bytes)
     output_bytes = sum(piece.size_bytes for piece in pieces)
     task.counters.update(map_output_bytes=output_bytes, shuffle_bytes=sink.stored_bytes)
@@ -54,28 +54,30 @@ def store_map_output(
     return pieces
 
 
-def _with_types(
+def _add_types(
     pieces: tuple[Piece, ...], known: KnownTypes | None, writer: shuffle.PieceWriter
 ) -> tuple[Piece, ...]:
-    """The pieces with the known column types. Without pairs, these get a piece of their own."""
+    """Add the known column types to the pieces. If there is none, write one without pairs."""
     if known is None or not (text := known.text):
         return pieces
     if not pieces:
         writer.runs = 1
         writer.write(0, [blocks.without_pairs()])
-    return tuple(msgspec.structs.replace(one, column_types=text) for one in pieces or writer.pieces)
+    return tuple(
+        msgspec.structs.replace(piece, column_types=text) for piece in pieces or writer.pieces
+    )
 
 
-def _collector(
+def _make_collector(
     task: AttemptContext,
     pairs: Iterable[Pair],
     writer: shuffle.PieceWriter,
     partitioning: shuffle.Partitioning,
     combiner: Callable[..., Any] | None,
 ) -> contract.Collector:
-    """The collector for lines, tables or pairs."""
+    """Make the collector for lines, tables or pairs."""
     bound = task.subjob.spec.memory_bytes
-    combine: Any = _combine(combiner, task.context)
+    combine: Any = _make_combiner(combiner, task.context)
     if can_be_sorted(pairs) and task.ordering == PLAIN and _preserves_form(combiner, pairs.form):
         assert combine is None or isinstance(combine, shuffle.CombineAll)
         sorting = LineCollector(
@@ -116,24 +118,24 @@ def aggregate_of(task: AttemptContext) -> str | None:
     return shuffle.aggregate_of(task.step.reducer) if is_plain else None
 
 
-def reduce_groups(
-    task: AttemptContext, gather: Gather = shuffle.grouped
+def fetch_groups_lazily(
+    task: AttemptContext, gather: Gather = shuffle.group_by_key
 ) -> Iterator[shuffle.Group]:
-    """The groups of the partition. Waits for its pieces only when the first group is read."""
-    yield from gathered(task, gather)
+    """Call `fetch_groups` only when the first group is read."""
+    yield from fetch_groups(task, gather)
 
 
-def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
-    """The groups of the partition. Waits for its pieces now."""
+def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
+    """Wait for the partition's pieces, and let `gather` fetch them and merge them into groups."""
     assert isinstance(task.task_spec, ReduceTask)
-    fetch = piece_fetch(task.environment.pieces, task.task_spec.attempt.task.job)
+    fetch = make_fetch(task.environment.pieces, task.task_spec.attempt.task.job)
     pieces = piece_fetcher.fetched_pieces(
-        task.task_spec, task.next_update, fetch, task.environment.scratch
+        task.task_spec, task.wait_for_update, fetch, task.environment.scratch
     )
     fetched = task.context.ending.enter_context(pieces)
     for column_types in {piece.column_types for piece in fetched.pieces}:
         task.context.input_types.add(column_types)
-    with_pairs = (one for one in fetched.pieces if one.records or not one.column_types)
+    with_pairs = (piece for piece in fetched.pieces if piece.records or not piece.column_types)
     fetched = fetched._replace(pieces=tuple(with_pairs))
     task.counters.update(
         reduce_input_records=sum(piece.records for piece in fetched.pieces),
@@ -150,11 +152,11 @@ def gathered(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
         counters=task.counters,
         progress=task.progress,
     )
-    return task.selection.of_groups(groups)
+    return task.selection.select_groups(groups)
 
 
-def partitioner_of(step: Step, reducers: int) -> Callable[[Any, int], int] | None:
-    """The user's partitioner as a function. The user may have given a class or a `do_hash`."""
+def make_partitioner(step: Step, reducers: int) -> Callable[[Any, int], int] | None:
+    """Make a function of the user's partitioner, which may be a class or a `do_hash`."""
     if step.do_hash is not None:
         return shuffle.HashPartitioner(step.do_hash, reducers)
     partitioner: Any = step.partitioner
@@ -165,8 +167,8 @@ def partitioner_of(step: Step, reducers: int) -> Callable[[Any, int], int] | Non
     return partition
 
 
-def _combine(combiner: Any, context: Context) -> shuffle.Combiner | None:
-    """The user's combiner: a method of a class, an executable, or a function of two values."""
+def _make_combiner(combiner: Any, context: Context) -> shuffle.Combiner | None:
+    """Make the user's combiner from a class, an executable, or a function of two values."""
     if combiner is None:
         return None
     kind = getattr(combiner, "func", combiner)  # of a partial
@@ -175,9 +177,9 @@ def _combine(combiner: Any, context: Context) -> shuffle.Combiner | None:
     instance = calling.instantiate(combiner, context)
     if isinstance(instance, ExecutableTask):
         instance.context = dataclasses.replace(context, where=None)  # the mapper has its own
-        return shuffle.CombineAll(instance.combined)
+        return shuffle.CombineAll(instance.run_combiner)
     if not hasattr(instance, "reduce_all"):
-        return calling.reduce_method(instance)
+        return calling.set_up_combiner(instance)
     instance.context = dataclasses.replace(context, emitted=[], where=None)
     return shuffle.CombineAll(functools.partial(_combine_all, instance))
 

@@ -60,7 +60,7 @@ def _places_to_try(task: AttemptContext) -> Iterator[Split]:
     split, partitions = task.map_task.split, task.subjob.reducers
     number = task.task_spec.attempt.task.index
     if sampling.needs_sections(split):
-        yield sampling.some_sections(split, mapping.sections(task), partitions, number)
+        yield sampling.some_sections(split, mapping.find_sections(task), partitions, number)
     else:
         yield from (sampling.places(split, partitions, number, times) for times in LARGER_PLACES)
 
@@ -76,12 +76,12 @@ class _Sample:
         self._share = share
         self._wanted = math.ceil(sampling.KEYS * task.subjob.reducers * share)
         self._records = Reservoir(FILTERED * self._wanted, task.subjob.spec.memory_bytes // 4)
-        self._mapper = mapping.mapper_of(task)
+        self._mapper = mapping.make_mapper(task)
         self._maps_tables = calling.maps_tables(self._mapper)
         own = calling.own_method(self._mapper)
         needs_rows = task.selection.may_leave_out or not has_kernels()
         wanted = None if own is None or needs_rows else own.wanted_for_keys
-        for batch in mapping.read(task, part, wanted, as_tables=self._maps_tables):
+        for batch in mapping.read_batches(task, part, wanted, as_tables=self._maps_tables):
             self._records.add(task.context.input, batch)
 
     def is_even(self, places: int) -> bool:
@@ -98,7 +98,7 @@ class _Sample:
         least = FILTERED * self._wanted if is_program else max(1, self._wanted // FILTERED)
         batches = self._batches(self._records.rounds(least))
         for pair in mapping.call_mapper(self._task, self._mapper, batches, self._part):
-            self.keys.append(calling.checked(pair)[0])
+            self.keys.append(calling.check_pair(pair)[0])
         is_full = self._records.seen >= FILTERED * self._wanted // 2
         return is_full or len(self.keys) >= self._wanted // FEWER
 
@@ -111,7 +111,7 @@ class _Sample:
                 self._task.context.input = path
                 for batch in self._joined([record for _, _, record in records]):
                     self._mapped += batch.size
-                    yield from self._task.selection.of_batch(batch, path)
+                    yield from self._task.selection.select_records(batch, path)
 
     def _joined(self, records: list[Pair]) -> Iterable[Batch]:
         if not self._maps_tables:
@@ -135,7 +135,7 @@ class _Sample:
 def store_split_points(task: AttemptContext) -> None:
     """Compute and store the split points from the sampled keys."""
     keys, weights = [], []
-    for key, values in shuffle_io.reduce_groups(task):
+    for key, values in shuffle_io.fetch_groups_lazily(task):
         keys.append(key)
         weights.append(sum(values))
     partitions = task.subjob.reducers

@@ -162,7 +162,7 @@ class _Task:
             context.where = call.where  # for what is wrong with its pairs
             for name, key, value in call.named:
                 context.emit(key, value, to=name)
-            yield from (call.pairs, call.returned, calling.drained(context))
+            yield from (call.pairs, call.returned, calling.take_emitted(context))
             context.where = functools.partial(_after, call)
 
 

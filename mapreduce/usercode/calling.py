@@ -79,7 +79,7 @@ def instantiate(make: Callable[[], Any], context: Context) -> Any:
 
 
 def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
-    """All pairs that a mapper yields, returns or emits for the records of `batches`.
+    """Call a mapper for the records of `batches`. Returns all that it yields, returns or emits.
 
     `map_all` is called once, `map_batch` once for every `BATCHES_PER_CALL` batches, `map_table`
     once for each batch, which is a `TableBatch`, and `map` once for each record. `map_tables` is
@@ -104,28 +104,28 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
             _check_yielded(method, context)
         current.clear()
 
-    call = _as_iterable_method(of_values or method, context)
+    call = _wrap_method(of_values or method, context)
     each, flat = each_batch(), itertools.chain.from_iterable
     results: Iterator[Iterable[Pair]]
     match name:
         case "map_all" | "map_tables":
-            returned = call(_all_records(each, method, context) if name == "map_all" else each)
+            returned = call(_chain_records(each, method, context) if name == "map_all" else each)
             if _is_whole_output(returned, mapper):
                 return returned
             results = iter((returned,))
         case "map_batch":
-            results = map(call, _joined(each))
+            results = map(call, _join_batches(each))
         case "map_table":
             results = map(call, each)
         case _ if getattr(method, "__func__", None) is Mapper.map:
             results = each  # the default `map` returns each record unchanged
         case _:
             results = itertools.starmap(call, flat(each))
-    results = itertools.chain((drained(context),), results, (_end(mapper),))
+    results = itertools.chain((take_emitted(context),), results, (_clean_up(mapper),))
     return Results(results) if name == "map_table" else flat(results)
 
 
-def _all_records(batches: Iterator[Any], method: Any, context: Context) -> Iterator[Any]:
+def _chain_records(batches: Iterator[Any], method: Any, context: Context) -> Iterator[Any]:
     if not isinstance(method, OwnMethod):
         return Once.from_iterable(batches)
     if method.wanted.as_tables:
@@ -149,7 +149,7 @@ def _is_whole_output(returned: Iterable[Pair], user: Any) -> TypeGuard[Iterator[
     return isinstance(returned, Results | TableStream) and _is_idle(user.cleanup)
 
 
-def _joined(batches: Iterator[Iterator[Pair]]) -> Iterator[Iterator[Pair]]:
+def _join_batches(batches: Iterator[Iterator[Pair]]) -> Iterator[Iterator[Pair]]:
     """Join several batches into one, lazily. A mapper that combines the records of a batch, such as
     by counting words, returns fewer pairs for a larger batch."""
     for batch in batches:
@@ -176,7 +176,7 @@ def reduces_tables(reducer: Any) -> bool:
 
 
 def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) -> Iterator[Pair]:
-    """All pairs that a reducer yields, returns or emits for `groups`."""
+    """Call a reducer for `groups`. Returns all pairs that it yields, returns or emits."""
     name = check_methods(reducer, Reducer)
     context: Context = reducer.context
     method = getattr(reducer, name)
@@ -198,7 +198,7 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
         current.clear()
         _check_yielded(method, context)
 
-    call, each = _as_iterable_method(method, context), each_group()
+    call, each = _wrap_method(method, context), each_group()
     results: Iterable[Iterable[Pair]]
     if is_default and isinstance(groups, SortedGroups):
         results = groups.pairs(counters)
@@ -209,7 +209,7 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
         elif is_own and method.of_pairs and isinstance(groups, SortedGroups):
             context.where = lambda _: where_in_group(method, current, with_record=False)
             pairs = itertools.chain.from_iterable(groups.pairs(counters))
-            returned = _as_iterable_method(method.of_pairs, context)(pairs)
+            returned = _wrap_method(method.of_pairs, context)(pairs)
         else:
             returned = call(each if is_own else Once(each))
         results = [returned]
@@ -217,25 +217,25 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
             return returned
     else:
         results = itertools.starmap(method if is_default else call, each)
-    after = _closed(each), _end(reducer)
-    return itertools.chain.from_iterable(itertools.chain((drained(context),), results, after))
+    after = _close_groups(each), _clean_up(reducer)
+    return itertools.chain.from_iterable(itertools.chain((take_emitted(context),), results, after))
 
 
-def _closed(groups: Generator[Group, None, None]) -> Iterator[Pair]:
+def _close_groups(groups: Generator[Group, None, None]) -> Iterator[Pair]:
     """Close the groups, as `reduce_all` may not have read all of them. Yields nothing."""
     groups.close()
     yield from ()
 
 
-def reduce_method(reducer: Any) -> Callable[[Any, Iterator[Any]], Iterable[Pair]]:
-    """The `reduce` method of a combiner, wrapped to always return an iterable. Calls `setup`."""
+def set_up_combiner(reducer: Any) -> Callable[[Any, Iterator[Any]], Iterable[Pair]]:
+    """Call a combiner's `setup`. Returns its `reduce`, wrapped to always return an iterable."""
     check_methods(reducer, Reducer)
     _set_up(reducer)
     check_takes(reducer.reduce, *ARGUMENTS["reduce"])
-    return _as_iterable_method(reducer.reduce, reducer.context)
+    return _wrap_method(reducer.reduce, reducer.context)
 
 
-def checked(value: Any) -> Pair:
+def check_pair(value: Any) -> Pair:
     """Return a value from user code as a pair. Raises `NotAPair` if it is not one."""
     if not is_pair(value):
         raise NotAPair(value)
@@ -245,7 +245,7 @@ def checked(value: Any) -> Pair:
 # Results of methods ------------------------------------------------------------------------------
 
 
-def _as_iterable_method(
+def _wrap_method(
     method: Callable[..., Iterable[Pair] | None], context: Context
 ) -> Callable[..., Iterable[Pair]]:
     """Wrap a user's method to always return an iterable, of the emitted and the returned pairs."""
@@ -265,7 +265,7 @@ def _as_iterable_method(
                 check_has_run(method, pairs)
             pairs = as_pairs(pairs)
         if emitted:
-            pairs = itertools.chain(drained(context), pairs)
+            pairs = itertools.chain(take_emitted(context), pairs)
         return pairs
 
     call.__wrapped__ = method  # type: ignore[attr-defined]  # for the method's name in errors
@@ -273,12 +273,12 @@ def _as_iterable_method(
 
 
 def as_pairs(returned: Any) -> Iterable[Pair]:
-    """The pairs that a method has returned: as an iterable, a table or None. Raises `BadPair`."""
+    """Convert a method's result (an iterable, a table or None) to pairs. Raises `BadPair`."""
     if returned is None:
         return _NO_PAIRS
     if hasattr(returned, "__iter__") and not _is_table(returned):
         return guarded(returned)
-    return _of_table(returned)
+    return _table_to_pairs(returned)
 
 
 def _is_table(returned: Any) -> bool:
@@ -286,8 +286,8 @@ def _is_table(returned: Any) -> bool:
     return hasattr(returned, "__arrow_c_stream__") and hasattr(returned, "columns")
 
 
-def _of_table(returned: Any) -> Iterable[Pair]:
-    """The pairs of a table. Raises `BadPair` for any other object."""
+def _table_to_pairs(returned: Any) -> Iterable[Pair]:
+    """Convert a table to pairs. Raises `BadPair` for any other object."""
     if not _is_table(returned):
         raise BadPair(f"{shown(returned)} is not a list of pairs: return pairs, or None")
     from mapreduce.data.formats.arrow.tables import TablePairs
@@ -295,7 +295,7 @@ def _of_table(returned: Any) -> Iterable[Pair]:
     return TablePairs(returned)
 
 
-def drained(context: Context) -> list[Pair]:
+def take_emitted(context: Context) -> list[Pair]:
     """Take the pairs that were emitted so far."""
     emitted = context.emitted.copy()
     del context.emitted[: len(emitted)]  # a thread may have emitted more meanwhile
@@ -320,14 +320,14 @@ def _set_up(user: Any) -> None:
         check_has_run(user.setup, user.setup())
 
 
-def _end(user: Any) -> Iterator[Pair]:
-    """The pairs of `cleanup`, and those emitted after the last record or group."""
-    yield from drained(user.context)
+def _clean_up(user: Any) -> Iterator[Pair]:
+    """Call `cleanup`. Yields its pairs, and those emitted after the last record or group."""
+    yield from take_emitted(user.context)
     if _is_idle(user.cleanup):
         return
     with during(user.cleanup, user.context):
-        yield from _as_iterable_method(user.cleanup, user.context)()
-    yield from drained(user.context)
+        yield from _wrap_method(user.cleanup, user.context)()
+    yield from take_emitted(user.context)
 
 
 def _is_idle(method: Any) -> bool:

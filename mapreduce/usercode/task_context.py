@@ -33,8 +33,8 @@ _contexts: "weakref.WeakValueDictionary[int, RunningContext]" = weakref.WeakValu
 """The contexts of this process's tasks, by id."""
 
 
-def _noticed(name: str) -> Any:
-    """A field whose reading is noted, because it decides where the task's result can be reused.
+def _make_noticed_field(name: str) -> Any:
+    """Make a field whose reading is noted: that decides where the task's result can be reused.
     The engine reads it from `vars(context)`."""
 
     def read(context: "RunningContext") -> str:
@@ -48,9 +48,9 @@ def _noticed(name: str) -> Any:
 class RunningContext(Context):
     """A context that is thread-safe, and read-only after a fork or in a pickle."""
 
-    job = _noticed("job")
-    run = _noticed("run")
-    task = _noticed("task")
+    job = _make_noticed_field("job")
+    run = _make_noticed_field("run")
+    task = _make_noticed_field("task")
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -59,16 +59,16 @@ class RunningContext(Context):
         """True if another process has got it, where nothing is noticed."""
         self._counting = threading.RLock()
         if self.write_named is not None:
-            self.write_named = _locked(self.write_named)
+            self.write_named = _add_lock(self.write_named)
         if self.find_file is not None:
-            self.find_file = _locked(self.find_file)
+            self.find_file = _add_lock(self.find_file)
         if self.find_broadcast is not None:
-            self.find_broadcast = _locked(self.find_broadcast)
+            self.find_broadcast = _add_lock(self.find_broadcast)
         _contexts[id(self)] = self
 
     def count(self, name: str, by: int = 1) -> None:
         if type(by) is not int or type(name) is not str:
-            name, by = _plain(name, by)
+            name, by = _check_count(name, by)
         self._counting.acquire()  # `with` is slower, and mappers count each record
         try:
             self.counters[name] += by
@@ -76,7 +76,7 @@ class RunningContext(Context):
             self._counting.release()
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """A pool pickles the context with its mapper, as in `pool.map(self.work, items)`."""
+        """Pickle a read-only copy. A pool needs one for `pool.map(self.work, items)`."""
         self.is_copied = True
         description = {name: vars(self)[name] for name in _DESCRIPTION}
         return _copy, (description, {name: self.file(name) for name in self.file_names})
@@ -87,7 +87,7 @@ class RunningContext(Context):
         self._counting = threading.RLock()  # a thread may have held it during the fork
 
 
-def _locked(function: Callable[..., Any]) -> Callable[..., Any]:
+def _add_lock(function: Callable[..., Any]) -> Callable[..., Any]:
     lock = threading.RLock()
 
     def call(*arguments: Any) -> Any:
@@ -131,8 +131,8 @@ def _before_fork() -> None:
 os.register_at_fork(before=_before_fork, after_in_child=_after_fork)
 
 
-def _plain(name: Any, by: Any) -> tuple[str, int]:
-    """The arguments of `count` as Python's own types: numpy's integers overflow when added."""
+def _check_count(name: Any, by: Any) -> tuple[str, int]:
+    """Convert the arguments of `count` to Python's own types, as numpy's integers overflow."""
     with contextlib.suppress(TypeError, ValueError, OverflowError):
         if isinstance(name, str) and int(by) == by:
             return str.__str__(name), int(by)

@@ -17,7 +17,12 @@ from mapreduce.data.shuffle.columns import (
 )
 from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold
 from mapreduce.data.shuffle.contract import Gather
-from mapreduce.data.shuffle.gathering import by_map, grouped, ranges_or_grouped, reduced_or_grouped
+from mapreduce.data.shuffle.gathering import (
+    group_by_key,
+    group_by_map,
+    group_in_ranges,
+    reduce_or_group,
+)
 from mapreduce.data.shuffle.lines.collector import can_be_sorted
 from mapreduce.data.shuffle.lines.text import LineGroups, LinePairs, Lines, whole_lines
 from mapreduce.data.shuffle.pairs.core import IS_COMPILED
@@ -30,6 +35,9 @@ from mapreduce.data.shuffle.standalone import Collector, LineCollector
 
 CORE = "compiled" if IS_COMPILED else "python"
 """What this process has for the shuffle of pairs."""
+
+grouped, by_map = group_by_key, group_by_map
+"""Earlier names, for programs that use the shuffle without a job."""
 
 __all__ = [
     "CORE",
@@ -60,9 +68,11 @@ __all__ = [
     "aggregate_of",
     "by_map",
     "can_be_sorted",
+    "group_by_key",
+    "group_by_map",
+    "group_in_ranges",
     "grouped",
     "partial_aggregation",
-    "ranges_or_grouped",
-    "reduced_or_grouped",
+    "reduce_or_group",
     "whole_lines",
 ]

@@ -33,23 +33,23 @@ class Partitioning(NamedTuple):
         return self.partition is None and self.group_key is None
 
     def numbers(self, keys: Collection[Any]) -> list[int]:
-        """The partition of each key. Raises `BadPair` for an invalid key or partition number."""
+        """Compute the partition of each key. Raises `BadPair` for an invalid key or partition."""
         if not keys:
             return []
         if not self.is_default:  # the default hash refuses NaN itself
             _refuse_nan(keys)
         if self.partition is None:
-            return self._hashed(keys)
-        return self._by_function(keys, self.partition)
+            return self._hash_keys(keys)
+        return self._call_partitioner(keys, self.partition)
 
-    def divided(self, items: Iterable[Item], keys: Collection[Any]) -> list[list[Item]]:
-        """The items of each partition. They have these keys, in the same order."""
+    def divide(self, items: Iterable[Item], keys: Collection[Any]) -> list[list[Item]]:
+        """Divide the items among the partitions. They have these keys, in the same order."""
         parts: list[list[Item]] = [[] for _ in range(self.partitions)]
         for item, number in zip(items, self.numbers(keys)):
             parts[number].append(item)
         return parts
 
-    def _hashed(self, keys: Collection[Any]) -> list[int]:
+    def _hash_keys(self, keys: Collection[Any]) -> list[int]:
         group_key = self.group_key
         groups = keys if group_key is None else call_for_each(group_key, keys)
         try:
@@ -59,7 +59,7 @@ class Partitioning(NamedTuple):
             wrong = BadPair(str(error))
             raise wrong.late(lambda pair: not has_partition(group_of(pair[0]))) from error
 
-    def _by_function(self, keys: Collection[Any], function: Partition) -> list[int]:
+    def _call_partitioner(self, keys: Collection[Any], function: Partition) -> list[int]:
         each = getattr(function, "each", None)
         if each is not None:
             return each(keys)  # type: ignore[no-any-return]
@@ -95,14 +95,14 @@ class HashPartitioner:
         return self.each([key])[0]
 
     def each(self, keys: Collection[Any]) -> list[int]:
-        """The partition of each key. Raises `BadPair` for a hash that is not an int."""
+        """Compute the partition of each key. Raises `BadPair` for a hash that is not an int."""
         numbers = call_for_each(self.do_hash, keys)
         if set(map(type, numbers)) != {int}:
-            numbers = [self._number(key, number) for key, number in zip(keys, numbers)]
+            numbers = [self._check_hash(key, number) for key, number in zip(keys, numbers)]
         partitions = self.partitions
         return [number % partitions for number in numbers]
 
-    def _number(self, key: Any, number: Any) -> int:
+    def _check_hash(self, key: Any, number: Any) -> int:
         """Convert other integer types, such as numpy's, to int."""
         try:
             return operator.index(number)

@@ -37,7 +37,7 @@ def windows(pieces: Iterable[Piece]) -> Iterator[list[BlockId]]:
         yield window
 
 
-def opened(fetched: Fetched, decode: Callable[[bytes], Content]) -> Content:
+def decode_block(fetched: Fetched, decode: Callable[[bytes], Content]) -> Content:
     """Decode a block with `decode`. Raises `PieceLost` if it is missing or corrupt."""
     piece, data = fetched
     if data is None:

@@ -42,11 +42,11 @@ class Runs:
             batches = [self._runs[at : at + FAN_IN] for at in range(0, len(self._runs), FAN_IN)]
             self._runs = []
             for batch in batches:
-                self._runs.append(self._stored(merge(batch)))
+                self._runs.append(self._store_run(merge(batch)))
                 for run in batch:
                     run.unlink()
 
-    def _stored(self, run: Iterable[Block]) -> Path:
+    def _store_run(self, run: Iterable[Block]) -> Path:
         """Write a run. Raises `ScratchFailed` if the disk is full."""
         if self._folder is None:
             self._folder = Path(tempfile.mkdtemp(prefix="runs-", dir=self._scratch))

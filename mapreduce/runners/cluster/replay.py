@@ -96,19 +96,21 @@ class _Replay(NamedTuple):
     def mapped(self) -> Iterator[Pair]:
         pairs = []
         with self._opened(self._task_spec("map", self.task.number)) as task:
-            for pair in map(calling.checked, mapping.mapped(task)):
+            for pair in map(calling.check_pair, mapping.map_split(task)):
                 pairs.append(snapshot(pair))
                 yield pair
-            attempts.stored(task, pairs)  # detects errors that occur only when pairs are stored
+            attempts.store_pairs(
+                task, pairs
+            )  # detects errors that occur only when pairs are stored
 
     def reduced(self) -> Iterator[Pair]:
         pieces = []
         for index in range(len(self.splits)):
             with self._opened(self._task_spec("map", index)) as task:
-                map_output = attempts.map_task(task)
+                map_output = attempts.store_pairs(task, mapping.map_split(task))
             pieces += [piece for piece in map_output if piece.partition == self.task.number]
         with self._opened(self._task_spec("reduce", self.task.number, tuple(pieces))) as task:
-            yield from map(calling.checked, attempts.reduced(task))
+            yield from map(calling.check_pair, attempts.reduce_partition(task))
 
     def _task_spec(self, kind: Literal["map", "reduce"], index: int, pieces: Any = ()) -> TaskSpec:
         attempt = AttemptId(TaskId(self.subjob.name, kind, index), 1)
@@ -139,7 +141,7 @@ class _Replay(NamedTuple):
         folder = FolderOutput(self.environment.scratch / "named")
         output = AttemptOutput(self.subjob, task_spec.attempt, folder, folder)
         with output, self.code.task(self.subjob, task_spec) as program:
-            task = attempts.context_of(
+            task = attempts.make_context(
                 self.subjob,
                 task_spec,
                 program,
@@ -147,7 +149,7 @@ class _Replay(NamedTuple):
                 output,
                 all_records(self.subjob.spec),
             )
-            with attempts.explained(task):
+            with attempts.enter_user_code(task):
                 yield task
                 output.close()
 

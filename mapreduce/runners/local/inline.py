@@ -61,7 +61,7 @@ def run(
         driver = Driver(spec, code, store, work, scheduler(), limit=limit, progress=progress)
         side_files = SideFiles(driver.spec, driver.spec.name, "local", store, work)
         with variables.applied(spec.env), masked_output(spec.env), contextlib.ExitStack() as stack:
-            with _masked_errors(spec):
+            with _mask_errors(spec):
                 stack.enter_context(with_requirements(spec, side_files))
             if imports_anew:
                 stack.enter_context(imported_anew())
@@ -69,7 +69,7 @@ def run(
             code = stored_code.fetched(spec, code, side_files.find)
 
             def load() -> Program:
-                with _masked_errors(spec):
+                with _mask_errors(spec):
                     return program or loading.load(
                         driver.spec, code, spec.name, beside_program=imports_anew
                     )
@@ -81,7 +81,7 @@ def run(
                 contextlib.nullcontext() if is_running else for_pools,
                 randomness.kept(),
                 contextlib.closing(TaskCode(spec, load, is_running=is_running)) as task_code,
-                driver.keeping_work(),
+                driver.keep_work_on_error(),
             ):
                 comparison = None if is_running else comparison_for(spec)
                 loaded = Loaded(spec.name, task_code, side_files, comparison)
@@ -90,9 +90,9 @@ def run(
 
 
 @contextlib.contextmanager
-def _masked_errors(spec: JobSpec) -> Iterator[None]:
-    """An error may make its message of any attribute, so it can't be masked, only replaced. The new
-    one has its frames, for a debugger."""
+def _mask_errors(spec: JobSpec) -> Iterator[None]:
+    """Replace an error that shows a variable's value by one with the same frames, for a debugger.
+    It can't be masked in place: an error may make its message of any attribute."""
     try:
         yield
     except Exception as error:
@@ -104,24 +104,25 @@ def _masked_errors(spec: JobSpec) -> Iterator[None]:
 
 
 def _run_tasks(driver: Driver, loaded: Loaded, store: MemoryStore, scratch: Path) -> None:
+    """Be the run's only worker: run each task as soon as it is assigned."""
     pending: deque[events.Event] = deque()
 
-    def attempt(subjob: SubjobSpec, task_spec: Task) -> FullResult:
+    def run_here(subjob: SubjobSpec, task_spec: Task) -> FullResult:
         host = handlers.Host(store, "local", scratch, lambda: loaded, Meter(owns_process=False))
-        with _masked_errors(subjob.spec):
-            return handlers.run(host, subjob, task_spec)
+        with _mask_errors(subjob.spec):
+            return handlers.dispatch(host, subjob, task_spec)
 
     def start(subjob: SubjobSpec, task_spec: Task) -> None:
         try:
-            result = attempt(subjob, task_spec)
+            result = run_here(subjob, task_spec)
         except Exception as error:
             if subjob.spec.skip_bad_records:
                 error.add_note('the runner "inline" skips no records: use the runner "local"')
             raise
         pending.append(events.AttemptSucceeded(task_spec.attempt, WORKER, result))
 
-    driver.start, driver.fingerprint = start, attempt
-    driver.run_errand = lambda subjob, tasks: [attempt(subjob, task) for task in tasks]
+    driver.start, driver.fingerprint = start, run_here
+    driver.run_errand = lambda subjob, tasks: [run_here(subjob, task) for task in tasks]
     driver.kill = lambda attempt: None  # no attempt runs in the background
     driver.handle(events.WorkerReported(WORKER, "", slots=1, capacity=_ENOUGH))
     driver.begin()

@@ -67,7 +67,7 @@ def run(
         with Driver(spec, code, store, Path(folder), scheduler(), progress=progress) as driver:
             slots = _useful(processes or here.cpus, driver.run)
             with (
-                driver.keeping_work(),
+                driver.keep_work_on_error(),
                 Executor(
                     slots, open_store, done.put, files="local", allowance=here, spares=spares
                 ) as executor,

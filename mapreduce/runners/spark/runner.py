@@ -57,7 +57,7 @@ def run(
         OneLineInterrupt(),
         tempfile.TemporaryDirectory(prefix="mapreduce-") as folder,
         SparkDriver(spec, code, Path(folder), progress) as driver,
-        driver.keeping_work(),
+        driver.keep_work_on_error(),
         _opened(driver, master, settings or {}) as spark,
     ):
         driver.run_on(spark)

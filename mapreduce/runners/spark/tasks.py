@@ -191,7 +191,7 @@ class _Attempt:
         load = functools.partial(_code_loader().load, subjob, self._pieces)
         here = WorkerLimits(worker=socket.gethostname())
         host = handlers.Host(self._pieces, "local", self._scratch, load, self._meter, here)
-        return handlers.run(host, subjob, task_spec)
+        return handlers.dispatch(host, subjob, task_spec)
 
     def _new_split_points(self) -> dict[str, bytes]:
         """The split points that this task has computed, if it is the one that does."""

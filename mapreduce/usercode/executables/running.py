@@ -41,7 +41,7 @@ class ExecutableTask:
         self._command = command
         self._role: Role = "mapper"
 
-    def mapped(
+    def run_mapper(
         self, batches: Iterator[Batch], slices: Sequence[Slice], *, of_step: bool = False
     ) -> LinePairs:
         """The output for the records of `slices`. The program runs once for each file. `of_step`
@@ -49,11 +49,11 @@ class ExecutableTask:
         with_keys = of_step or self._command.reads_keys
         return self._pairs("mapper", self._mapped(batches, slices, with_keys))
 
-    def reduced(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
+    def run_reducer(self, groups: Iterable[Group], counters: Counter[str]) -> LinePairs:
         """The output for the groups of a partition. Counts the groups."""
         return self._pairs("reducer", self._reduced(self._input(groups, counters)))
 
-    def combined(self, groups: Iterable[Group]) -> LinePairs:
+    def run_combiner(self, groups: Iterable[Group]) -> LinePairs:
         """The output for the buffered pairs of a map task."""
         return self._pairs("combiner", self._run(self._input(groups, Counter())))
 

@@ -14,7 +14,7 @@ from mapreduce.errors import JobFailed
 from mapreduce.jobs.specs import ReduceTask
 from mapreduce.outcomes import FullResult, Outcome, Skipped
 from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.skipping.search import run, search
+from mapreduce.skipping.search import search, skip_bad_records
 from mapreduce.skipping.selection import SelectedTask
 from mapreduce.skipping.some_records import SomeRecords
 
@@ -73,7 +73,7 @@ class Done:
 
 def test_the_last_run_is_the_task_itself_without_the_bad_records() -> None:
     done = Done(100, {7: "Traceback (most recent call last):\n  File\nValueError: 7", 50: "killed"})
-    outcome = run(TASK, 2, done)
+    outcome = skip_bad_records(TASK, 2, done)
     assert done.tried[-1] == SelectedTask(attempt=ATTEMPT, task=TASK, without=(7, 50))
     assert outcome.result is not None
     assert [(s.number, s.error) for s in outcome.result.skipped] == [
@@ -83,7 +83,7 @@ def test_the_last_run_is_the_task_itself_without_the_bad_records() -> None:
 
 
 def test_more_bad_records_than_may_be_skipped_fail_the_task() -> None:
-    outcome = run(TASK, 1, Done(100, {7: "seven", 50: "fifty"}))
+    outcome = skip_bad_records(TASK, 1, Done(100, {7: "seven", 50: "fifty"}))
     assert outcome.result is None
     assert "more bad records than the 1" in outcome.error
     assert "fifty" in outcome.error
@@ -96,7 +96,7 @@ def test_a_task_that_fails_without_any_record_says_so_at_once() -> None:
         tried.append(order.probe)
         return Outcome(attempt=order.attempt, error="in setup")
 
-    assert run(TASK, 10, fails).error == "in setup"
+    assert skip_bad_records(TASK, 10, fails).error == "in setup"
     assert tried == [(0, 0)]
 
 
@@ -119,7 +119,7 @@ def test_chosen_records_keep_their_keys(sizes, probe, without, chosen) -> None:
         batch = Batch([str(n) for n in numbers], lambda numbers=numbers: iter(numbers))
         first += size
         if not selection.is_done:
-            seen += [pair for part in selection.of_batch(batch, "/in") for pair in part.pairs]
+            seen += [pair for part in selection.select_records(batch, "/in") for pair in part.pairs]
     assert seen == [(n, str(n)) for n in chosen]
     assert [(s.number, s.input, s.position) for s in selection.skipped] == [
         (n, "/in", str(n)) for n in without

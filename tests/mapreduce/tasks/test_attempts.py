@@ -67,8 +67,8 @@ class Bench:
         bench = attempt_context.AttemptEnvironment(
             self.store, self.store, "store", scratch, side_files, keeps_pieces=keeps_pieces
         )
-        with attempts.opened(self.phase, order, self.program, bench) as task:
-            return attempts.run(task)
+        with attempts.open_attempt(self.phase, order, self.program, bench) as task:
+            return attempts.run_attempt(task)
 
     def reduce_order(self, result: TaskResult, number: int = 1) -> TaskSpec:
         attempt = AttemptId(TaskId("job.1", "reduce", 0), number)
@@ -199,4 +199,4 @@ def test_the_sections_of_parquet_in_the_store_are_its_row_groups() -> None:
     )
     groups = map(parquet.read_metadata(content).row_group, range(3))
     starts = [group.column(0).dictionary_page_offset for group in groups]
-    assert [section.start for section in mapping.sections(task)] == starts
+    assert [section.start for section in mapping.find_sections(task)] == starts

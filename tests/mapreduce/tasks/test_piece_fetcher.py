@@ -15,7 +15,7 @@ from mapreduce.outcomes import FullResult
 from mapreduce.runs.map_updates import MapOutputUpdates
 from mapreduce.scheduling.events import AttemptId, TaskId
 from mapreduce.tasks import piece_fetcher
-from mapreduce.tasks.piece_store import piece_fetch
+from mapreduce.tasks.piece_store import make_fetch
 from tests.mapreduce.bench import Bench
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -199,7 +199,7 @@ class TestArriving:
         order = ReduceTask(attempt=REDUCE, pieces=first, maps_left=1)
         messages = iter(rest)
         return piece_fetcher.fetched_pieces(
-            order, lambda: next(messages), piece_fetch(store, "job.1"), tmp_path
+            order, lambda: next(messages), make_fetch(store, "job.1"), tmp_path
         )
 
     def more(self, *pieces: Piece, left: int = 0) -> MapOutputUpdate:

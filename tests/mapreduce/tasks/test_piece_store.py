@@ -12,7 +12,7 @@ from mapreduce.data.shuffle.pairs.collector import Collector
 from mapreduce.errors import PieceLost
 from mapreduce.jobs import store_keys
 from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.tasks.piece_store import PieceSink, piece_fetch
+from mapreduce.tasks.piece_store import PieceSink, make_fetch
 
 
 class Counting(MemoryStore):
@@ -41,7 +41,7 @@ def mapped(
 
 
 def reduced(store: MemoryStore, pieces: Iterable[Piece], tmp_path: Path) -> dict[Any, list[Any]]:
-    groups = grouped(pieces, piece_fetch(store, "job"), scratch=tmp_path)
+    groups = grouped(pieces, make_fetch(store, "job"), scratch=tmp_path)
     return {key: list(values) for key, values in groups}
 
 

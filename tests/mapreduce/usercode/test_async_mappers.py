@@ -298,13 +298,13 @@ def test_a_mapper_that_a_function_returns_has_the_default_concurrency(words):
 def test_the_first_result_of_an_async_mapper_turns_backups_off(
     kind, backups, expected, monkeypatch
 ):
-    results, attempt = [], attempts.run
+    results, attempt = [], attempts.run_attempt
 
     def noted(*arguments, **options):
         results.append(attempt(*arguments, **options))
         return results[-1]
 
-    monkeypatch.setattr(attempts, "run", noted)
+    monkeypatch.setattr(attempts, "run_attempt", noted)
     job = Job("made", mapper=lambda: kind(), backups=backups)
     job.run("range:1", runner="inline")
 

@@ -176,7 +176,7 @@ class LineCollector:
             if len(parts) == 1:
                 parts[0].append(lines)
                 continue
-            texts = self._partitioning.divided(text.split(b"\n"), lines.keys())
+            texts = self._partitioning.divide(text.split(b"\n"), lines.keys())
             for part, part_lines in zip(parts, texts):
                 if part_lines:
                     part_lines.append(b"")

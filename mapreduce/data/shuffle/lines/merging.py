@@ -10,7 +10,7 @@ from mapreduce.data.pieces import LineForm, Piece
 from mapreduce.data.shuffle.blocks import unpacked
 from mapreduce.data.shuffle.lines.sort import can_sort, merged
 from mapreduce.data.shuffle.lines.text import whole_lines
-from mapreduce.data.shuffle.piece_reader import Fetched, opened
+from mapreduce.data.shuffle.piece_reader import Fetched, decode_block
 from mapreduce.data.shuffle.runs import written
 
 
@@ -30,7 +30,9 @@ def merged_lines(blocks: Iterable[Fetched], form: LineForm, scratch: Path) -> It
     ) as folder:
         runs = itertools.groupby(blocks, operator.itemgetter(0))
         files = [
-            written(Path(folder, f"{number}"), (opened(block, unpacked).text for block in run))
+            written(
+                Path(folder, f"{number}"), (decode_block(block, unpacked).text for block in run)
+            )
             for number, (_, run) in enumerate(runs)
         ]
         yield from whole_lines(merged(files, form))

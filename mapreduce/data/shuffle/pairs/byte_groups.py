@@ -109,7 +109,7 @@ class ByteGroups(Runs):
     def _spill(self) -> None:
         self._options.counters.update(spills=1, spilled_records=self._buffer.records)
         blocks = itertools.starmap(_spilled, self._sorted_blocks(self._block_bytes))
-        self._runs.append(self._stored(blocks))
+        self._runs.append(self._store_run(blocks))
 
     def _contents(self) -> Iterator[Columns]:
         """All pairs as objects. Those with equal keys are in order of arrival."""

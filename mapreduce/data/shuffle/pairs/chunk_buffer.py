@@ -68,7 +68,7 @@ class ChunkBuffer(ObjectBuffer):
                 elif is_uniform:
                     is_uniform = value is self._first.value or self._first.is_decoded_from(code)
             if link is None:
-                emitted, key = key, key if type(key) in CANONICAL else self._registered(key)
+                emitted, key = key, key if type(key) in CANONICAL else self._register(key)
                 if key is emitted or (link := get(key)) is None:
                     link = 0
                     room -= self._footprint.add(emitted)

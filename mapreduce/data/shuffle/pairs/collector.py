@@ -57,11 +57,11 @@ class Collector:
         self._fold = self.combine if isinstance(self.combine, Fold) else None
         self._on_bytes = core.IS_COMPILED
         self._continues_run = False
-        self._held = self._new_buffer()
+        self._held = self._make_buffer()
 
     def collect(self, pairs: Iterable[Pair]) -> None:
         """Collect all pairs. Raises `BadPair` for what is not a pair, or has no hashable key."""
-        rest: Rest = _of_lines(pairs) if isinstance(pairs, LinePairs) else iter(pairs)
+        rest: Rest = _parse_lines(pairs) if isinstance(pairs, LinePairs) else iter(pairs)
         while rest is not None:
             held: Any = self._held
             rest = held.gather(rest, self.memory_bytes)
@@ -78,7 +78,7 @@ class Collector:
         self._write_run()
         return self.writer.pieces
 
-    def _new_buffer(self) -> PairBuffer:
+    def _make_buffer(self) -> PairBuffer:
         # A `CombineAll` gets all keys in order, and its results may have other keys.
         partitioning = (
             Partitioning(1) if isinstance(self.combine, CombineAll) else self.partitioning
@@ -95,15 +95,15 @@ class Collector:
     def _hand_over(self, on_bytes: Any) -> None:
         """Go on with objects, as if the task had begun with them."""
         self._on_bytes = False
-        self._held = self._new_buffer()
+        self._held = self._make_buffer()
         if isinstance(self._held, ChunkBuffer):
             self._held.take_over(on_bytes)
         else:
             self._count(on_bytes.records)
-            self.collect(self._taken_back(on_bytes.pairs()))
+            self.collect(self._take_back(on_bytes.pairs()))
 
-    def _taken_back(self, pairs: Iterator[Pair]) -> Iterator[Pair]:
-        """The same pairs, which are going to be counted again."""
+    def _take_back(self, pairs: Iterator[Pair]) -> Iterator[Pair]:
+        """Yield the pairs and subtract them from the counters, which will count them again."""
         count = 0
         for count, pair in enumerate(pairs, 1):  # noqa: B007
             yield pair
@@ -144,7 +144,7 @@ class Collector:
         except BadPair as error:
             error.late()
             raise
-        self._held = self._new_buffer()
+        self._held = self._make_buffer()
 
     def _write_combined(self, combine: CombineAll) -> None:
         """Write the combiner's results for all groups."""
@@ -164,8 +164,8 @@ class Collector:
             self.writer.write(partition, blocks)
 
 
-def _of_lines(pairs: LinePairs) -> Iterator[Pair]:
-    """The pairs of lines. While all have the same value, that is one object."""
+def _parse_lines(pairs: LinePairs) -> Iterator[Pair]:
+    """Split lines into pairs. While all have the same value, that is one object."""
 
     def each_block() -> Iterator[Iterator[Pair]]:
         shared: dict[Any, Any] = {}

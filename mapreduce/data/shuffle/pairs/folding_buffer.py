@@ -56,7 +56,7 @@ class FoldingBuffer(ObjectBuffer):
                 if type(value) not in IMMUTABLE:
                     value = snapshot(value)
                 if held is NOTHING and type(key) not in CANONICAL:
-                    key = self._registered(key)
+                    key = self._register(key)
                     held = get(key, NOTHING)
                 folded = value if held is NOTHING else function(held, value)
             except Exception as error:

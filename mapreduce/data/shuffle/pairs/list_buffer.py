@@ -63,7 +63,7 @@ class ListBuffer(ObjectBuffer):
                 else:
                     is_uniform = False
             if held is None:
-                stand_in = key if type(key) in CANONICAL else self._registered(key)
+                stand_in = key if type(key) in CANONICAL else self._register(key)
                 if stand_in is key or (held := get(stand_in)) is None:
                     key_code = code_of(key)
                     held = lists[stand_in] = [key_code, 0]

@@ -64,7 +64,7 @@ class ObjectBuffer(ABC):
 
     def pieces(self) -> Iterator[tuple[int, Iterable[Block]]]:
         keys = self._originals.of(self._groups)
-        for partition, part in enumerate(self._partitioning.divided(keys, keys)):
+        for partition, part in enumerate(self._partitioning.divide(keys, keys)):
             if part:
                 yield partition, packed(self._entries(self._with_stored(part)))
 
@@ -73,7 +73,7 @@ class ObjectBuffer(ABC):
         keys = self._ordering.sorted(keys)
         return zip(keys, map(self._groups.__getitem__, self._originals.canonical(keys)))
 
-    def _registered(self, key: Any) -> Any:
+    def _register(self, key: Any) -> Any:
         """The canonical key for one that `_groups` does not have as it is."""
         return self._originals.register(snapshot(key), self._groups)
 

@@ -75,18 +75,20 @@ class ObjectGroups(Runs):
             self._spill()
 
     def groups(self) -> Iterator[ListedGroup]:
-        """The keys in order."""
+        """Sort the keys, or merge the sorted runs, and return the groups in order."""
         self._group_pairs()
         if not self._runs:
             keys = self._ordering.sorted(self._originals.of(self._groups))
             return zip(keys, map(self._groups.pop, self._originals.canonical(keys)))
         if self._groups:
             self._spill()
-        self._merge_in_passes(self._merged_run)
-        return (_group(same) for _, same in itertools.groupby(self._merge(self._runs), _FIRST))
+        self._merge_in_passes(self._merge_into_blocks)
+        return (
+            _join_entries(same) for _, same in itertools.groupby(self._merge(self._runs), _FIRST)
+        )
 
     def pairs(self, counters: Counter[str]) -> Iterator[list[Pair]]:
-        """All pairs in order, in parts. Counts the groups."""
+        """Yield all pairs in order, in parts. Counts the groups."""
         if self._pairs and self._sort_distinct(self._pairs):
             counters["reduce_input_groups"] += len(self._pairs)
             yield self._pairs
@@ -140,11 +142,11 @@ class ObjectGroups(Runs):
         keys = self._ordering.sorted(originals.of(groups))
         shape = shape_of(keys)
         self._shape = common_shape(self._shape, shape) if self._runs else shape
-        self._runs.append(self._stored(encoded(keys, values_of, self._block_bytes)))
+        self._runs.append(self._store_run(encoded(keys, values_of, self._block_bytes)))
         self._options.counters.update(spills=1, spilled_records=sum(map(len, groups.values())))
         self._groups, self._originals, self._held_bytes = defaultdict(list), Originals(), 0
 
-    def _merged_run(self, runs: list[Path]) -> Iterator[Block]:
+    def _merge_into_blocks(self, runs: list[Path]) -> Iterator[Block]:
         entries = ((key, values) for _, key, values in self._merge(runs))
         return encoded_entries(entries, self._block_bytes)
 
@@ -152,22 +154,22 @@ class ObjectGroups(Runs):
         ranking = self._ordering.ranking(self._shape)
         try:
             # heapq.merge is stable: equal entries stay in the order of the runs.
-            yield from heapq.merge(*(self._ranked(run, ranking) for run in runs), key=_FIRST)
+            yield from heapq.merge(*(self._read_ranked(run, ranking) for run in runs), key=_FIRST)
         except TypeError as error:
             raise BadPair(f"keys can't be compared: {error}; give the job a sort_key") from error
 
-    def _ranked(self, run: Path, ranking: Callable[[Any], Rank] | None) -> Iterator[Ranked]:
-        def of_block(columns: Columns) -> Iterator[Ranked]:
+    def _read_ranked(self, run: Path, ranking: Callable[[Any], Rank] | None) -> Iterator[Ranked]:
+        def rank_block(columns: Columns) -> Iterator[Ranked]:
             keys = columns[0]
             ranks: Iterable[Rank] = keys if ranking is None else map(ranking, keys)
             if self._ordering.descending:
                 ranks = map(Descending, ranks)
             return zip(ranks, keys, lists(columns))
 
-        return itertools.chain.from_iterable(map(of_block, self._blocks(run, decoded)))
+        return itertools.chain.from_iterable(map(rank_block, self._blocks(run, decoded)))
 
 
-def _group(same: Iterator[Ranked]) -> ListedGroup:
-    """The entries of one key as a group. If equal keys are different objects, it has the first."""
+def _join_entries(same: Iterator[Ranked]) -> ListedGroup:
+    """Join the entries of one key into a group. Of equal keys it keeps the first object."""
     _, key, values = next(same)
     return key, itertools.chain((values,), map(_VALUES, same))

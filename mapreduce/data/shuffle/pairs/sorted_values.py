@@ -51,7 +51,7 @@ class SortedValues(Runs):
     def _spill(self, values: list[Any]) -> None:
         values = self._options.ordering.arranged(values)
         blocks = encoded([None], lambda _: ([len(values)], values), self._block_bytes)
-        self._runs.append(self._stored(blocks))
+        self._runs.append(self._store_run(blocks))
         self._options.counters.update(spills=1, spilled_records=len(values))
 
     def _merged_run(self, runs: list[Path]) -> Iterator[Block]:

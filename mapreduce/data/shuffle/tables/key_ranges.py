@@ -162,7 +162,7 @@ class _Stretch(Runs):
         if self._held:
             pairs = self.take_held()
             self._options.counters.update(spills=1, spilled_records=pairs.size)
-            self._runs.append(self._stored(map(_encode, self._sort(pairs))))
+            self._runs.append(self._store_run(map(_encode, self._sort(pairs))))
 
     def open_runs(self) -> list["_Run"]:
         self.spill()
@@ -193,7 +193,9 @@ class KeptTables(Runs):
         """Call it once, with at least one table."""
         self._first, self.count = [next(tables)], 1
         for second in tables:
-            self._runs.append(self._stored(map(self._counted, itertools.chain([second], tables))))
+            self._runs.append(
+                self._store_run(map(self._counted, itertools.chain([second], tables)))
+            )
 
     def _counted(self, table: ItemTable) -> Block:
         self.count += 1

@@ -21,7 +21,7 @@ from mapreduce.data.shuffle.blocks import unpacked
 from mapreduce.data.shuffle.columns import ReducedGroups
 from mapreduce.data.shuffle.contract import GroupingOptions
 from mapreduce.data.shuffle.pairs.grouping import SortedGroups
-from mapreduce.data.shuffle.piece_reader import opened, read_ahead
+from mapreduce.data.shuffle.piece_reader import decode_block, read_ahead
 from mapreduce.data.shuffle.progress import ReduceProgress
 from mapreduce.data.shuffle.tables.folding import (
     AGGREGATES,
@@ -45,13 +45,15 @@ ROWS = 1 << 16
 _AS_PY = operator.methodcaller("as_py")
 
 
-def reduced(
+def reduce_tables(
     aggregate: str, pieces: Sequence[Piece], fetch: Fetch, options: GroupingOptions
 ) -> Iterator[Group]:
-    """The same as `reduced_or_grouped`, for pieces that are tables."""
+    """The same as `reduce_or_group`, for pieces that are tables."""
     memory_bytes, counters, progress = options.memory_bytes, options.counters, options.progress
     blocks = progress.reading(read_ahead(pieces, fetch))
-    folding = (as_part(aggregate, table_blocks.read(opened(block, unpacked))) for block in blocks)
+    folding = (
+        as_part(aggregate, table_blocks.read(decode_block(block, unpacked))) for block in blocks
+    )
     parts = merged(aggregate, folding, memory_bytes // MEMORY_SHARE)
     first = list(itertools.islice(parts, 2))
     if len(first) == 1 and isinstance(first[0], FoldedTable):

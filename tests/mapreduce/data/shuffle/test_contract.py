@@ -97,7 +97,7 @@ def by_length(key, partitions):
 
 
 def listed(pieces, fetch, **options):
-    groups = shuffle.reduced_or_grouped("list", pieces, fetch, **options)
+    groups = shuffle.reduce_or_group("list", pieces, fetch, **options)
     if isinstance(groups, shuffle.ReducedGroups):
         return groups.pairs
     return groups
@@ -128,7 +128,7 @@ def test_each_piece_is_sorted_and_can_be_read_as_pairs(job):
 def test_pieces_can_be_read_by_map(job):
     maps = some_maps(50)
     job.map(maps, Partitioning(1))
-    assert job.reduce(0, shuffle.by_map) == [
+    assert job.reduce(0, shuffle.group_by_map) == [
         (f"map-{index:05d}", sorted(pairs, key=lambda pair: pair[0]))
         for index, pairs in enumerate(maps)
     ]
@@ -140,7 +140,7 @@ def test_a_task_without_output_has_no_pieces(job):
     assert job.reduce(0) == []
 
 
-@pytest.mark.parametrize("gather", [shuffle.grouped, shuffle.by_map, listed])
+@pytest.mark.parametrize("gather", [shuffle.grouped, shuffle.group_by_map, listed])
 @pytest.mark.parametrize("is_missing", [False, True])
 def test_a_lost_block_names_its_map_task(job, gather, is_missing):
     job.map(some_maps(50), Partitioning(1))

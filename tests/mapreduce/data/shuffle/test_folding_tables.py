@@ -30,7 +30,7 @@ from mapreduce.data.shuffle import (
     Results,
     aggregate_of,
     grouped,
-    reduced_or_grouped,
+    reduce_or_group,
     runs,
 )
 from mapreduce.data.shuffle.contract import GroupingOptions
@@ -114,7 +114,7 @@ class Shuffled:
     def reduced(self, partition: int, reducer: Any, scratch: Path, memory_bytes: int) -> list[Pair]:
         """The output of the reducer, in columns if that is possible."""
         aggregate = aggregate_of(reducer)
-        gather = functools.partial(reduced_or_grouped, aggregate) if aggregate else grouped
+        gather = functools.partial(reduce_or_group, aggregate) if aggregate else grouped
         groups = gather(
             [piece for piece in self.pieces if piece.partition == partition],
             self.fetch,

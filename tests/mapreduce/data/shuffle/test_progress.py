@@ -57,7 +57,7 @@ def test_by_map_each_task_is_its_share(tmp_path: Path) -> None:
     progress = ReduceProgress(2 * RECORDS)
     pairs = [(number, None) for number in range(RECORDS)]
     at = []
-    for _, values in shuffle.by_map(**stored(pairs), scratch=tmp_path, progress=progress):
+    for _, values in shuffle.group_by_map(**stored(pairs), scratch=tmp_path, progress=progress):
         list(values)
         at.append(progress.fraction())
     assert at == pytest.approx([0.5, 1], abs=0.01)

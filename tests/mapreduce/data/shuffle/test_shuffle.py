@@ -138,7 +138,7 @@ def test_by_map_each_task_comes_with_its_own_pairs_in_the_same_order(
     given_maps: list[list[Pair]], partitions: int, reduce_memory: int, map_memory: int
 ) -> None:
     found = shuffled(
-        given_maps, partitions, reduce_memory, group=shuffle.by_map, memory_bytes=map_memory
+        given_maps, partitions, reduce_memory, group=shuffle.group_by_map, memory_bytes=map_memory
     )
     for partition, pieces in enumerate(found):
         assert pieces == [
@@ -155,7 +155,7 @@ def test_by_map_only_the_task_that_is_read_is_in_memory(monkeypatch: pytest.Monk
         piece for index in range(6) for piece in blocks.collect(index, 1, [("key", Living())] * 3)
     ]
     alive = []
-    for _, pairs in grouped(pieces, blocks.fetch, group=shuffle.by_map):
+    for _, pairs in grouped(pieces, blocks.fetch, group=shuffle.group_by_map):
         held = list(pairs)
         alive.append((len(Living.all), blocks.fetches))
         del held

@@ -16,7 +16,7 @@ from mapreduce.errors import PieceLost
 from mapreduce.jobs import store_keys
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.scheduling.events import AttemptId, TaskId
-from mapreduce.tasks.piece_store import PieceSink, piece_fetch
+from mapreduce.tasks.piece_store import PieceSink, make_fetch
 
 MAPS, REDUCERS = 20, 30
 
@@ -34,7 +34,7 @@ def mapped(folder: Path, index: int) -> list[Piece]:
 
 def reduced(store: PackStore, pieces: list[Piece], reducer: int, scratch: Path) -> list[object]:
     wanted = [piece for piece in pieces if piece.partition == reducer]
-    groups = grouped(wanted, piece_fetch(store, "job"), scratch=scratch)
+    groups = grouped(wanted, make_fetch(store, "job"), scratch=scratch)
     return [(key, list(values)) for key, values in groups]
 
 

@@ -77,7 +77,7 @@ class Rewriter(TaskServer):
         """Returns the outcome of the next such task."""
         subjob, task = self.next_rewrite(term)
         host = handlers.Host(store, "store", None, None, None)
-        return Outcome(attempt=task.attempt, result=handlers.run(host, subjob, task))
+        return Outcome(attempt=task.attempt, result=handlers.dispatch(host, subjob, task))
 
 
 def assert_published(masters, store, run):

@@ -47,8 +47,8 @@ def outcome(store, reply, task, scratch: Path) -> Outcome:
     side_files = SideFiles(subjob.spec, subjob.run, "store", store, scratch)
     environment = attempt_context.AttemptEnvironment(store, store, "store", scratch, side_files)
     program = loading.load(subjob.spec, SOURCE, subjob.run)
-    with attempts.opened(subjob, task, program, environment) as opened:
-        result = attempts.run(opened)
+    with attempts.open_attempt(subjob, task, program, environment) as opened:
+        result = attempts.run_attempt(opened)
     full = FullResult(pieces=result.pieces, parts=result.parts, counters=result.counters)
     return Outcome(attempt=task.attempt, result=full)
 
