@@ -25,16 +25,16 @@ from dynamo.errors import DynamoError
 from dynamo.fencing import FencedStore
 from dynamo.store import Store
 from mapreduce.cluster import records
-from mapreduce.cluster.consensus.election import Election, Undecided
+from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master import abandoned
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.cluster.master.calls.mailbox import Mailbox
 from mapreduce.cluster.master.errands import Errands
 from mapreduce.cluster.master.masterlog import MasterLog
-from mapreduce.cluster.master.outages import is_outage
+from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.stored import runs, takeover
-from mapreduce.cluster.master.stored.decisions import RETRY_S, Decisions
+from mapreduce.cluster.master.stored.decisions import RETRY_S, Decisions, is_undecided
 from mapreduce.cluster.master.stored.journal import Journal
 from mapreduce.cluster.master.table_turns import TableTurns
 from mapreduce.cluster.master.threads import Threads
@@ -221,12 +221,14 @@ class Dispatcher:
 
     def _confirm_write(self, written_at: float) -> None:
         """Raise `TermOver` unless a majority confirms the term. Called in threads."""
-        while not self._is_stopped:
+
+        def confirm() -> None:
+            if self._is_stopped:
+                raise TermOver(self.term)
             self.check_term()
-            with contextlib.suppress(Undecided):
-                return self.election.confirm_write(self.term, written_at)
-            time.sleep(RETRY_S)
-        raise TermOver(self.term)
+            self.election.confirm_write(self.term, written_at)
+
+        retry(confirm, is_undecided, RETRY_S, time.sleep)
 
     @contextlib.contextmanager
     def reserving(self, name: str) -> Iterator[None]:

@@ -18,7 +18,7 @@ from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.errands import Errands
 from mapreduce.cluster.master.masterlog import MasterLog
-from mapreduce.cluster.master.outages import is_outage
+from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.stored import rewritten_parts, runs, saved_subjobs, takeover
 from mapreduce.cluster.master.stored.decisions import Decisions
 from mapreduce.cluster.master.stored.journal import Journal
@@ -92,16 +92,16 @@ class RunDriver:
     def perform(self, request: Request[T]) -> T:
         deadline = time.monotonic() + OUTAGE_S
         reason = ""
+
+        def should_retry(error: DynamoError) -> bool:
+            nonlocal reason
+            if waits := is_outage(error) and self._waits(request, deadline):
+                reason = self._run.commit_waits_for = f"the store: {in_one_line(str(error))}"
+            return waits
+
         try:
-            while True:
-                try:
-                    result: T = self._perform(request)
-                    return result
-                except DynamoError as error:
-                    if not (is_outage(error) and self._waits(request, deadline)):
-                        raise
-                    reason = self._run.commit_waits_for = f"the store: {in_one_line(str(error))}"
-                gevent.sleep(RETRY_S)
+            result: T = retry(lambda: self._perform(request), should_retry, RETRY_S)
+            return result
         finally:
             if reason:
                 self._run.commit_waits_for = ""

@@ -17,11 +17,12 @@ import base64
 import contextlib
 import json
 from collections.abc import Callable, Iterable
+from functools import partial
 
-import gevent
 import msgspec
 
 from mapreduce.cluster.consensus.election import Election, Undecided
+from mapreduce.cluster.master.outages import retry
 from mapreduce.cluster.master.stored import journal
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.errors import JobError
@@ -63,11 +64,8 @@ class Decisions:
 
     def confirm(self) -> None:
         """Return if this term had not ended when this was called."""
-        while True:
-            try:
-                return self._threads.call(self._election.confirm, self._term)
-            except Undecided:
-                gevent.sleep(RETRY_S)
+        confirm = partial(self._threads.call, self._election.confirm, self._term)
+        retry(confirm, is_undecided, RETRY_S)
 
     def forget(self, is_over: Callable[[str], bool]) -> None:
         """Drop the decisions about all runs that are over: their final records are stored."""
@@ -95,11 +93,12 @@ class Decisions:
                 f"the masters would have to replicate {len(value):,} bytes for the job, over the "
                 f"limit of {VALUE_BYTES:,}; if it has many counters, use fewer"
             )
-        while True:
-            try:
-                return self._threads.call(self._election.decide, key, value, self._term)
-            except Undecided:
-                gevent.sleep(RETRY_S)
+        decide = partial(self._election.decide, key, value, self._term)
+        return retry(lambda: self._threads.call(decide), is_undecided, RETRY_S)
+
+
+def is_undecided(error: Exception) -> bool:
+    return isinstance(error, Undecided)
 
 
 def _encoded(decision: Decision) -> str:

@@ -28,7 +28,7 @@ from gevent.event import Event
 from dynamo.errors import DynamoError, TooLarge
 from dynamo.store import Store
 from mapreduce.cluster.consensus.election import RESIGN_S
-from mapreduce.cluster.master.outages import is_outage
+from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
@@ -206,11 +206,11 @@ class Journal:
 
     def _put(self, items: dict[str, dict[str, bytes]]) -> dict[str, str]:
         began_at = time.monotonic()
-        while True:
-            try:
-                return self._threads.call(put, self._store, items)
-            except DynamoError as error:
-                log.warning("can't write the journal, retrying: %s", error)
-                if time.monotonic() - began_at > RESIGN_S:
-                    self._resign()
-                gevent.sleep(RETRY_S)
+
+        def should_retry(error: DynamoError) -> bool:
+            log.warning("can't write the journal, retrying: %s", error)
+            if time.monotonic() - began_at > RESIGN_S:
+                self._resign()
+            return True
+
+        return retry(lambda: self._threads.call(put, self._store, items), should_retry, RETRY_S)
