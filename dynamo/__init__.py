@@ -4,7 +4,13 @@
 `dynamo.files` stores files of any size through it.
 """
 
+import sys
 from typing import TYPE_CHECKING, Any
+
+if sys.platform == "win32":  # `mapreduce` and both commands import this package first
+    raise ImportError(
+        "dynamo-mapreduce needs Linux. On Windows, install and run it in WSL: `wsl --install`"
+    )
 
 from dynamo.release import VERSION as _VERSION
 
