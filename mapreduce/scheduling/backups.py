@@ -59,11 +59,11 @@ def _candidates(job: ScheduledSubjob, now: float, policy: Policy) -> Iterator[Ta
     allowed = max(1, int(policy.backup_share * len(stage.tasks)))
     if sum(1 for a in stage.running.values() if a.backup) >= allowed:
         return
-    for attempt in _stragglers(job, stage, median(stage.durations), now, policy):
+    for attempt in _slow_attempts(job, stage, median(stage.durations), now, policy):
         yield stage.tasks[attempt.id.task.index]
 
 
-def _stragglers(
+def _slow_attempts(
     job: ScheduledSubjob, stage: Stage, usual_s: float, now: float, policy: Policy
 ) -> Iterator[Attempt]:
     """Attempts that a backup would probably overtake, longest time left first."""
