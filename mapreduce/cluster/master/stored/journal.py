@@ -43,7 +43,7 @@ KEY_BYTES = 4 << 20
 DECIDED_BYTES = 8 << 10
 """Up to this size, the last entries of a subjob are part of the decision to commit it."""
 RETRY_S = 0.5
-LINGER_S = 0.05
+LINGER_S = 0.2
 """How long an entry waits for others, unless `flush` needs it. Workers repeat to the next leader
 what is not in the journal, so nothing is lost if the master dies meanwhile."""
 
