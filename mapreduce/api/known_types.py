@@ -30,6 +30,8 @@ class KnownTypes:
     @property
     def text(self) -> str:
         """All lines, in an order that does not depend on when they were added."""
+        if not (self._lines or self._sources):
+            return ""
         texts = (self._change(source.text) for source in self._sources)
         lines = self._lines.union(*(text.split("\n") for text in texts))
         return "\n".join(sorted(filter(None, lines)))

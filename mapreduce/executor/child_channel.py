@@ -52,8 +52,9 @@ class ChildChannel:
 
     def flush(self) -> None:
         """Send queued messages while the socket is writable. Blocks for a large one."""
-        with self._sending:
-            self._send(None)
+        if self._waiting:
+            with self._sending:
+                self._send(None)
 
     def clear(self) -> None:
         """Drop the queued messages, as their attempt has ended."""

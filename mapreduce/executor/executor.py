@@ -305,7 +305,7 @@ class Executor:
 
     def _dispatch(self) -> None:
         """Give the waiting attempts to idle slots, the oldest first. None overtakes a large one."""
-        while self._waiting:
+        while self._waiting and self._slots.has_idle:
             id, attempt = next(iter(self._waiting.items()))
             if (slot := self._slots.take(Setup.of(attempt.subjob), attempt.subjob.run)) is None:
                 return

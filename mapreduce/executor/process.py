@@ -339,7 +339,7 @@ class TaskProcess:
             for part in outcome.result.parts:
                 if not is_written_for(part, subjob.run):
                     raise msgspec.ValidationError(f"{part.name} with chunks of another run")
-        if outcome.result and outcome.result.map_output.origin:
+        if outcome.result and outcome.result.pieces and outcome.result.map_output.origin:
             raise msgspec.ValidationError("pieces of another run")
 
     def _stopped(self, task_spec: Task, reason: str) -> Outcome:

@@ -139,13 +139,16 @@ class Slot:
     def prepare(self) -> None:
         """If it has no process, start one for the next run, whichever that is. A local run would
         gain nothing from an early fork. Raises OSError."""
-        self._end_spent()
+        if any(process.spent for process in self._processes):  # `process_for` finds the dead ones
+            self._end_spent()
         if not self._processes and (self._config.files == "store" or not self._forks()):
             self._processes = [self._started(self._origin(None))]
 
     def process_for(self, subjob: SubjobSpec) -> TaskProcess:
         """The live process of a run; a new one if needed. Raises OSError if none can be started."""
         self._end_spent()
+        if len(self._processes) == 1 and self._processes[0].run_id == subjob.run:
+            return self._processes[0]
         process = next((one for one in self._processes if one.run_id == subjob.run), None)
         if process is None:
             origin = self._origin(subjob.spec)
@@ -234,6 +237,10 @@ class Slots:
     def taken(self) -> int:
         """How many slots the running tasks take."""
         return self._limits.slots - self._free.slots
+
+    @property
+    def has_idle(self) -> bool:
+        return bool(self._idle)
 
     def has_room(self, setup: Setup) -> bool:
         """True if the tasks that run leave enough for one more. A task that is larger than the

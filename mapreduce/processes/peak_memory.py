@@ -20,6 +20,8 @@ _MAXRSS_BYTES = 1 if sys.platform == "darwin" else 1024
 
 _children_bytes = 0
 """The highest peak of the children that `reap` has seen since the last `PeakMemory` began."""
+_lowest_maxrss_bytes = 0
+"""The lowest `ru_maxrss` of this process that was read; 0 before the first."""
 
 
 class PeakMemory:
@@ -32,6 +34,8 @@ class PeakMemory:
     def __init__(self, *, resets: bool) -> None:
         global _children_bytes
         _children_bytes = 0
+        if not _lowest_maxrss_bytes:
+            _read_maxrss()  # before the process grows
         self._earlier_bytes = 0 if resets and reset("self") else _own_peak_bytes()
         self._earlier_children_bytes = _children_peak_bytes()
 
@@ -78,8 +82,18 @@ def reset(pid: int | str) -> bool:
 
 
 def _own_peak_bytes() -> int:
-    # On Linux `ru_maxrss` is at least the size of the parent that has started this process.
-    return _high_water_bytes("self") or maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF))
+    """On Linux `ru_maxrss` is the larger of the mark and the size of the parent that has started
+    this process. So above its lowest value it is the mark, which is much dearer to get from /proc.
+    """
+    peak = _read_maxrss()
+    return peak if peak > _lowest_maxrss_bytes else _high_water_bytes("self") or peak
+
+
+def _read_maxrss() -> int:
+    global _lowest_maxrss_bytes
+    peak = maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF))
+    _lowest_maxrss_bytes = min(peak, _lowest_maxrss_bytes or peak)
+    return peak
 
 
 def _children_peak_bytes() -> int:
@@ -104,8 +118,7 @@ def _high_water_bytes(pid: int | str) -> int:
 
 
 def _with_file(path: str, flags: int, call: Callable[[int, A], R], argument: A) -> R:
-    """One read or write. Each task makes two, and file objects would take a tenth of an empty
-    one."""
+    """One read or write. File objects would take a twentieth of an empty task."""
     descriptor = os.open(path, flags)
     try:
         return call(descriptor, argument)

@@ -44,8 +44,19 @@ def open_attempt(
     selection: Selection = ALL_RECORDS,
 ) -> Iterator[AttemptContext]:
     """Open the output of an attempt, and yield its context. An error discards the output."""
-    with _open_output(subjob, task_spec, environment, is_kept=selection.keeps_output) as output:
-        yield make_context(subjob, task_spec, program, environment, output, selection)
+    files, paths = environment.files, (subjob.output, subjob.spec.output)
+    if files == "local":
+        paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
+    with contextlib.ExitStack() as stack:
+        if not selection.keeps_output:  # it goes to a temporary folder
+            unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
+            files, paths = "local", (stack.enter_context(unused),) * 2
+        store, run, update = environment.store, subjob.run, subjob.update
+        folder = named = outputs.open_output(files, paths[0], store, run, update=update)
+        if subjob.spec.outputs and paths[1] != paths[0]:
+            named = outputs.open_output(files, paths[1], store, run, update=update)
+        with AttemptOutput(subjob, task_spec.attempt, folder, named, environment.scratch) as output:
+            yield make_context(subjob, task_spec, program, environment, output, selection)
 
 
 def run_attempt(
@@ -158,27 +169,6 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     return found[0] if found else ""
 
 
-@contextlib.contextmanager
-def _open_output(
-    subjob: SubjobSpec, task_spec: TaskSpec, environment: AttemptEnvironment, *, is_kept: bool
-) -> Iterator[AttemptOutput]:
-    """Open the output of the attempt. One that is not kept goes to a temporary folder."""
-    files, paths = environment.files, (subjob.output, subjob.spec.output)
-    if files == "local":
-        paths = anchored(paths[0], environment.folder), anchored(paths[1], environment.folder)
-    with contextlib.ExitStack() as stack:
-        if not is_kept:
-            unused = tempfile.TemporaryDirectory(prefix="probe-", dir=environment.scratch)
-            files, paths = "local", (stack.enter_context(unused),) * 2
-        store, run, update = environment.store, subjob.run, subjob.update
-        folder = named = outputs.open_output(files, paths[0], store, run, update=update)
-        if subjob.spec.outputs and paths[1] != paths[0]:
-            named = outputs.open_output(files, paths[1], store, run, update=update)
-        yield stack.enter_context(
-            AttemptOutput(subjob, task_spec.attempt, folder, named, environment.scratch)
-        )
-
-
 def _sample(task: AttemptContext) -> tuple[Piece, ...]:
     """Run a task of the sampling before a total order."""
     if isinstance(task.task_spec, MapTask):
@@ -203,15 +193,16 @@ def _count_output(
 
 def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...]:
     """Store the pairs of a map task, as pieces or as output."""
-    if task.step.reducer is None:
+    step, reducers = task.step, task.subjob.reducers
+    if step.reducer is None:
         task.output.write(pairs, output_types.encoder_factory(task))
         return ()
-    partitioner = shuffle_io.make_partitioner(task.step, task.subjob.reducers)
-    if task.step.total_order and task.subjob.reducers > 1:
+    partitioner = shuffle_io.make_partitioner(step, reducers)
+    if step.total_order and reducers > 1:
         partitioner = totalorder.range_partitioner(task)
-    combiner = task.step.combiner
+    combiner = step.combiner
     assert not isinstance(combiner, str)  # a `Step` replaces names by classes
-    partitioning = shuffle.Partitioning(task.subjob.reducers, partitioner, task.step.group_key)
+    partitioning = shuffle.Partitioning(reducers, partitioner, step.group_key)
     pairs = output_types.noted(task, pairs)
     return shuffle_io.store_map_output(task, pairs, partitioning, combiner)
 

@@ -71,8 +71,9 @@ def noted(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
 def warnings(task: AttemptContext) -> tuple[Note, ...]:
     """Of the columns of a dataset whose rows have lost some of their meaning."""
     context = task.context
-    seen = KnownTypes(context.input_types, context.returned_types).text
-    if context.output_types is None or not seen:
+    if context.output_types is None:
+        return ()
+    if not (seen := KnownTypes(context.input_types, context.returned_types).text):
         return ()
     losses = dict(_types().merged(seen).losses)
     if isinstance(task.task_spec, MapTask) and task.step.reducer is not None:

@@ -48,8 +48,8 @@ def store_map_output(
         collector.collect(pairs)
         pieces = _add_types(collector.finish(), output_types.for_reducers(task), writer)
     pieces = sink.finish(pieces, task.subjob.attached_bytes)
-    output_bytes = sum(piece.size_bytes for piece in pieces)
-    task.counters.update(map_output_bytes=output_bytes, shuffle_bytes=sink.stored_bytes)
+    task.counters["map_output_bytes"] += sum(piece.size_bytes for piece in pieces)
+    task.counters["shuffle_bytes"] += sink.stored_bytes
     task.counters.update(collector.counters)
     return pieces
 
@@ -76,9 +76,9 @@ def _make_collector(
     combiner: Callable[..., Any] | None,
 ) -> contract.Collector:
     """Make the collector for lines, tables or pairs."""
-    bound = task.subjob.spec.memory_bytes
+    bound, ordering = task.subjob.spec.memory_bytes, task.ordering
     combine: Any = _make_combiner(combiner, task.context)
-    if can_be_sorted(pairs) and task.ordering == PLAIN and _preserves_form(combiner, pairs.form):
+    if can_be_sorted(pairs) and ordering == PLAIN and _preserves_form(combiner, pairs.form):
         assert combine is None or isinstance(combine, shuffle.CombineAll)
         sorting = LineCollector(
             writer,
@@ -91,15 +91,16 @@ def _make_collector(
         task.context.ending.callback(sorting.close)
         return sorting
     # The values of a sample are weights, which the step's reducer never gets.
-    if combiner is None and not task.ordering.sort_values and not task.subjob.sampling:
+    if combiner is None and not ordering.sort_values and not task.subjob.sampling:
         combine = shuffle.partial_aggregation(task.step.reducer)
-    collector = Collector(writer, partitioning, combine, task.ordering, bound)
+    collector = Collector(writer, partitioning, combine, ordering, bound)
     if isinstance(pairs, TableStream):
-        return ItemCollector(writer, partitioning, task.ordering, collector)
+        return ItemCollector(writer, partitioning, ordering, collector)
+    if not (isinstance(pairs, shuffle.Results) and ordering == PLAIN and has_kernels()):
+        return collector
     aggregate = shuffle.aggregate_of(task.step.reducer, combiner)
     has_combiner = combiner is not None
-    has_tables = isinstance(pairs, shuffle.Results) and task.ordering == PLAIN and has_kernels()
-    if not has_tables or (has_combiner and aggregate is None):
+    if has_combiner and aggregate is None:
         return collector
     from mapreduce.data.shuffle.tables.collector import TableCollector  # it needs pyarrow
 

@@ -119,8 +119,8 @@ def _plainly_takes(method: Callable[..., Any], count: int) -> bool:
     """True if `method` certainly takes `count` arguments, without computing its signature, which
     would take longer than the rest of a small task. False if that is not clear."""
     if isinstance(method, type):
-        own = ("__init__", "__new__")
-        is_bare = all(getattr(method, name) is getattr(object, name) for name in own)
+        kind: Any = method
+        is_bare = kind.__init__ is object.__init__ and kind.__new__ is object.__new__
         return is_bare and type(method) is type and count == 0
     function = getattr(method, "__func__", method)
     code = getattr(function, "__code__", None)

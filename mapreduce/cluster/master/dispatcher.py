@@ -183,7 +183,9 @@ class Dispatcher:
         self._work.spawn(run)
 
     def mailbox(self, worker: str) -> Mailbox:
-        return self.mailboxes.setdefault(worker, Mailbox())
+        if worker not in self.mailboxes:
+            self.mailboxes[worker] = Mailbox()
+        return self.mailboxes[worker]
 
     def save(self, name: str) -> bool:
         """Save the current record of a job. Returns False if the job was removed."""

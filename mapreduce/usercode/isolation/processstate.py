@@ -131,7 +131,7 @@ def _set_of_sys(values: tuple[Any, ...]) -> None:
 
 
 def _filters() -> list[Any]:
-    return cast(list[Any], warnings.filters)
+    return cast("list[Any]", warnings.filters)
 
 
 def _merged_filters(old: list[Any], new: list[Any]) -> list[Any]:

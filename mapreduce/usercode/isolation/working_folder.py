@@ -17,14 +17,15 @@ def current_folder() -> str:
 def working_in(folder: str) -> Iterator[None]:
     """Like `contextlib.chdir`, but stays where it is if this machine does not have a folder."""
     before = current_folder()
-    _change_to(folder)
+    if folder != before:
+        _change_to(folder)
     try:
         yield
     finally:
-        _change_to(before)
+        if current_folder() != before:
+            _change_to(before)
 
 
 def _change_to(folder: str) -> None:
-    if folder != current_folder():
-        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
-            os.chdir(folder)
+    with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+        os.chdir(folder)

@@ -57,7 +57,6 @@ class Collector:
         self._fold = self.combine if isinstance(self.combine, Fold) else None
         self._on_bytes = core.IS_COMPILED
         self._continues_run = False
-        self._held = self._make_buffer()
 
     def collect(self, pairs: Iterable[Pair]) -> None:
         """Collect all pairs. Raises `BadPair` for what is not a pair, or has no hashable key."""
@@ -78,7 +77,9 @@ class Collector:
         self._write_run()
         return self.writer.pieces
 
-    def _make_buffer(self) -> PairBuffer:
+    @functools.cached_property
+    def _held(self) -> PairBuffer:
+        """The buffer of the current run. It is made at its first use, so none follows the last."""
         # A `CombineAll` gets all keys in order, and its results may have other keys.
         partitioning = (
             Partitioning(1) if isinstance(self.combine, CombineAll) else self.partitioning
@@ -95,7 +96,7 @@ class Collector:
     def _hand_over(self, on_bytes: Any) -> None:
         """Go on with objects, as if the task had begun with them."""
         self._on_bytes = False
-        self._held = self._make_buffer()
+        del self._held
         if isinstance(self._held, ChunkBuffer):
             self._held.take_over(on_bytes)
         else:
@@ -144,7 +145,7 @@ class Collector:
         except BadPair as error:
             error.late()
             raise
-        self._held = self._make_buffer()
+        del self._held
 
     def _write_combined(self, combine: CombineAll) -> None:
         """Write the combiner's results for all groups."""
