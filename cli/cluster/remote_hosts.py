@@ -8,7 +8,7 @@ connection stops its new servers on its own.
 import re
 import shlex
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
@@ -42,10 +42,10 @@ fi
 def up(config: ClusterConfig, copy: bool, say: Say) -> None:
     """Start the servers of all hosts. A different cluster.ini on a host, or another key of the
     servers, is an error, or is replaced with `copy`."""
-    _on_all(config, lambda host: prepare(config, host, copy, say))
+    on_hosts(config.hosts, lambda host: prepare(config, host, copy, say))
     started: dict[str, list[str]] = {host.name: [] for host in config.hosts}
     try:
-        _on_all(config, lambda host: _start(config, host, started[host.name], say))
+        on_hosts(config.hosts, lambda host: _start(config, host, started[host.name], say))
     except BaseException:
         with ending.held_back():
             _stop_again(config, started, say)
@@ -55,7 +55,9 @@ def up(config: ClusterConfig, copy: bool, say: Say) -> None:
 
 def down(config: ClusterConfig, say: Say) -> None:
     """Stop what `up` started, on all hosts that can be reached; then raise if one could not."""
-    _on_all(config, lambda host: _checked(host, "down", command(config, host, "down", say=say)))
+    on_hosts(
+        config.hosts, lambda host: _checked(host, "down", command(config, host, "down", say=say))
+    )
 
 
 def prepare(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> None:
@@ -83,7 +85,7 @@ def prepare(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> No
 
 
 def copy_key(config: ClusterConfig, say: Say) -> None:
-    _on_all(config, lambda host: _place_key(config, host, True, say))
+    on_hosts(config.hosts, lambda host: _place_key(config, host, True, say))
 
 
 def _place_key(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> None:
@@ -148,7 +150,7 @@ def _stop_again(config: ClusterConfig, started: Mapping[str, list[str]], say: Sa
         _checked(host, "down", ended)
 
     try:
-        _on_all(config, stop)
+        on_hosts(config.hosts, stop)
     except CommandError as failure:
         say(f"some of the started servers could not be stopped again:\n{failure.message}")
 
@@ -197,10 +199,10 @@ def _mapreduce(host: HostConfig) -> str:
     return f"{ssh.shell_path(host.python)} -P -m mapreduce" if host.python else "mapreduce"
 
 
-def _on_all(config: ClusterConfig, work: Callable[[HostConfig], None]) -> None:
-    """Call `work` for all hosts in parallel; then raise all failures as one error."""
-    with ThreadPoolExecutor(len(config.hosts)) as threads:
-        futures = [threads.submit(work, host) for host in config.hosts]
+def on_hosts(hosts: Collection[HostConfig], work: Callable[[HostConfig], None]) -> None:
+    """Call `work` for all `hosts` in parallel; then raise all failures as one error."""
+    with ThreadPoolExecutor(len(hosts)) as threads:
+        futures = [threads.submit(work, host) for host in hosts]
         try:
             wait(futures)
         except KeyboardInterrupt:

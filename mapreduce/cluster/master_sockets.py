@@ -29,6 +29,9 @@ HANDSHAKE_ROUND_TRIPS = 3
 """From a greeting to the first answer."""
 FORWARDING_S = 1.0
 """What a standby gets for a forwarded call, besides the leader's time."""
+CALLS_OF_ANY_RELEASE = ("leader", "await_workers", "drain_worker")
+"""These name no protocol, because `status`, `up` and `restart` need them during an upgrade. Like
+all plain zerorpc calls, they keep their arguments and the fields of their results."""
 
 Result = TypeVar("Result")
 
@@ -116,15 +119,14 @@ class MasterSockets:
     def call(self, address: str, timeout_s: float, method: str, args: tuple[object, ...]) -> Any:
         """Call a method of a master; returns or raises what it does."""
         timeout_s += HANDSHAKE_ROUND_TRIPS * self._greeting_s.get(address, 0.0)
-        # Any release may ask which master leads: `mapreduce status` shows the versions with it.
-        protocols = () if method == "leader" else release.CLIENT_TO_MASTER
+        protocols = () if method in CALLS_OF_ANY_RELEASE else release.CLIENT_TO_MASTER
         while True:
             client = self._client(address, timeout_s)
             try:
-                if protocols and client not in self._checked:
+                if method != "leader" and client not in self._checked:
                     _check_release(address, client("leader", timeout_s=timeout_s))
                 answer = client(method, *args, timeout_s=timeout_s, protocols=protocols)
-                if protocols or "protocols" in answer:
+                if method != "leader" or "protocols" in answer:
                     self._checked.add(client)
             except rpc.HandshakeFailed:  # the master may have another key, which the next one tries
                 client.close()

@@ -24,6 +24,7 @@ class Release:
     """The packages in the folder `sources`."""
 
     def __init__(self, sources: Path) -> None:
+        self.sources = sources
         self.examples = sources / "examples"
         self._environment = {**os.environ, "PYTHONPATH": str(sources)}
 

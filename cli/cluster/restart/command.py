@@ -35,7 +35,8 @@ from mapreduce.terminal import safe_text
 @click.option(
     "--allow-pause",
     is_flag=True,
-    help="Also restart servers that the cluster can't spare, such as its only master.",
+    help="Also restart servers that the cluster can't spare, such as its only master, and let "
+    "running jobs pause for an upgrade.",
 )
 @click.option(
     "--drain",
@@ -75,9 +76,12 @@ def restart(
     go on.
 
     Before it stops anything, it checks that the cluster is healthy, and that the installed release
-    has the protocol numbers of the running servers. If the cluster can't spare a whole host, as on
-    a single machine, that host's servers are restarted one by one. The leading master comes last,
-    and hands over first.
+    works with the running nodes. If the cluster can't spare a whole host, as on a single machine,
+    that host's servers are restarted one by one. The leading master comes last, and hands over
+    first.
+
+    If the release has a higher `job` or `worker` protocol number, nodes and gateways come first,
+    and then all masters and workers together. While jobs run, that needs --allow-pause.
 
     After each step it waits until the nodes have received the writes that they missed, the masters
     follow the leader's log, and the workers are registered. At the first problem it stops, and says
@@ -161,7 +165,7 @@ class _Progress:
     def as_json(self, rolling: RollingRestart) -> dict[str, Any]:
         steps = [
             {
-                "host": step.host,
+                "host": ", ".join(step.hosts),
                 "servers": [server.label for server in step.servers],
                 "pause": step.pause or None,
                 "state": self._state_of(index),
@@ -173,6 +177,7 @@ class _Progress:
             "installed": versions,
             "steps": steps,
             "joined_workers": rolling.joined_workers,
+            "left_out": [server.label for server in rolling.left_out],
             "problem": self.problem or None,
         }
 
@@ -184,33 +189,59 @@ def _run(
     if not check:
         rolling.check_started_by_up()
     steps = progress.steps = rolling.steps()
+    if rolling.changes:
+        say(
+            f"the protocols change ({', '.join(map(str, rolling.changes))}), so all masters and "
+            "workers must be restarted together, after the nodes and gateways; from then on, "
+            "programs that run jobs need the new release"
+        )
     if check:
-        say("all servers have caught up; a restart has these steps:")
+        checked = "nodes and gateways" if rolling.changes else "servers"
+        say(f"all {checked} have caught up; a restart has these steps:")
         for step in steps:
             say(f"  {step}" + (f" (a pause: {step.pause})" if step.pause else ""))
         return
     if not allow_pause:
-        _refuse_pauses(steps)
+        _refuse_pauses(rolling, steps)
     for step in steps:
+        if not allow_pause:
+            _refuse_pauses(rolling, [step])  # a job may have started meanwhile
         began_at = time.monotonic()
         progress.begun += 1
-        version = rolling.installed[step.host].version
+        version = rolling.installed[step.hosts[0]].version
         say(f"step {progress.begun} of {len(steps)}: {step}, with release {version}")
         rolling.perform(step)
         progress.done += 1
         say(f"  caught up after {time.monotonic() - began_at:.0f} s")
     say("all steps are done")
-    if rolling.joined_workers:
-        say(
-            "these workers are not in cluster.ini; drain them, and start them again on their "
-            f"machines: {', '.join(rolling.joined_workers)}"
+    _say_what_remains(rolling, say)
+
+
+def _refuse_pauses(rolling: RollingRestart, steps: Sequence[Step]) -> None:
+    pauses = [
+        f"\n  without {step}, {step.pause}" for step in steps if step.pause and not step.is_joint
+    ]
+    cost = "requests may fail for some seconds, and " if pauses else ""
+    if any(step.is_joint for step in steps) and (jobs := rolling.running_jobs()):
+        pauses.append(f"\n  these jobs would pause, unless you let them end: {', '.join(jobs)}")
+    if pauses:
+        raise CommandError(
+            f"this cluster can't be restarted without a pause:{''.join(pauses)}\n"
+            f"--allow-pause restarts it anyway: {cost}running jobs go on afterwards"
         )
 
 
-def _refuse_pauses(steps: Sequence[Step]) -> None:
-    if pauses := [f"\n  without {step}, {step.pause}" for step in steps if step.pause]:
-        raise CommandError(
-            f"this cluster can't be restarted without a pause:{''.join(pauses)}\n"
-            "--allow-pause restarts it anyway: requests may fail for some seconds, and running "
-            "jobs go on afterwards"
+def _say_what_remains(rolling: RollingRestart, say: Say) -> None:
+    if rolling.left_out:
+        labels = " ".join(server.label for server in rolling.left_out)
+        say(
+            "masters and workers were not restarted, because other hosts have some too. When the "
+            "nodes of all hosts are done, stop them on every host, here with "
+            f"`mapreduce down {labels}`; then run `mapreduce up --host NAME` on each"
+        )
+    if rolling.joined_workers:
+        first = "upgrade them, as the new masters refuse them" if rolling.changes else "drain them"
+        say(
+            f"these workers are not in cluster.ini; {first}, and start them again on their "
+            f"machines: {', '.join(rolling.joined_workers)}"
         )

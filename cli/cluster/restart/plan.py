@@ -5,6 +5,9 @@ from typing import NamedTuple
 
 from mapreduce.cluster.launch.cluster_processes import Server
 
+STORE_KINDS = ("node", "s3")
+"""The other servers are masters, or talk to them."""
+
 
 class Quorums(NamedTuple):
     """What the cluster has, and how much of it must stay up."""
@@ -37,15 +40,30 @@ class Quorums(NamedTuple):
 
 
 class Step(NamedTuple):
-    """Servers of one host that are restarted together."""
+    """Servers that are restarted together."""
 
-    host: str
     servers: tuple[Server, ...]
     pause: str = ""
     """What stops working meanwhile; "" if nothing does."""
+    is_joint: bool = False
+    """True for a `joint_step`. Any other has servers of one host."""
+
+    @property
+    def hosts(self) -> list[str]:
+        return list(dict.fromkeys(server.host for server in self.servers))
+
+    def servers_on(self, host: str) -> list[Server]:
+        return [server for server in self.servers if server.host == host]
+
+    def waves(self) -> list[list[str]]:
+        """The groups of hosts that restart in parallel. Those with masters come last: if the step
+        is interrupted, only a master of the old release shows that it must be repeated."""
+        last = [host for host in self.hosts if names_of("master", self.servers_on(host))]
+        first = [host for host in self.hosts if host not in last]
+        return [wave for wave in (first, last) if wave]
 
     def __str__(self) -> str:
-        return f"{', '.join(map(str, self.servers))} on {self.host}"
+        return f"{', '.join(map(str, self.servers))} on {', '.join(self.hosts)}"
 
 
 def steps(servers: Sequence[Server], quorums: Quorums, leader: str) -> list[Step]:
@@ -61,12 +79,25 @@ def steps(servers: Sequence[Server], quorums: Quorums, leader: str) -> list[Step
 
 
 def _steps_of_host(servers: Sequence[Server], quorums: Quorums, leader: str) -> Iterator[Step]:
-    host = servers[0].host
     if not quorums.pause_without(servers):
-        yield Step(host, tuple(servers))
+        yield Step(tuple(servers))
         return
     for server in sorted(servers, key=lambda one: leader in names_of("master", [one])):
-        yield Step(host, (server,), quorums.pause_without([server]))
+        yield Step((server,), quorums.pause_without([server]))
+
+
+def joint_step(servers: Collection[Server]) -> Step:
+    """The step for the masters, workers and dashboard of all hosts, if their protocols change.
+
+    Those of two releases refuse each other. So to them the step is a partition of the network, in
+    which at most one side has a leader.
+    """
+    together = tuple(server for server in servers if server.kind not in STORE_KINDS)
+    return Step(together, "jobs pause, and new ones are refused", is_joint=True)
+
+
+def of_store(servers: Collection[Server]) -> list[Server]:
+    return [server for server in servers if server.kind in STORE_KINDS]
 
 
 def names_of(kind: str, servers: Collection[Server]) -> set[str]:

@@ -4,24 +4,26 @@ import contextlib
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from dynamo import release
+from dynamo.cli.cluster import remote_hosts
 from dynamo.cli.cluster.restart import health, plan
 from dynamo.cli.cluster.restart.health import Health
 from dynamo.cli.cluster.restart.hosts import Host, Inventory
 from dynamo.cli.cluster.restart.plan import Step
+from dynamo.cli.cluster.restart.upgrade import MANUAL, Change, check_protocols
 from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs.control import still_busy
 from dynamo.cli.store.ring import newest_ring
-from dynamo.config import ClusterConfig
+from dynamo.config import ClusterConfig, HostConfig
 from dynamo.errors import DynamoError
 from dynamo.store import Store
+from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
-from mapreduce.cluster.launch.cluster_processes import Say, servers
+from mapreduce.cluster.launch.cluster_processes import Say, Server, servers
+from mapreduce.scheduling.events import JobState
 
 POLL_S = 0.5
 PROGRESS_S = 5.0
 """How often a wait says what it waits for."""
-MANUAL = "docs/operating/upgrading.md"
 
 
 class RollingRestart:
@@ -45,6 +47,10 @@ class RollingRestart:
         """By host."""
         self.joined_workers: list[str] = []
         """The workers that are up, but not in cluster.ini. They are not restarted."""
+        self.changes: list[Change] = []
+        """If there are any, masters and workers must be restarted together."""
+        self.left_out: list[Server] = []
+        """Those on `hosts` that could be restarted only together with those of other hosts."""
         self._servers = servers(config)
 
     def _observe(self) -> Health:
@@ -80,7 +86,12 @@ class RollingRestart:
 
     def steps(self) -> list[Step]:
         """Wait until the cluster is healthy, and plan its restart."""
-        found = self._await_health("the cluster is not healthy")
+
+        def problems_in(found: Health) -> list[str]:
+            self.changes = check_protocols(self.installed, found)
+            return found.problems(self._needed())
+
+        found = self._await(problems_in, "the cluster is not healthy")
         known = plan.names_of("worker", self._servers)
         self.joined_workers = sorted(found.of_kind("worker").keys() - known)
         reply, _ = newest_ring(self._config)
@@ -91,7 +102,21 @@ class RollingRestart:
             workers=found.of_kind("worker"),
         )
         ours = [server for server in self._servers if server.host in self._hosts]
-        return plan.steps(ours, quorums, found.leader)
+        if not self.changes:
+            return plan.steps(ours, quorums, found.leader)
+        steps = plan.steps(plan.of_store(ours), quorums, found.leader)
+        steps = [step for step in steps if self._outdated(step, found)]
+        joint = plan.joint_step(self._servers)
+        if self._hosts.keys() >= {*joint.hosts}:
+            return [*steps, joint]
+        self.left_out = [server for server in joint.servers if server in ours]
+        return steps
+
+    def running_jobs(self) -> list[str]:
+        """By the records that the masters have stored: later releases can read them, and that needs
+        no leader."""
+        jobs = records.load(self._store).values()
+        return sorted(job.name for job in jobs if job.state is JobState.RUNNING)
 
     # One step ------------------------------------------------------------------------------------
 
@@ -99,16 +124,36 @@ class RollingRestart:
         """Restart the servers of `step`, and wait until they have caught up."""
         if not step.pause:
             self._hand_over(plan.names_of("master", step.servers))
-        with self._drained(plan.names_of("worker", step.servers)):
+        workers = plan.names_of("worker", step.servers)
+        if step.is_joint:
+            workers.intersection_update(self._observe().of_kind("worker"))
+        with self._drained(workers):
             self._await_health("the cluster is no longer healthy")
-            for line in self._hosts[step.host].restart(step.servers):
-                if "already running" not in line:
-                    self._say(f"  {line}")
-        version = self.installed[step.host].version
+            self._restart(step)
+        needed = self._servers if step.is_joint else self._needed()
         self._await(
-            lambda found: found.problems(self._servers) + found.outdated(step.servers, version),
+            lambda found: found.problems(needed) + self._outdated(step, found),
             "the cluster has not caught up",
         )
+
+    def _restart(self, step: Step) -> None:
+        def restart_on(host: HostConfig) -> None:
+            for line in self._hosts[host.name].restart(step.servers_on(host.name)):
+                if "already running" not in line:
+                    self._say(f"  {line}")
+
+        if len(step.hosts) == 1:  # without a thread, for which Ctrl-C would have to wait
+            restart_on(self._config.host(step.hosts[0]))
+            return
+        for wave in step.waves():
+            remote_hosts.on_hosts([self._config.host(name) for name in wave], restart_on)
+
+    def _outdated(self, step: Step, found: Health) -> list[str]:
+        return [
+            problem
+            for host in step.hosts
+            for problem in found.outdated(step.servers_on(host), self.installed[host].version)
+        ]
 
     def _hand_over(self, stopping: Collection[str]) -> None:
         """Make sure that none of the masters `stopping` leads."""
@@ -164,8 +209,13 @@ class RollingRestart:
 
     # Waiting -------------------------------------------------------------------------------------
 
+    def _needed(self) -> list[Server]:
+        """The servers that must be healthy between steps. After an interrupted joint step, masters
+        and workers can't be until it is repeated."""
+        return plan.of_store(self._servers) if self.changes else self._servers
+
     def _await_health(self, failure: str) -> Health:
-        return self._await(lambda found: found.problems(self._servers), failure)
+        return self._await(lambda found: found.problems(self._needed()), failure)
 
     def _await(self, problems_in: Callable[[Health], list[str]], failure: str) -> Health:
         """The first state of the cluster without problems."""
@@ -181,29 +231,3 @@ class RollingRestart:
                 self._say(f"  waiting: {problems[0]}{more}")
             time.sleep(POLL_S)
         return found
-
-
-def check_protocols(installed: Mapping[str, Inventory], found: Health) -> None:
-    """Raise if a host's installed release has other protocol numbers than a running server."""
-    for host, inventory in installed.items():
-        for (kind, name), status in found.statuses.items():
-            if kind not in ("node", "master"):  # masters accept no worker with another number
-                continue
-            running = status.get("protocols", {})
-            needs_stop = f"this upgrade needs a stop: release {inventory.version} on {host}"
-            advice = f"Use `mapreduce down` and `mapreduce up`, as {MANUAL} describes"
-            if not running:
-                raise CommandError(
-                    f"{needs_stop} does not work with {kind} {name}, which runs "
-                    f"{release.BEFORE_NUMBERS}. {advice}"
-                )
-            differing = [
-                f"{protocol} {running.get(protocol, 'none')} -> {number}"
-                for protocol, number in inventory.protocols.items()
-                if running.get(protocol) != number
-            ]
-            if differing:
-                raise CommandError(
-                    f"{needs_stop} has other protocol numbers than the running {kind} {name} "
-                    f"({', '.join(differing)}). {advice}"
-                )

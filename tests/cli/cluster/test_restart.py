@@ -14,7 +14,7 @@ from click.testing import CliRunner, Result
 from dynamo import release
 from dynamo.cli.cluster.restart import hosts, plan
 from dynamo.cli.cluster.restart.health import Health
-from dynamo.cli.cluster.restart.rolling import check_protocols
+from dynamo.cli.cluster.restart.upgrade import check_protocols
 from dynamo.cli.errors import CommandError
 from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig
@@ -87,6 +87,14 @@ def test_a_worker_that_has_joined_can_stand_in_for_the_only_other() -> None:
     assert planned({"a": "w1"}, [], joined="laptop") == ["w1"]
 
 
+def test_the_joint_step_leaves_the_store_alone_and_takes_the_hosts_of_masters_last() -> None:
+    layout = {"a": "node master worker", "b": "worker", "c": "master", "d": "node s3", "e": "ui"}
+    servers = [Server(kind, host, host) for host in layout for kind in layout[host].split()]
+    step = plan.joint_step(servers)
+    assert {server.kind for server in step.servers} == {"master", "worker", "ui"}
+    assert step.waves() == [["b", "e"], ["a", "c"]]
+
+
 # Commands on a cluster with one server of each kind ----------------------------------------------
 
 
@@ -156,12 +164,13 @@ def test_workers_that_cluster_ini_does_not_have_are_named(config: ClusterConfig)
 
 
 @pytest.mark.slow
-def test_other_protocol_numbers_need_a_stop(config: ClusterConfig, monkeypatch) -> None:
+def test_other_numbers_of_the_store_and_lower_ones_of_jobs_need_a_stop(config, monkeypatch) -> None:
     for protocol, number in dict(release.PROTOCOLS).items():
+        other = number + 1 if protocol in release.NODE_TO_NODE else number - 1
         with monkeypatch.context() as installed:
-            installed.setitem(release.PROTOCOLS, protocol, number + 1)
+            installed.setitem(release.PROTOCOLS, protocol, other)
             message = refused(config, "this upgrade needs a stop", "--allow-pause")
-        assert f"({protocol} {number} -> {number + 1})" in message
+        assert f"({protocol} {number} -> {other})" in message
 
 
 @pytest.mark.slow

@@ -1,0 +1,64 @@
+"""What a restart can do, by the protocol numbers of the installed release and the running servers.
+
+all are equal                  any server can be restarted alone
+`job` or `worker` has risen    nodes and gateways can; masters and workers must change together
+anything else                  the cluster must stop
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from dynamo import release
+from dynamo.cli.cluster.restart.health import Health
+from dynamo.cli.cluster.restart.hosts import Inventory
+from dynamo.cli.errors import CommandError
+
+MANUAL = "docs/operating/upgrading.md"
+PROTOCOLS_OF = {"node": release.NODE_TO_NODE, "master": tuple(release.PROTOCOLS)}
+"""Workers are not asked: masters accept none with other numbers."""
+
+
+class Change(NamedTuple):
+    """A protocol whose number differs."""
+
+    protocol: str
+    running: int
+    installed: int
+
+    def __str__(self) -> str:
+        return f"{self.protocol} {self.running or 'none'} -> {self.installed}"
+
+    @property
+    def needs_stop(self) -> bool:
+        """A release continues the jobs of earlier ones, but not those of later ones."""
+        return self.protocol not in release.SERVER_TO_MASTER or self.installed < self.running
+
+
+def check_protocols(installed: Mapping[str, Inventory], found: Health) -> list[Change]:
+    """The changes for which masters and workers must be restarted together. Raises `CommandError`
+    if the release that is installed on a host needs a stop."""
+    changes = (_check_host(host, inventory, found) for host, inventory in installed.items())
+    return sorted({change for of_host in changes for change in of_host})
+
+
+def _check_host(host: str, inventory: Inventory, found: Health) -> Iterator[Change]:
+    def refusal(reason: str) -> CommandError:
+        return CommandError(
+            f"this upgrade needs a stop: release {inventory.version} on {host} {reason}. "
+            f"Use `mapreduce down` and `mapreduce up`, as {MANUAL} describes"
+        )
+
+    for kind, protocols in PROTOCOLS_OF.items():
+        for name, status in found.of_kind(kind).items():
+            server = f"{kind} {name}"
+            if not (running := status.get("protocols")):
+                raise refusal(f"does not work with {server}, which runs {release.BEFORE_NUMBERS}")
+            changes = [
+                Change(protocol, running.get(protocol, 0), number)
+                for protocol, number in inventory.protocols.items()
+                if protocol in protocols and running.get(protocol) != number
+            ]
+            if any(change.needs_stop for change in changes):
+                listed = ", ".join(map(str, changes))
+                raise refusal(f"has other protocol numbers than the running {server} ({listed})")
+            yield from changes
