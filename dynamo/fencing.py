@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from dynamo.errors import BatchFailed, Overtaken, RequestError
 from dynamo.files.catalog import calls
 from dynamo.options import Listing, PutOptions, ReadOptions
-from dynamo.store import Reading, Store, Written
+from dynamo.store import Dropped, Reading, Store, Written
 from dynamo.values.versions import Siblings
 
 STEP_S = 2e-6
@@ -105,6 +105,13 @@ class FencedStore(Store):
         if failed:
             raise BatchFailed("delete" if None in items.values() else "put", done, failed)
         return done
+
+    def _drop_ephemeral(self, prefix: str) -> Dropped | None:
+        """A drop has no time, so a late one also takes what a successor has put. The confirmation
+        only ensures that every successor finds what this writer has stored before: that must tell
+        it not to use the prefix."""
+        self.confirmed_time()
+        return self._store._drop_ephemeral(prefix)
 
     def _swap(self, key: str, version: str, value: bytes | None, options: PutOptions) -> str:
         raise RequestError(

@@ -23,6 +23,9 @@ signatures of calls with a recorded copy for each number. Its failure names the 
 - Any other change needs a new number: a field that is removed, renamed, moved or required, another
   type or default, a new message, task, call, argument or member of an enum. So does a new field of
   a `NamedTuple`, which msgspec would refuse, or of a value whose bytes are hashed or compared.
+- But an addition needs no new number if a test with the real earlier release shows that both sides
+  stay correct without it. Name that test in `tests/protocols/additions.py`. The newer side must ask
+  whether the other has the addition, not which version it runs: see `GetRingReply.can_drop`.
 
 **What no test can see.** Raise the number yourself if you change
 
@@ -32,9 +35,6 @@ signatures of calls with a recorded copy for each number. Its failure names the 
 - a hash, for other keys than the few samples in the record;
 - the name, module or attributes of a class or function of ours that the pickle of a job can refer
   to, such as the operations of a `Dataset`, or the steps that a pipeline compiles to (`job`).
-
-An exception: `Person.access_key` got the buckets of tools without a new number. 0.2.0 stores that
-string unchanged and refuses its credentials, so a number would protect nothing.
 
 A new number only keeps running processes apart. Data that an earlier release has stored must still
 be readable.

@@ -80,6 +80,15 @@ class Sightings(msgspec.Struct, frozen=True):
     """The clients that are connected but don't call, as after Ctrl-Z or while a machine sleeps."""
 
 
+class Dropped(msgspec.Struct, frozen=True):
+    """The result of `drop_ephemeral`."""
+
+    copies: int
+    """On the members that have confirmed it."""
+    is_confirmed: bool
+    """True if all have."""
+
+
 class Store:
     """The interface of the key-value store. `dynamo.Client` implements it for a cluster, and
     `MemoryStore` for tests. All methods are thread-safe.
@@ -352,6 +361,9 @@ class Store:
     def _proposed_values(self, prefix: str) -> Iterator[bytes]:
         return iter(())
 
+    def _drop_ephemeral(self, prefix: str) -> Dropped | None:
+        return None
+
     def _read(self, key: str, options: ReadOptions) -> Reading:
         raise NotImplementedError
 
@@ -446,6 +458,17 @@ def proposed_values(store: Store, prefix: str) -> Iterator[bytes]:
     """The values that unfinished compare-and-sets may still give to keys with `prefix`. Raises
     `Unreachable` unless all nodes answer that the store was given."""
     return store._proposed_values(prefix)
+
+
+def drop_ephemeral(store: Store, prefix: str) -> Dropped | None:
+    """Remove the ephemeral values of all keys with `prefix`, without tombstones. Only servers may.
+    Returns None, and removes nothing, if the store or a node that answers can't do that.
+
+    A drop is not ordered with writes: it may take a later put, and miss an earlier one that is
+    still in flight. Use it only for keys that will never be needed again.
+    """
+    check_key(prefix)
+    return store._drop_ephemeral(prefix)
 
 
 def _each_once(entries: Iterable[tuple[str, bytes]], last: str) -> Iterator[tuple[str, bytes]]:
@@ -551,6 +574,14 @@ class MemoryStore(Store):
                 copy, context, actor, value, written_at, options.expires_at(now)
             )
         return Written(("memory",))
+
+    def _drop_ephemeral(self, prefix: str) -> Dropped | None:
+        with self._lock:
+            keys = [key for key in self._copies if key.startswith(prefix)]
+            ephemeral = [key for key in keys if versions.is_ephemeral(self._copies[key])]
+            for key in ephemeral:
+                del self._copies[key]
+        return Dropped(len(ephemeral), is_confirmed=True)
 
     def _read_current(
         self, key: str, settle: bool, timeout_s: float | None

@@ -11,6 +11,7 @@ import sys
 
 import msgspec
 
+from dynamo.net.client import dropping
 from dynamo.net.transport import link
 from dynamo.protocol.cluster import disk_watch
 from mapreduce.cluster.master import server as master
@@ -33,7 +34,7 @@ def main(module: str) -> None:
 
     serve, master.serve = master.serve, serve_master
     link.SILENCE_S = link.MEMBER_SILENCE_S = worker.ANSWER_TIMEOUT_S = PATIENCE_S
-    disk_watch.OVERDUE_S = PATIENCE_S
+    disk_watch.OVERDUE_S = dropping.SILENCE_S = PATIENCE_S
     sys.modules.pop(module, None)
     runpy.run_module(module, run_name="__main__", alter_sys=True)
 

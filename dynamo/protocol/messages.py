@@ -14,8 +14,8 @@ by an `ErrorReply`, and get any number of `Progress` before its reply.
 
 Clients send Put, Get, ListKeys and GetRing; a node without the keys forwards them to one that has
 them. Commands of operators send GetCluster, StageChange, ClearPlan and CommitPlan, FetchHints
-(`dynamo explain`), DropCorrupt and GiveUpPartitions (`dynamo give-up`). All others travel between
-nodes only.
+(`dynamo explain`), DropCorrupt and GiveUpPartitions (`dynamo give-up`). Masters send DropEphemeral.
+All others travel between nodes only.
 
 These messages carry a *batch*, one or more keys that the same nodes store: Put and StoreCopies keys
 with the same owners, Get and FetchCopies keys of one partition.
@@ -251,10 +251,25 @@ class GetRingReply(Reply, frozen=True):
     lists: Lists = ()
     node: str = ""
     """The node that answers. A client may know it by another address, that of a tunnel."""
+    can_drop: bool = False
+    """That node knows `DropEphemeral`; one of 0.2.0 does not."""
 
     @property
     def ring(self) -> Ring:
         return Ring(self.owners, self.epoch, self.lists, self.n)
+
+
+class DropEphemeral(Request, frozen=True):
+    """Drop the receiver's ephemeral copies and hints of the keys that begin with `prefix`."""
+
+    prefix: str
+
+
+class DropEphemeralReply(Reply, frozen=True):
+    copies: int
+    """How many were dropped, including hints."""
+    members: tuple[str, ...]
+    """As the node knows them. The caller may not have heard of one that has just joined."""
 
 
 class ErrorReason(StrEnum):
@@ -491,7 +506,8 @@ class RequestLost(Reply, frozen=True):
 
 class Progress(Reply, frozen=True):
     """The request `id` is not answered yet because a link is slow, and bytes are moving on that.
-    From the requester's own driver, or from a coordinator that waits for such a link."""
+    From the requester's own driver, or from a coordinator that waits for such a link. A node also
+    sends it after each slice of a drop."""
 
 
 class ListCopies(Request, frozen=True):

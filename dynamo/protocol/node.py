@@ -51,6 +51,7 @@ from dynamo.protocol.repair.reaper import Reaper
 from dynamo.protocol.repair.scrub import Scrub
 from dynamo.protocol.replica.acknowledgements import Acknowledgements
 from dynamo.protocol.replica.bootstrap import Bootstrap
+from dynamo.protocol.replica.drops import Drops
 from dynamo.protocol.replica.expiry import Expiry
 from dynamo.protocol.replica.pages import Pages
 from dynamo.protocol.replica.replica import Replica
@@ -232,6 +233,7 @@ class Node:
         if disk.needs_rebuild:
             abstentions.begin(view.local_partitions)
             antientropy.start_bootstrap(view.local_partitions, is_lost=True)
+        self._drops = Drops(node, hints)
         self._deferred = Deferred(self.gossip.obstacle, settings.timeout_s)
         self._ticking = self._tickers()
         self._handlers = self._handler_table()
@@ -239,7 +241,7 @@ class Node:
     def _tickers(self) -> tuple[Ticker, ...]:
         """The components with periodic or delayed work, in the order in which a step runs them."""
         writing: tuple[Ticker, ...] = (self.hints, self.expiry, self.antientropy, self.scrub)
-        writing += (self.ownership, self.ephemeral, self.corruption, self.reaper)
+        writing += (self.ownership, self.ephemeral, self.corruption, self.reaper, self._drops)
         if self.deletes_only:  # anti-entropy would fetch the values that this node has refused
             writing = tuple(ticker for ticker in writing if ticker is not self.antientropy)
         elif self.read_only:
@@ -254,6 +256,7 @@ class Node:
             self.acceptor,
             self._open_proposals,
             self.pages,
+            self._drops,
             *self._requesters,
         )
         return {

@@ -310,7 +310,7 @@ def work_folder(run: str) -> str:
 def clean_up(store: Store, run: str) -> None:
     """Delete the pieces of a run that has ended, unless the cache takes care of them."""
     if not has_cached(store, run):
-        piece_deletion.delete_listed(store, store_keys.pieces(run))
+        piece_deletion.drop(store, store_keys.pieces(run))
 
 
 def forget_steps(store: Store, run: str) -> None:

@@ -34,6 +34,7 @@
                                      one block of a sorted run from one map attempt to one reducer
     piece:deleting:RANDOM            keys of blocks that a replica may still have, as compressed
                                      lines: see `mapreduce.runs.piece_deletion`
+    piece:dropping:PREFIX            a node may still have blocks with this prefix: see there too
     piece:cache:...                  finished work: see `mapreduce.reuse.cluster.entries`
 
 NAME is a job's name (`check_job_name`). The name of a run begins with the name of its job. SUBJOB
@@ -59,6 +60,7 @@ JOBS = "job:"
 """The prefix of all keys about jobs."""
 WORKERS = f"{JOBS}.workers"
 PENDING_DELETIONS = "piece:deleting:"
+PENDING_DROPS = "piece:dropping:"
 
 _BLOCK = re.compile(r"piece:\{([^:]+):([0-9]+)\}:([0-9]+)\.([0-9]+)\.([0-9]+):([0-9]+)")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")

@@ -134,16 +134,20 @@ def delete_pieces(
 ) -> None:
     """Delete the pieces of a subjob, as `DeletePieces` asks."""
     pieces = (piece for result in results or () for piece in result.pieces)
-    deleted = _delete_blocks(store, run, store_keys.own_block_keys(subjob.name, pieces))
-    if run.files == "store" and (deleted or results is None):
-        piece_deletion.delete_listed(store, store_keys.pieces_of_subjob(subjob.name))
-
-
-def _delete_blocks(store: Store, run: Run, keys: Iterable[str]) -> int:
-    """Delete the keys, and count them. Only a cluster has replicas that may miss a delete."""
+    keys = store_keys.own_block_keys(subjob.name, pieces)
     if run.files == "store":
-        return piece_deletion.delete(store, keys)
-    return sum(len(store.multi_delete(some)) for some in piece_deletion.in_slices(keys))
+        piece_deletion.drop(store, store_keys.pieces_of_subjob(subjob.name), keys)
+    else:
+        _delete_blocks(store, run, keys)
+
+
+def _delete_blocks(store: Store, run: Run, keys: Iterable[str]) -> None:
+    """Delete the keys by name. Only a cluster has replicas that may miss a delete."""
+    if run.files == "store":
+        piece_deletion.delete(store, keys)
+    else:
+        for some in piece_deletion.in_slices(keys):
+            store.multi_delete(some)
 
 
 def delete_files(store: Store, run: Run, subjob: Subjob) -> None:

@@ -5,8 +5,8 @@ just then.
 
 While there is a file `hold` in the folder of cluster.ini, the second part of an output waits to
 become visible, and so does what comes after it. Such a master also takes a silent worker for lost
-sooner than others do. If that folder has a file `keep` at its start, any finished work of a job
-that fails is worth keeping.
+sooner than others do, and repeats deletions sooner. If that folder has a file `keep` at its start,
+any finished work of a job that fails is worth keeping.
 """
 
 import re
@@ -20,6 +20,7 @@ from dynamo.cli.options import say_ready
 from dynamo.config import load
 from dynamo.net.client import Client
 from dynamo.store import Written
+from mapreduce.cluster.master import dispatcher
 from mapreduce.cluster.master import server as master
 from mapreduce.reuse import reuser
 from mapreduce.scheduling.scheduler import Policy
@@ -51,6 +52,7 @@ class HoldingClient(Client):
 @click.option("--ready-fd", type=int)
 def main(name: str, path: Path, ready_fd: int) -> None:
     config = load(path)
+    dispatcher.PENDING_DELETIONS_S = 1.0
     if (path.parent / "keep").exists():
         reuser.WORTH_KEEPING_S = 0.0
     ready = say_ready(f"master {name} answers", ready_fd)

@@ -12,14 +12,19 @@ import json
 import os
 import signal
 from collections.abc import Iterator
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 
 from dynamo import files
+from dynamo.disk.engines import default_engine, open_disk
+from dynamo.errors import NodeFailed
+from mapreduce.cluster import records
 from mapreduce.cluster.launch import processes
 from mapreduce.jobs import store_keys
 from mapreduce.jobs.specs import StepSpec
+from tests import lengths
 from tests.integration.job_cluster import (
     LOOK_S,
     REDUCES,
@@ -134,12 +139,57 @@ def test_a_node_that_has_missed_the_cleanup_keeps_no_pieces(
     cluster.kill(kind, cluster.leader if kind == "master" else job.worker_of("reduce"))
     job.let_go()
     job.check_end()
-    assert cluster.keys(store_keys.PENDING_DELETIONS)
+    assert cluster.keys(store_keys.PENDING_DROPS)
     cluster.start()
     wait_until(lambda: not cluster.keys("piece:"), "the repeated deletions", poll_s=LOOK_S)
     for name in "n1", "n2":
         cluster.kill("node", name)
     assert list(cluster.store.list(store_keys.pieces(run), r=1)) == []
+
+
+FAILS_WHEN_LET_GO = b"""
+class MyReducer(Held, Reducer):
+    def reduce(self, key, values):
+        self.hold("reduce")
+        raise ValueError("it is meant to fail")
+"""
+
+
+def traces_on_disk(cluster: JobCluster, name: str, run: str) -> list[bytes]:
+    """Kill a node; returns its copies, hints, tombstones and index entries of the run's pieces."""
+    cluster.kill("node", name)
+    [node] = [node for node in cluster.config.nodes if node.name == name]
+    prefix, pending = store_keys.pieces(run).encode(), store_keys.PENDING_DROPS.encode()
+    engine = node.engine or default_engine()
+
+    def try_to_open():
+        with suppress(NodeFailed):  # the lock outlasts the process for a moment
+            return open_disk(node.data, engine, node=name, fsync=True, reserve_bytes=0)
+
+    with closing(wait_until(try_to_open, f"the disk of {name}")) as disk:
+        return [key for key, _ in disk.outlines(b"", b"z") if prefix in key and pending not in key]
+
+
+@pytest.mark.parametrize("end", lengths.first(["killed", "succeeded", "failed"], in_ci=1))
+def test_no_disk_keeps_a_piece_of_a_job_that_ends_while_a_node_is_down(
+    cluster: JobCluster, tmp_path: Path, end: str
+) -> None:
+    code = SOURCE + (FAILS_WHEN_LET_GO if end == "failed" else b"")
+    job = HeldJob(cluster, tmp_path, f"down-{end}", "reduce", bulk_bytes=1 << 20, code_text=code)
+    job.wait_until_held()
+    run = job.record()["run"]
+    assert traces_on_disk(cluster, "n3", run)
+    if end == "killed":
+        cluster.master.kill_job(job.name)
+    else:
+        job.let_go()
+    assert job.wait_for_end()["state"] == end
+    wait_until(lambda: records.read(cluster.store, job.name).state.ended, "the cleanup")
+    assert cluster.keys(store_keys.PENDING_DROPS + store_keys.pieces(run))
+    assert not cluster.keys(store_keys.PENDING_DELETIONS), "none was deleted by name"
+    cluster.start()
+    wait_until(lambda: not cluster.keys("piece:"), "the repeated drops", poll_s=LOOK_S)
+    assert [traces_on_disk(cluster, name, run) for name in ("n1", "n2", "n3")] == [[], [], []]
 
 
 # One worker is slow, or has no room ---------------------------------------------------------------

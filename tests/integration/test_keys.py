@@ -19,6 +19,7 @@ from dynamo.net import wire
 from dynamo.net.client import Client, admin
 from dynamo.net.transport.connection import ConnectionLost, on_connection
 from dynamo.net.transport.sockets import SocketContext, new_key
+from dynamo.store import drop_ephemeral
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_keys import SETTING
@@ -169,6 +170,8 @@ def test_a_user_can_change_neither_members_nor_keys_nor_records_of_jobs(
                 store.put(key, b"mine")
         with pytest.raises(BatchFailed, match="1 are done"):
             store.multi_put({"own": b"", "job:wc:code": b"mine"})
+        with pytest.raises(RequestError, match=r"ann \(user\) may not drop ephemeral copies"):
+            wait_until(lambda: drop_ephemeral(store, "piece:").is_confirmed, "an answer")
     with keyfiles.used(ann):
         report = admin.survey(cluster.config.node_addresses)
         with pytest.raises(RequestError, match=r"ann \(user\) may not change the members"):

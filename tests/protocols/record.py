@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from dynamo import release
-from tests.protocols import comparison, contents
+from tests.protocols import additions, comparison, contents
 
 FOLDER = Path(__file__).with_name("recorded")
 COMMAND = "python -m tests.protocols.record"
@@ -21,13 +21,16 @@ def objection(protocol, schema, folder=FOLDER):
     path, number = path_of(protocol, folder), release.PROTOCOLS[protocol]
     if not path.exists():
         return f"the {protocol} protocol {number} is not recorded: run `{COMMAND}`"
-    if breaks := comparison.breaks(json.loads(path.read_text()), schema):
+    proven = additions.PROVEN.get((protocol, number), {})
+    changes = comparison.breaks(json.loads(path.read_text()), schema)
+    if breaks := [change for change in changes if change not in proven]:
         return "\n".join(
             [
                 f"releases with the {protocol} protocol {number} would not work with this one:",
                 *(f"  {line}" for line in breaks),
                 f'Raise PROTOCOLS["{protocol}"] in dynamo/release.py to {number + 1}, and run '
                 f"`{COMMAND}`. If no release has had {number} yet, run `{COMMAND} --unreleased`.",
+                "For an addition that both sides can do without, see tests/protocols/additions.py.",
             ]
         )
     return ""

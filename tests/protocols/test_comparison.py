@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from dynamo import release
-from tests.protocols import comparison, record
+from tests.protocols import additions, comparison, record
 from tests.protocols.schemas import Describer
 
 KEY, TRIES, NOTE = ("key", str), ("tries", int, 0), ("note", str, "")
@@ -165,3 +165,12 @@ def test_a_break_is_recorded_only_under_a_new_or_unreleased_number(tmp_path, mon
     assert [path.name for path in tmp_path.iterdir()] == ["node-4.json"]
     record.write({"node": first}, tmp_path, is_unreleased=True)
     assert not record.objection("node", first, tmp_path)
+
+
+def test_a_proven_addition_keeps_the_number_and_excuses_no_other_change(tmp_path, monkeypatch):
+    monkeypatch.setitem(release.PROTOCOLS, "node", 3)
+    record.write({"node": schema(GET)}, tmp_path)
+    assert record.objection("node", schema(GET, PUT), tmp_path)
+    monkeypatch.setitem(additions.PROVEN, ("node", 3), {"message 1 is new": "its test"})
+    assert not record.objection("node", schema(GET, PUT), tmp_path)
+    assert "message 2 is new" in record.objection("node", schema(GET, PUT, DELETE), tmp_path)

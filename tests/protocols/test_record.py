@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from dynamo import release
-from tests.protocols import contents, record
+from tests.protocols import additions, contents, record
 
 ROOT = Path(__file__).parents[2]
 
@@ -23,6 +23,16 @@ def described():
 def test_a_protocol_has_only_gained_optional_fields(protocol, described):
     if objection := record.objection(protocol, described[protocol].schema):
         pytest.fail(objection, pytrace=False)
+
+
+def test_each_addition_without_a_number_has_a_test_with_the_earlier_release():
+    for (protocol, number), proven in additions.PROVEN.items():
+        assert release.PROTOCOLS[protocol] == number, f"remove the additions to {protocol} {number}"
+        for change, test in proven.items():
+            path, name = test.split("::")
+            source = (ROOT / path).read_text()
+            assert f"def {name}(" in source, change
+            assert "releases.earlier(" in source, change
 
 
 def test_the_stores_protocols_know_nothing_of_jobs(described):

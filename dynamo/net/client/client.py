@@ -9,7 +9,7 @@ replica if that one does not answer or is slow.
 import os
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
 from itertools import count, repeat
@@ -18,6 +18,7 @@ from typing import Generic, TypeVar, cast
 import msgspec
 
 import dynamo.keyfiles as keyfiles
+import dynamo.net.client.dropping as dropping
 import dynamo.net.client.paging as paging
 import dynamo.people as people
 from dynamo.addresses import check_all
@@ -54,11 +55,12 @@ from dynamo.protocol.messages import (
     Message,
     Put,
     PutReply,
+    Request,
     RoundReply,
     repeated,
 )
 from dynamo.protocol.paxos import open_proposals
-from dynamo.store import Reading, Sightings, Store, Written, check_key, check_value
+from dynamo.store import Dropped, Reading, Sightings, Store, Written, check_key, check_value
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
 
@@ -108,6 +110,7 @@ class Client(Store):
         self._timeout_s = silence_s if timeout_s is None else timeout_s
         self._is_strict = timeout_s is not None
         self._ids = count(1)
+        self._dropper = dropping.Dropper()
         chosen, next_id = keyfiles.chosen(key), self._ids.__next__
         self._sessions = Sessions(
             partial(Session, self._addresses, prefer, relay, chosen, cluster, next_id)
@@ -203,6 +206,15 @@ class Client(Store):
 
         for address in self._addresses:
             yield from open_proposals.values_of(partial(ask, address), prefix)
+
+    def _drop_ephemeral(self, prefix: str) -> Dropped | None:
+        def ask_each(names: Collection[str], request: Request) -> dropping.Replies:
+            addresses = {name: members[name] for name in names}
+            return probe.ask_each(addresses, request, dropping.SILENCE_S, context)
+
+        self._known_ring("drop", prefix, None)
+        members, context = self._hub.call(self._router.reachable_members), self._context
+        return self._hub.call(lambda: self._dropper.drop(prefix, members, ask_each))
 
     def put_async(
         self,

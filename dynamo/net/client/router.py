@@ -116,6 +116,10 @@ class Router:
         """The ring and the cluster's n; None until a node has returned them. Thread-safe."""
         return self._ring_refresh.known
 
+    def reachable_members(self) -> dict[str, str]:
+        """The address of each member that is not known to be down, by name."""
+        return {name: link.address for name, link in self._ring_refresh.links.items() if link.up}
+
     def dispatch(self, call: Call[Any]) -> None:
         """Queue the operations of `call`; each is sent to the node that suits it best."""
         if self._closed:

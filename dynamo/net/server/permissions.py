@@ -19,6 +19,7 @@ from dynamo.protocol.messages import (
     ClearPlan,
     CommitPlan,
     DropCorrupt,
+    DropEphemeral,
     Envelope,
     ErrorReason,
     ErrorReply,
@@ -51,6 +52,7 @@ ROLES: Mapping[type, tuple[Role, str]] = {
     **dict.fromkeys((StageChange, ClearPlan, CommitPlan), (Role.ADMIN, "change the members")),
     DropCorrupt: (Role.ADMIN, "drop a corrupt copy"),
     GiveUpPartitions: (Role.ADMIN, "give up unknown partitions"),
+    DropEphemeral: (Role.SERVER, "drop ephemeral copies"),
 }
 """The role that a request needs, and what it does. All others are for members only."""
 RESERVED: Mapping[str, Role] = {

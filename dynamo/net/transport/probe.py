@@ -1,13 +1,14 @@
 """Asks nodes without a link: for inspection, and before the ring is known."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 from uuid import uuid4
 
 import gevent
 import zerorpc
+from gevent.pool import Group
 
 import dynamo.release as release
 from dynamo.errors import CorruptData, DynamoError, Unreachable
@@ -33,14 +34,14 @@ def ask(
     """The reply of the node at `address` ("host:port"), or an error.
 
     With `relay` it uses a socket in that folder (`dynamo.net.server.proxy`). Blocks its greenlet
-    for at most about `timeout_s`, on a slow link for longer; returns immediately if nothing listens
-    at the address. With `pin`, all later calls of `context` are meant for the cluster of this node
-    only.
+    for at most about `timeout_s`, or while the node reports progress; returns immediately if
+    nothing listens at the address. With `pin`, all later calls of `context` are meant for the
+    cluster of this node only.
     """
     deadline = time.monotonic() + timeout_s
 
     def exchange(connection: Connection) -> Message | None:
-        reply = _reply_of(connection, address, request, deadline)
+        reply = _reply_of(connection, address, request, deadline, timeout_s)
         if pin and reply and not context.cluster.id:
             context.cluster = connection.cluster
         return reply
@@ -58,8 +59,23 @@ def ask(
     return reply or Unreachable(f"{address} listens but did not answer within {timeout_s:g} s")
 
 
+def ask_each(
+    addresses: Mapping[str, str], request: Request, timeout_s: float, context: SocketContext
+) -> dict[str, Message | DynamoError]:
+    """`ask` several nodes in parallel. Addresses and replies are by the nodes' names."""
+    asking = Group()
+    try:
+        replies = {
+            name: asking.spawn(ask, address, request, timeout_s, context)
+            for name, address in addresses.items()
+        }
+        return {name: reply.get() for name, reply in replies.items()}
+    finally:
+        asking.kill()  # if the client is closed meanwhile
+
+
 def _reply_of(
-    connection: Connection, address: str, request: Request, deadline: float
+    connection: Connection, address: str, request: Request, deadline: float, silence_s: float
 ) -> Message | None:
     """Exchange frames until the node has answered `request`; None if it doesn't in time.
 
@@ -76,6 +92,7 @@ def _reply_of(
         for envelope in answer.envelopes:
             if not isinstance(envelope.message, Progress):
                 return envelope.message
+            deadline = time.monotonic() + silence_s
         if not answer.unanswered:  # the node has restarted and does not know the request
             return None
         sent = []

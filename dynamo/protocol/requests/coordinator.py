@@ -280,7 +280,9 @@ class Coordinator(Requester):
         ring, settings = self._view.ring, self._settings
         numbers = (ring.n, ring.quorum(settings.r), ring.quorum(settings.w), settings.timeout_s)
         id, addresses, me = envelope.message.id, self._view.addresses, self._view.me
-        done = GetRingReply(id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me)
+        done = GetRingReply(
+            id, ring.owners, ring.epoch, addresses, *numbers, ring.lists, me, can_drop=True
+        )
         return envelope.reply(done)
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:

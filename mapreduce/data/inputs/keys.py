@@ -10,7 +10,16 @@ from mapreduce.data.locations import KEYS
 from mapreduce.data.slices import Slice
 from mapreduce.errors import InputChanged, InputMissing, JobError
 
-INTERNAL = ("/", "file:{", "file-meta:", "job:", "piece:{", "piece:cache:")
+INTERNAL = (
+    "/",
+    "file:{",
+    "file-meta:",
+    "job:",
+    "piece:{",
+    "piece:cache:",
+    "piece:deleting:",
+    "piece:dropping:",
+)
 """The prefixes of keys that can't be input: those of files and their chunks, of jobs and their
 intermediate data. See `dynamo.files` and `mapreduce.jobs.store_keys`."""
 

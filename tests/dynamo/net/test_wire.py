@@ -15,6 +15,8 @@ from dynamo.protocol.messages import (
     Completeness,
     DropCorrupt,
     DropCorruptReply,
+    DropEphemeral,
+    DropEphemeralReply,
     Envelope,
     ErrorReason,
     ErrorReply,
@@ -115,6 +117,8 @@ MESSAGES: list[Message] = [
     ListProposalsReply(8, (b"value",), (3, "/b")),
     DropCorrupt(8, "key"),
     DropCorruptReply(8),
+    DropEphemeral(8, "piece:"),
+    DropEphemeralReply(8, 3, ("n1",)),
     FetchHintsReply(8, {"n2": SIBLINGS, "n3": versions.EMPTY}),
     Put(
         9,

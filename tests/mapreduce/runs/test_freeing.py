@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from dynamo.errors import DynamoError
-from dynamo.store import MemoryStore
+from dynamo.store import Dropped, MemoryStore
 from mapreduce import JOB_INPUTS, Job, Mapper, Step
 from mapreduce.jobs import store_keys
 from mapreduce.reuse import reuser
@@ -107,7 +107,8 @@ def test_pieces_are_deleted_in_slices_and_the_one_that_is_cut_short_stays_pendin
     assert set(store.list("piece:")) == set(KEYS[20:])
 
 
-def test_pieces_are_deleted_from_a_store_that_is_full(store, monkeypatch):
+@pytest.mark.parametrize("remove", [piece_deletion.drop, piece_deletion.delete_listed])
+def test_pieces_are_deleted_from_a_store_that_is_full(store, monkeypatch, remove):
     put = store._write
 
     def only_deletes(key, value, options):
@@ -116,5 +117,15 @@ def test_pieces_are_deleted_from_a_store_that_is_full(store, monkeypatch):
         return put(key, value, options)
 
     monkeypatch.setattr(store, "_write", only_deletes)
-    piece_deletion.delete_listed(store, store_keys.pieces_of_subjob("run.1"))
+    remove(store, store_keys.pieces_of_subjob("run.1"))
     assert list(store.list("piece:")) == []
+
+
+def test_a_drop_fails_if_it_is_neither_confirmed_nor_pending(store, monkeypatch):
+    def no_quorum(*arguments):
+        raise DynamoError("no quorum")
+
+    monkeypatch.setattr(store, "_drop_ephemeral", lambda _: Dropped(0, is_confirmed=False))
+    monkeypatch.setattr(store, "_write", no_quorum)
+    with pytest.raises(DynamoError, match="no quorum"):
+        piece_deletion.drop(store, store_keys.pieces("run"))

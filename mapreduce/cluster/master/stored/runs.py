@@ -192,7 +192,8 @@ def _restore(store: Store, run: Run, reason: str) -> None:
 
 def delete(store: Store, run: Run, results: Sequence[tuple[AttemptId, TaskResult]]) -> None:
     """Delete what unused attempts have written. Parts in the cache are protected by their marks."""
-    if has_cached(store, run.id):
+    is_swept_soon = run.end and not run.is_closed  # that drops all pieces, for much less
+    if is_swept_soon or has_cached(store, run.id):
         results = [(attempt, replace(result, pieces=())) for attempt, result in results]
     effects.delete(store, run, results)
 

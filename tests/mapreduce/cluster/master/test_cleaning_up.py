@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from dynamo.net.client import Client
-from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.jobs import store_keys
+from mapreduce.runs import piece_deletion
 from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses, running
 from tests.waiting import DEADLINE_S, wait_until
@@ -27,5 +27,5 @@ def test_pieces_go_that_the_node_has_missed_which_is_asked_to_delete_them(tmp_pa
             ClusterProcesses(config).up(say=lambda line: None)
         with Client(addresses(config), prefer="n3") as client:
             wait_until(lambda: len(client.status()) == 3, "all three")
-            records.clean_up(client, "run")
+            piece_deletion.delete_listed(client, store_keys.pieces("run"))
             assert list(client.list(store_keys.pieces("run"))) == []

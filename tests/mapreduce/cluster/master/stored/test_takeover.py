@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from dynamo import files
+from dynamo.store import Dropped
 from mapreduce.cluster import records
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master.dispatcher import Dispatcher
@@ -298,7 +299,13 @@ def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
 def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.PENDING_DELETIONS_S", 0.02)
     replicas = ["memory", "down"]
-    monkeypatch.setattr(store, "locate", lambda key, **_: tuple(replicas))
+    drop = store._drop_ephemeral
+
+    def drop_where_up(prefix):
+        is_confirmed = "down" not in replicas
+        return Dropped(drop(prefix).copies, is_confirmed)
+
+    monkeypatch.setattr(store, "_drop_ephemeral", drop_where_up)
     worker = TaskServer()
     term, orders = begin(masters, worker, reducers=1, slow_start=1.0)
     done, key = mapped(orders)
@@ -314,7 +321,7 @@ def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store
     yield_until(lambda: not any(store.list("piece:")), "it to go too")
 
 
-def test_a_run_without_failures_is_cleaned_up_with_one_listing(masters, store, monkeypatch):
+def test_a_run_without_failures_is_cleaned_up_without_a_listing(masters, store, monkeypatch):
     for interval in "PENDING_DELETIONS_S", "SECOND_LOAD_S":  # of the leader's own listings
         monkeypatch.setattr(f"mapreduce.cluster.master.dispatcher.{interval}", FOREVER_S)
     worker = TaskServer()
@@ -328,7 +335,7 @@ def test_a_run_without_failures_is_cleaned_up_with_one_listing(masters, store, m
     yield_until(lambda: not store.get(key).values, "the piece to go")
     state_key = store_keys.subjob_state(reduce.attempt.task.job, term.dispatcher.term)
     yield_until(lambda: not store.get(state_key).values, "the run's state to go")
-    assert listed == [store_keys.pieces_of_subjob(reduce.attempt.task.job)]
+    assert listed == []
 
 
 def mapped(orders: ReportReply) -> tuple[list[Outcome], str]:
