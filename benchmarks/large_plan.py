@@ -16,10 +16,11 @@ from mapreduce import Cluster, Job, Reducer
 from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_processes import servers
 from mapreduce.data.inputs import split_sizes
-from mapreduce.jobs import auto_reducers
+from mapreduce.jobs import auto_reducers, store_keys
 
 MASTER_AIM_MIB, TASK_AIM_MIB = 500, 150
 LINE_BYTES = 16
+SWEEP_S = 600.0
 PAUSE_S = 2.0
 """Between two of the other jobs."""
 
@@ -43,6 +44,13 @@ def report(running: Running, size_bytes: int) -> None:
                 sorted_s = time.perf_counter() - began
             others_s.append(_tiny_job_s(ours, len(others_s)))
             peaks |= _peaks(running)
+            time.sleep(PAUSE_S)
+        # It does not wait for a node that has been silent, whose sweep may still go on.
+        pieces, replicas = store_keys.pieces(record.run), running.config.replicas
+        deadline = time.perf_counter() + SWEEP_S
+        while any(running.client.list(pieces, limit=1, r=replicas)):
+            if time.perf_counter() > deadline:
+                raise SystemExit(f"pieces are left {SWEEP_S:.0f} s after the cleanup")
             time.sleep(PAUSE_S)
         all_s = time.perf_counter() - began
     if record.counters.get("reduce_output_records") != maps * lines:

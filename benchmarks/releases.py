@@ -1,11 +1,11 @@
 """This release beside another one on a cluster: a sort, a tiny `collect()`, and empty tasks.
 
-    python -m benchmarks.releases PYTHON [--scale 0.1] [--rounds 2] [--only sort action tasks]
+    python -m benchmarks.releases PYTHON [--scale 0.1] [--rounds 2] [--only ROW...]
 
 PYTHON is the interpreter of an environment with the other release. The two take turns, and each
 turn has a fresh cluster: three nodes with keys and fsync, three masters, a worker with two slots.
 The sort's processor time is that of the servers, the tasks and the client, until its pieces are
-deleted. The sorted outputs are compared.
+deleted. The sorted outputs are compared. The row `deletion` is that of `benchmarks.pieces`.
 """
 
 import argparse
@@ -22,7 +22,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks import cache, tables, tasks, tiny, warm
+from benchmarks import cache, pieces, tables, tasks, tiny, warm
 from benchmarks.cluster import Running, cluster
 from benchmarks.programs import our_jobs
 from dynamo import files
@@ -46,6 +46,7 @@ ROWS = {
     "sort": Row("a sort, processor seconds", "at most 0.85"),
     "action": Row("a tiny `collect()`, median ms", "at most 0.7"),
     "tasks": Row("empty tasks a second", "at least 1.3"),
+    "deletion": Row(f"{pieces.TITLE}, %", f"{pieces.AIM:.0%} for this release"),
 }
 
 
@@ -105,6 +106,9 @@ def measure(source: str, scale: float, names: Sequence[str]) -> Figures:
             found["tasks"] = count / tasks.run(running.config, running.processes, count).seconds
         if "sort" in names:
             found |= measure_sort(running, Path(source))
+        if "deletion" in names:
+            put_us, delete_us = pieces.measure(running, max(int(pieces.MAPS * scale), 2))
+            found["deletion"] = 100 * delete_us / put_us
     return {name: round(figure, 2) for name, figure in found.items()}
 
 
@@ -132,7 +136,7 @@ def _processor_seconds(running: Running) -> Figures:
 
 def _wait_for_deletion(running: Running) -> None:
     deadline = time.monotonic() + DELETION_S
-    while any(running.client.list("piece:")):
+    while any(running.client.list("piece:{")):
         if time.monotonic() > deadline:
             raise SystemExit(f"pieces are left {DELETION_S:.0f} s after the sort")
         time.sleep(0.5)

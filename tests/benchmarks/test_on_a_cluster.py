@@ -10,6 +10,7 @@ from benchmarks import (
     deaths,
     jobs,
     large_plan,
+    pieces,
     real_sorts,
     releases,
     straggler,
@@ -62,6 +63,14 @@ def test_the_shapes_of_large_sorts_run_with_few_bytes(running, monkeypatch, tmp_
     told = capsys.readouterr().out
     assert "3 x 8 tasks" in told
     assert "cluster / local: " in told
+
+
+def test_pieces_are_measured_until_none_is_left(running, monkeypatch):
+    assert min(pieces.measure(running, maps=1)) > 0
+    with monkeypatch.context() as patch, pytest.raises(SystemExit, match="pieces are left"):
+        patch.setattr(pieces.records, "clean_up", lambda store, run: None)
+        pieces.measure(running, maps=1)
+    pieces.records.clean_up(running.client, pieces.RUN)
 
 
 def test_an_output_that_differs_stops_the_benchmark(running, monkeypatch, tmp_path):
