@@ -7,7 +7,7 @@ is committed to the store, and read from there. It's submitted, awaited and read
 on while the next one runs.
 
 The action is `Dataset.read(path).collect(cluster=...)` of the same file, with the path of the
-cluster.ini: one task, and a temporary output that is deleted while the next one runs.
+cluster.ini: one task, whose result comes with the master's answer.
 
 The others count the same ten lines, which they have in memory, and keep nothing.
 """

@@ -113,7 +113,8 @@ def _findings(record: JobRecord, counters: Mapping[str, int], is_short: bool) ->
     lines += usage_view.profile(record.profile)
     if record.state is JobState.SUCCEEDED:
         written = f": {record.output_records:,} records, {show.size(record.output_bytes)}"
-        lines.append(f"  output   {safe_name(record.output)}{written if record.run else ''}")
+        place = "for its program" if record.has_inline_output else safe_name(record.output)
+        lines.append(f"  output   {place}{written if record.run else ''}")
     return lines
 
 

@@ -361,7 +361,8 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
             "the job: remove the job without its output, and the table with `dynamo delete -r`"
         )
     recover_output(store, record)
-    if with_output and (record.state is JobState.SUCCEEDED or has_output(store, record)):
+    has_published = record.state is JobState.SUCCEEDED and not record.has_inline_output
+    if with_output and (has_published or has_output(store, record)):
         output = outputs.open_output("store", record.output, store)
         if (output.summary() or {}).get("job", record.name) == record.name:  # else a later job's
             output.retract()

@@ -118,6 +118,7 @@ def persisted(last: Node, options: Options) -> Source:
     """Run the job, and return the source that reads its items."""
     job, how = prepared(last, options, "", WITH_TABLES)
     check_has_inputs(last)
+    job.needs_folder = True
     result = job.run(**how)
     report(result)
     modules: tuple[str, ...] = ()
@@ -147,6 +148,7 @@ def prepared(
     small_sides = _small_sides(last, how)
     makes_files = bool(output) and not output.startswith(KEYS)
     job = job_of(last, output, output_format, small_sides, of_job, rewrite, makes_files=makes_files)
+    job.needs_folder = bool(output)
     return job, how
 
 

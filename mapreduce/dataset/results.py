@@ -22,6 +22,9 @@ class PipelineJob(Job):
     """Its last step makes of the items what the output format takes. A run without an output stores
     objects whatever that format is, so it needs the steps that `for_objects` returns."""
 
+    needs_folder = True
+    """False if only an action reads the result: neither the user nor another job gets its path."""
+
     def __init__(self, for_objects: Callable[[], Sequence[Step]] | None, **options: Any) -> None:
         super().__init__(**options)
         self._for_objects = for_objects
@@ -40,7 +43,7 @@ class PipelineJob(Job):
         if same_machine and _can_do_without_pandas(job.steps):
             libraries = tuple(one for one in spec.code.libraries if not one.startswith("pandas"))
             spec = replace(spec, code=replace(spec.code, libraries=libraries))
-        return spec, data
+        return replace(spec, accepts_inline_output=not self.needs_folder), data
 
     def own_modules(self) -> tuple[str, ...]:
         """The program's modules of which the items may have classes, if these travel by value."""

@@ -150,6 +150,8 @@ class JobSpec(JobOptions, frozen=True, kw_only=True):
     is_attached: bool = False
     """True if only the program that submits the job can read its result: see
     `mapreduce.cluster.master.abandoned`."""
+    accepts_inline_output: bool = False
+    """True if that program needs no folder: see `mapreduce.cluster.inline_output`."""
 
     def has_backups(self, step: StepSpec) -> bool:
         """True if slow tasks of a step get a second attempt. Async mappers usually call other

@@ -14,6 +14,7 @@
                                      the digests of a pickled file: see `mapreduce.jobs.provenance`
     job:RUN.backup:FILE              the output that the run replaces, during its commit: see
                                      `mapreduce.data.outputs.store_backup`
+    job:RUN.output                   a small output, for a day: `mapreduce.cluster.inline_output`
     job:RUN.keys                     marks the commit of an output keys:PREFIX as complete
     job:SUBJOB:begun:TERM            stored when the subjob begins: see
                                      `mapreduce.cluster.master.stored.saved_subjobs`
@@ -150,6 +151,10 @@ def whole(run: str) -> str:
 def split_points(run: str, step: int | None = None) -> str:
     """The key of the split points between the partitions of a total order."""
     return f"{JOBS}{run}:borders:" + ("" if step is None else f"{step + 1}")
+
+
+def inline_output(run: str) -> str:
+    return f"{run_keys(run)}output"
 
 
 def output_digests(run: str) -> str:

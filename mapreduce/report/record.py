@@ -132,6 +132,10 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """True if the latest run has succeeded, and no attempt has ended with anything for its log."""
     is_attached: bool = False
     """True if the latest run is killed when no program waits for it any more."""
+    has_inline_output: bool = False
+    """True if the latest run has succeeded without a folder: `mapreduce.cluster.inline_output`."""
+    inline_output: bytes = b""
+    """Its parts. Only an answer to `await_job` may have them, never a stored record."""
 
 
 def of_reply(reply: Mapping[str, Any]) -> JobRecord:

@@ -47,14 +47,22 @@ class OutputDecoder(NamedTuple):
             raise OutputChanged(self.folder)
 
 
-def decoder_for(store: Store, record: JobRecord, reader: str, trust: bool) -> OutputDecoder:
+def decoder_for(
+    store: Store,
+    record: JobRecord,
+    reader: str,
+    trust: bool,
+    digests: Mapping[str, bytes] | None = None,
+) -> OutputDecoder:
     """The decoder for a job that has succeeded on a cluster. `reader` is the name of the key that
-    reads; with `trust` they accept any objects from another person."""
+    reads; with `trust` they accept any objects from another person. `digests` are those of an
+    inline output; the store has all others."""
     decoder = OutputDecoder(record.output, record.output_format)
     if not isinstance(formats.writing(decoder.output_format), WritePickle):
         return decoder
-    prefix = store_keys.output_digests(record.run)
-    digests = provenance.read_digests(store, prefix, record.output_parts)
+    if digests is None:
+        prefix = store_keys.output_digests(record.run)
+        digests = provenance.read_digests(store, prefix, record.output_parts)
     is_own = bool(digests) and record.owner == reader
     trust = trust or is_own or not provenance.has_other_writers(store, reader)
     return decoder._replace(digests=digests, trust=trust)

@@ -21,7 +21,7 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import DynamoError
 from dynamo.files.manifest import Chunk, digest_of
 from dynamo.keyfiles import Role
-from mapreduce import Cluster, Input, Job, Mapper, Reducer, Step
+from mapreduce import Cluster, Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
@@ -134,6 +134,18 @@ def test_the_keys_of_a_run_are_out_of_reach(ann, eve):
         eve.store.delete(next(eve.store.list(store_keys.output_digests(run))))
     with pytest.raises(JobError, match="is a run of job 'reserved'"):
         objects_of(eve, run)
+
+
+def test_the_small_result_of_an_action_has_the_same_protection(ann, eve):
+    paths = Dataset.range(1).map(lambda number: PurePosixPath(f"/{number}"))
+    assert paths.collect(cluster=eve, name="small") == [PurePosixPath("/0")]
+    [job] = ann.jobs("small-*")
+    assert job.record()["has_inline_output"]
+    with pytest.raises(BadRecord, match="only as plain data"):
+        list(job.results())
+    assert list(job.results(trust=True)) == [PurePosixPath("/0")]
+    with pytest.raises(DynamoError, match="may not write"):
+        ann.store.put(store_keys.inline_output(job.record()["run"]), b"")
 
 
 def test_objects_of_another_person_load_only_on_request(cluster, ann, eve):

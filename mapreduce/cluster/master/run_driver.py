@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.cluster import history, records
+from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.errands import Errands
@@ -130,7 +130,7 @@ class RunDriver:
             case requests.ConfirmTerm():
                 return leader.decisions.confirm()
             case requests.Decide(subjob, proposal):
-                return leader.decisions.decide(subjob.name, proposal)
+                return self._decide(subjob, proposal)
             case requests.DecideRetraction():
                 return leader.decisions.retract(run.last.name)
             case requests.AwaitTurn():
@@ -143,6 +143,8 @@ class RunDriver:
                 return self._unify_schemas(parts)
             case requests.ReadRewritten(rewritten):
                 return leader.threads.call(rewritten_parts.read, leader.store, rewritten)
+            case requests.Publish(subjob, parts) if subjob is run.last and self._is_inline(parts):
+                return None
             case requests.Publish():
                 return self._call(runs.publish, request, leader.sandboxed)
             case requests.Retract(reason):
@@ -155,6 +157,23 @@ class RunDriver:
                 leader.records[self._name] = replace(self._record, takeovers=run.takeovers)
                 return leader.save(self._name)
         return self._reuse(request)
+
+    @property
+    def _allows_inline(self) -> bool:
+        """A job that is started again has no program that waits for it."""
+        return self._record.is_attached and inline_output.is_allowed(self._run.spec)
+
+    def _is_inline(self, parts: Sequence[Part]) -> bool:
+        """All leaders have the same winners, and so get the same answer."""
+        return self._allows_inline and inline_output.fits(parts)
+
+    def _decide(self, subjob: Subjob, proposal: requests.Decision) -> requests.Decision:
+        """A folder that might not have been needed is checked now, before any leader can publish
+        there."""
+        is_output = subjob is self._run.last and isinstance(proposal, requests.Commit)
+        if is_output and self._allows_inline and not inline_output.fits(self._run.output_parts()):
+            self._call(runs.check_output)
+        return self._leader.decisions.decide(subjob.name, proposal)
 
     def _unify_schemas(self, parts: Sequence[Part]) -> bytes:
         leader, run = self._leader, self._run
@@ -207,8 +226,7 @@ class RunDriver:
             case requests.Sweep(has_pieces):
                 return self._call(runs.sweep, self._record, has_pieces)
             case requests.SaveEnd():
-                if not leader.save(self._name):  # another master has removed the job
-                    leader.threads.call(leader.store.multi_delete, self._history)
+                self._save_end()
             case requests.Forget():
                 leader.settle(self._run, self._call(runs.unneeded_keys, leader.journal))
                 self._history = {}
@@ -222,6 +240,13 @@ class RunDriver:
             case _:
                 raise TypeError(request)
         return None
+
+    def _save_end(self) -> None:
+        leader, run = self._leader, self._run
+        if self._record.has_inline_output:
+            leader.threads.call(inline_output.save, leader.store, run.id, run.visible)
+        if not leader.save(self._name):  # another master has removed the job
+            leader.threads.call(leader.store.multi_delete, self._history)
 
     def ended(self) -> None:
         """Give the job its final record, as the run has ended."""
@@ -238,6 +263,7 @@ class RunDriver:
             kill_wanted=False,
             has_kept_work=bool(run.kept),
             is_silent=run.end.state is JobState.SUCCEEDED and not (run.has_logs or run.takeovers),
+            has_inline_output=run.end.state is JobState.SUCCEEDED and self._is_inline(run.visible),
             tasks=(),
         )
         record = self._leader.records[self._name] = records.storable(record)

@@ -221,5 +221,10 @@ def is_written_for(part: Part, run: str) -> bool:
     return all(key.startswith(files.chunks_prefix(run)) for key in keys)
 
 
+def has_chunks(part: Part) -> bool:
+    """False if the part's token has all its contents."""
+    return bool(_manifest(part).chunk_keys)
+
+
 def _manifest(part: Part) -> Manifest:
     return msgspec.msgpack.decode(part.token, type=Manifest)

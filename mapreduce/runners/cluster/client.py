@@ -165,7 +165,8 @@ class Cluster:
         running = self._handle(spec.name)
         try:
             with bars.progress_callback(progress) as tell:
-                result = running._results(running._awaited(tell, printed=True))
+                record = running._awaited(tell, printed=True)
+                result = running._results(record)
         except (JobFailed, RequestError):
             self._interrupt(running)
             raise
@@ -181,7 +182,7 @@ class Cluster:
         if spec.files or spec.modules:
             _forget_files(running)
         warn_of_modules(result)
-        if output is None:
+        if output is None and not record.has_inline_output:
             result._is_temporary = True
             remove = functools.partial(_remove_files, self._to, result.output, os.getpid())
             weakref.finalize(result, self._to.in_background, remove)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from dynamo import files
 from dynamo.interrupts import OneLineInterrupt
-from mapreduce.cluster import history, records
+from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.connection import Record
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.records import JobRecord
@@ -134,6 +134,8 @@ class JobHandle:
         if record.state != JobState.SUCCEEDED:
             raise JobFailed(self.name, record.state, record.error)
         output = outputs.open_output("store", record.output, self._store)
+        if record.has_inline_output:
+            return self._inline_results(record, output, trust)
         if record.output_format == FILES:
             parts = record.output_parts or named_files.main_files(output)
         else:
@@ -151,6 +153,19 @@ class JobHandle:
             # The record counts the pairs of named outputs too.
             None if record.counters.get("named_output_records") else record.output_records,
             decoder,
+        )
+
+    def _inline_results(self, record: JobRecord, output: outputs.Output, trust: bool) -> RunResult:
+        parts = {part.name: part for part in inline_output.read(self._store, record)}
+        digests = {name: part.digests for name, part in parts.items() if part.digests is not None}
+        return RunResult(
+            record.output,
+            record.output_format,
+            msgspec.to_builtins(as_summary(record)),
+            list(parts),
+            lambda name: output.read_part(parts[name]),
+            record.output_records,
+            decoder_for(self._store, record, self._to.person, trust, digests),
         )
 
     def logs(self, task: str | None = None) -> list[Log]:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import gevent
 import msgspec
 
-from mapreduce.cluster import history, records
+from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.dispatcher import Dispatcher
@@ -81,7 +81,7 @@ class Queries:
 
     def await_job(self, name: str, at_most_s: float) -> JobRecord:
         """The record of one job as soon as it has ended, or after `at_most_s` or half a second,
-        whichever is shorter."""
+        whichever is shorter. It has the job's inline output until that is in the store."""
         deadline = time.monotonic() + min(HOLD_S, at_most_s)
         self._dispatcher.silences.awaited(self._known(name).run)
         while self._known(name).state is JobState.RUNNING:
@@ -89,7 +89,11 @@ class Queries:
             if left_s <= 0:
                 break
             self._dispatcher.run_ended.wait(left_s)
-        return self.job_status(name)
+        record = self.job_status(name)
+        run = self._tracker.run(record.run)
+        if record.has_inline_output and run and not run.is_closed:
+            return msgspec.structs.replace(record, inline_output=inline_output.encode(run.visible))
+        return record
 
     def jobs(self) -> list[JobRecord]:
         """The records of all jobs, the oldest first."""
@@ -123,6 +127,11 @@ class Queries:
             raise JobError(
                 f"job {name!r} has no output, it is {record.state.value}"
                 + (kept if record.replaces_output else "")
+            )
+        if record.has_inline_output:
+            raise JobError(
+                f"job {name!r} has no files: its small result went to its program; "
+                f"Cluster(...).job({name!r}).results() reads it"
             )
         return self._blocking(records.describe_output, self._store, record.output)
 

@@ -6,13 +6,13 @@ decides when.
 
 import contextlib
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.cluster import records
+from mapreduce.cluster import inline_output, records
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
@@ -44,8 +44,9 @@ def plan_new(
     """Check a job that is not in the store yet, as `records.check` does, and plan its first run.
     `is_new` is True if it is known that no job has its name. Changes nothing."""
     run = new_run(run_id, records.complete(spec, code), code, tables)
-    checks = [] if is_new else [lambda: records.check_new(store, spec.name)]
-    _plan(store, run, *checks)
+    checks = [] if inline_output.is_allowed(spec) else [lambda: check_output(store, run)]
+    checks += [] if is_new else [lambda: records.check_new(store, spec.name)]
+    in_parallel(lambda: effects.plan_first(store, run), *checks)
     return run
 
 
@@ -77,22 +78,19 @@ def plan(
     run = new_run(run_id, records.with_reuse(spec, reuse_options), code, tables)
     records.recover_output(store, before)
     run.replaces_output |= records.has_output(store, before)
-    _plan(store, run)
+    in_parallel(lambda: effects.plan_first(store, run), lambda: check_output(store, run))
     store.multi_put(_first_items(run, code, term))
     records.forget_run(store, before.run)
     return run
 
 
-def _plan(store: Store, run: Run, *checks: Callable[[], None]) -> None:
-    """Plan the first subjobs of a run, check that the run's output can be written, and run further
-    `checks`, all in parallel."""
+def check_output(store: Store, run: Run) -> None:
+    """Raise unless the run's output can be written."""
     output = run.open_output(store)
-    is_own = run.replaces_output and not run.spec.changes_output
-    in_parallel(
-        lambda: effects.plan_first(store, run),
-        output.check_writable if is_own else lambda: tables.check_output(run.spec, output),
-        *checks,
-    )
+    if run.replaces_output and not run.spec.changes_output:  # the folder has the job's own output
+        output.check_writable()
+    else:
+        tables.check_output(run.spec, output)
 
 
 def _first_items(run: Run, code: bytes, term: int) -> dict[str, bytes]:

@@ -85,6 +85,43 @@ def test_a_quiet_action_needs_five_requests(ini, monkeypatch):
         assert requests == ["get", "submit_job", "await_job", "get", "get"]
 
 
+NUMBERS = Dataset.range(6, per_task=2)
+ACTIONS = {
+    "collect": (NUMBERS.collect, [*range(6)], True),
+    "nothing": (NUMBERS.filter(lambda number: number < 0).collect, [], True),
+    "take": (lambda **how: NUMBERS.take(3, **how), [0, 1, 2], True),
+    "sum": (NUMBERS.sum, 15, True),
+    "large": (WORDS.map(lambda word: word * 10**6).collect, ["word" * 10**6], False),
+    "persist": (lambda **how: WORDS.persist(**how).map(len).collect(), [4], False),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ACTIONS)
+def test_a_small_result_has_no_folder_unless_a_job_reads_it(cluster, name):
+    action, expected, is_inline = ACTIONS[name]
+    assert action(cluster=cluster, name=name) == expected
+    assert {job.record()["has_inline_output"] for job in cluster.jobs(f"{name}-*")} == {is_inline}
+
+
+@pytest.mark.slow
+def test_a_small_action_reuses_its_tasks(cluster):
+    for _ in range(2):
+        assert WORDS.map(str.upper).collect(cluster=cluster, name="again", reuse=True) == ["WORD"]
+    record = cluster.jobs("again-*")[1].record()
+    assert (record["has_inline_output"], record["told"][0]["map"]["reused"]) == (True, 1)
+
+
+@pytest.mark.slow
+def test_a_small_result_outlasts_its_program_and_all_servers(tmp_path):
+    config = write_config(tmp_path, nodes=1, workers=1)
+    with running(config), Cluster(config.path) as cluster:
+        NUMBERS.collect(cluster=cluster)
+    with running(config), Cluster(config.path) as cluster:
+        assert list(cluster.jobs()[0].results()) == [*range(6)]
+        assert files.paths_under(cluster.store, "/tmp") == []
+
+
 @pytest.mark.slow
 def test_only_a_run_that_has_printed_nothing_is_silent(ini, cluster):
     assert WORDS.map(print).collect(cluster=ini, name="talks") == [None]

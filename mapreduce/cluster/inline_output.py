@@ -1,0 +1,67 @@
+"""The small output of an action such as `collect`, for which no folder is published.
+
+A small part has its contents in its manifest, so the master gets all of it with the task's result.
+The answer to `await_job` carries these parts to the program. They survive the leader throughout:
+
+    until the final record is stored   the decision to commit and the journal have them, and a new
+                                       leader ends the run again
+    from then on, for `KEPT_S`         the store has them, for a program whose answer was lost
+
+Everyone may read them, like any output. Only servers can write them, so the digests in the parts
+prove who wrote the pickles (`mapreduce.jobs.provenance`).
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from dynamo.store import Store
+from mapreduce.data.outputs import Part, is_main
+from mapreduce.data.outputs.store import has_chunks
+from mapreduce.errors import JobError
+from mapreduce.jobs import store_keys
+from mapreduce.jobs.specs import JobSpec
+from mapreduce.report.record import JobRecord
+
+LIMIT_BYTES = 256 << 10
+"""For all parts as they are sent: enough for a `count` over a thousand tasks."""
+KEPT_S = 24 * 3600.0
+"""Longer than a program retries, as its machine may have slept meanwhile."""
+
+
+def is_allowed(spec: JobSpec) -> bool:
+    """True if a job needs no folder in the run for which its program waits."""
+    is_plain = spec.output.startswith("/") and not (spec.merged or spec.changes_output)
+    return spec.accepts_inline_output and spec.is_attached and is_plain
+
+
+def fits(parts: Sequence[Part]) -> bool:
+    """True if these parts can be an inline output. Chunks would need a file that names them, or the
+    collector deletes them."""
+    size_bytes = 0
+    for part in parts:
+        size_bytes += len(msgspec.msgpack.encode(part))
+        if size_bytes > LIMIT_BYTES or not is_main(part.name) or has_chunks(part):
+            return False
+    return True
+
+
+def encode(parts: Sequence[Part]) -> bytes:
+    return msgspec.msgpack.encode(parts)
+
+
+def save(store: Store, run: str, parts: Sequence[Part]) -> None:
+    """Call it before the run's final record is stored. Blocks."""
+    store.put(store_keys.inline_output(run), encode(parts), ttl_s=KEPT_S)
+
+
+def read(store: Store, record: JobRecord) -> list[Part]:
+    """The parts of a job that `has_inline_output`, in order of partition. Raises `JobError` if they
+    have expired."""
+    data = record.inline_output or store.get(store_keys.inline_output(record.run)).value
+    if not data:
+        raise JobError(
+            f"the result of job {record.name!r} is gone: that of a small action is kept for "
+            f"{KEPT_S / 3600:g} hours; run the action again"
+        )
+    return msgspec.msgpack.decode(data, type=list[Part])
