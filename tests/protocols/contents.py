@@ -25,7 +25,7 @@ from mapreduce.cluster.master.calls.replacement import Replaced
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
-from mapreduce.data.outputs import turns
+from mapreduce.data.outputs import Part, turns
 from mapreduce.data.portable_hash import portable_hash
 from mapreduce.data.slices import Split
 from mapreduce.jobs import provenance
@@ -106,6 +106,7 @@ def job(schema):
     schema.add("stored task of the history", history.PastTask)
     schema.add("stored list of uploaded files", dict[str, str | uploads.ListedFile])
     schema.add("stored summary of an output", Summary)
+    schema.add("inline output", list[Part])
     schema.add("stored update of a table", turns.Begun)
     schema.add("stored listings", listings.Listed)
     schema.add("what readers of pickles read of a summary", provenance._Summary)
