@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 from mapreduce.api import Pair
 from mapreduce.data.batching import BATCH_BYTES, batches
+from mapreduce.data.merge_passes import merge_in_passes
 from mapreduce.data.portable_hash import order
 from mapreduce.errors import JobError
 
@@ -60,9 +61,9 @@ def merged(files: Sequence[Sorted], way: Way, descending: bool = False) -> Itera
         return
     with tempfile.TemporaryDirectory(prefix="mapreduce-merged-") as folder:
         paths = (Path(folder, str(number)) for number in count())
-        while len(files) > AT_ONCE:
-            groups = (files[at : at + AT_ONCE] for at in range(0, len(files), AT_ONCE))
-            files = [_merged_file(group, way, descending, next(paths)) for group in groups]
+        files = merge_in_passes(
+            list(files), AT_ONCE, lambda group: _merged_file(group, way, descending, next(paths))
+        )
         yield from _merged(files, way, descending)
 
 

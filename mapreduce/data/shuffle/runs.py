@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import TypeVar
 
+from mapreduce.data.merge_passes import merge_in_passes
 from mapreduce.data.shuffle.blocks import BLOCK_BYTES, Block, CorruptBlock
 from mapreduce.errors import ScratchFailed
 
@@ -37,14 +38,15 @@ class Runs:
             shutil.rmtree(self._folder, ignore_errors=True)
 
     def _merge_in_passes(self, merge: Callable[[list[Path]], Iterable[Block]]) -> None:
-        """Merge adjacent runs until at most `FAN_IN` are left. Equal keys so keep their order."""
-        while len(self._runs) > FAN_IN:
-            batches = [self._runs[at : at + FAN_IN] for at in range(0, len(self._runs), FAN_IN)]
-            self._runs = []
-            for batch in batches:
-                self._runs.append(self._store_run(merge(batch)))
-                for run in batch:
-                    run.unlink()
+        """Merge runs until at most `FAN_IN` are left."""
+
+        def replace(runs: list[Path]) -> Path:
+            merged = self._store_run(merge(runs))
+            for run in runs:
+                run.unlink()
+            return merged
+
+        self._runs = merge_in_passes(self._runs, FAN_IN, replace)
 
     def _store_run(self, run: Iterable[Block]) -> Path:
         """Write a run. Raises `ScratchFailed` if the disk is full."""

@@ -1,0 +1,17 @@
+"""The passes of an external merge, for more sorted runs than can be read at the same time."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+Run = TypeVar("Run")
+
+
+def merge_in_passes(runs: list[Run], fan_in: int, merge: Callable[[list[Run]], Run]) -> list[Run]:
+    """Merge adjacent runs until at most `fan_in` are left. Equal keys so keep their order.
+
+    >>> merge_in_passes(list("abcdefg"), 2, "".join)
+    ['abcd', 'efg']
+    """
+    while len(runs) > fan_in:
+        runs = [merge(runs[at : at + fan_in]) for at in range(0, len(runs), fan_in)]
+    return runs
