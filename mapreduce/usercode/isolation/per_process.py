@@ -17,11 +17,13 @@ from types import FunctionType, ModuleType
 from typing import Any, ParamSpec, TypeVar, overload
 
 from mapreduce.errors import JobError, place_of
+from mapreduce.usercode.isolation.referents import levels_below
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 _MISSING: Any = object()
+_DEFINITIONS = (type, FunctionType)
 
 
 @overload
@@ -105,16 +107,15 @@ class _Result:
     def modules(self) -> Set[str]:
         """The modules that define the classes and functions in the value and the arguments."""
         found: set[str] = set()
-        seen: set[int] = set()
-        level = [self.value, self.arguments]
-        while level := [one for one in filter(gc.is_tracked, level) if id(one) not in seen]:
-            seen.update(map(id, level))
+        for level in levels_below([self.value, self.arguments], _without_code):
             found.update(kind.__module__ for kind in set(map(type, level)))
-            code = [one for one in level if issubclass(type(one), type | FunctionType)]
-            found.update(one.__module__ for one in code)
-            ends = type | FunctionType | ModuleType
-            level = gc.get_referents(*(one for one in level if not issubclass(type(one), ends)))
+            found.update(part.__module__ for part in level if issubclass(type(part), _DEFINITIONS))
         return found
+
+
+def _without_code(parts: list[Any]) -> list[Any]:
+    code = (*_DEFINITIONS, ModuleType)
+    return [part for part in parts if not issubclass(type(part), code)]
 
 
 _Results = dict[Hashable, _Result]

@@ -5,7 +5,7 @@ A map may run again after some reducers have read its first output. The new outp
 """
 
 import contextlib
-import gc
+import itertools
 import pickle
 import random
 import re
@@ -16,6 +16,7 @@ from types import ModuleType
 from typing import Any
 
 from mapreduce.jobs.specs import JobSpec, SubjobSpec, Task
+from mapreduce.usercode.isolation.referents import levels_below
 
 _NUMPY = "numpy.random"
 
@@ -177,14 +178,9 @@ def generators_in(value: Any, is_left_out: Callable[[Any], bool]) -> list[Any]:
     >>> generators_in({"lock": threading.Lock(), "tools": [dice]}, callable) == [dice]
     True
     """
-    found: list[Any] = []
-    seen = {id(value)}
-    level = [value]
-    while level:
-        found += filter(is_generator, level)
-        parts = {id(part): part for part in filter(gc.is_tracked, gc.get_referents(*level))}
-        level = [part for name, part in parts.items() if not (name in seen or is_left_out(part))]
-        seen.update(parts)
+    found = [value] if is_generator(value) else []
+    for level in levels_below(value, lambda parts: itertools.filterfalse(is_left_out, parts)):
+        found += (part for part in filter(is_generator, level) if not is_left_out(part))
     return found
 
 
