@@ -14,7 +14,6 @@ person's file also has `addresses`, so that it needs no cluster.ini.
 import enum
 import os
 import re
-import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,6 +21,7 @@ from typing import Annotated
 
 import msgspec
 
+from dynamo import atomic
 from dynamo.errors import UNDECODABLE, ConfigError
 
 SERVER_KEY = "server.key"
@@ -151,15 +151,11 @@ def write(path: Path, key: KeyFile) -> None:
 def replace(path: Path, key: KeyFile) -> None:
     """Replace the contents of a key file atomically. Running processes that use it notice within
     seconds."""
-    new = path.with_name(f"{path.name}.{secrets.token_hex(4)}")
     before = path.stat()
-    try:
+    with atomic.replacing(path) as new:
         write(new, key)
         os.chown(new, before.st_uid, before.st_gid)
         new.chmod(before.st_mode & 0o777)
-        new.replace(path)
-    finally:
-        new.unlink(missing_ok=True)
 
 
 _default: str | None = None

@@ -23,9 +23,9 @@ def named(package: str, names: str) -> tuple[str, ...]:
 # From the lowest to the highest. A layer imports only those before it.
 STORE = named(
     "dynamo",
-    """release errors interrupts ending cpus sizes finalizers asgi addresses keyfiles inifile config
-    values disk protocol options store update people files manifest fencing backup simulation net
-    file_system s3""",
+    """release errors interrupts ending cpus sizes finalizers atomic asgi addresses keyfiles inifile
+    config values disk protocol options store update people files manifest fencing backup simulation
+    net file_system s3""",
 )
 ENGINE = named(
     "mapreduce",
@@ -47,8 +47,8 @@ BELOW_THE_STORE = named("dynamo", "disk protocol")
 DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
 STORE_INTERFACE = named(
     "dynamo",
-    """release errors interrupts ending cpus sizes finalizers options store people files fencing
-    values.versions""",
+    """release errors interrupts ending cpus sizes finalizers atomic options store people files
+    fencing values.versions""",
 )
 """All that mapreduce sees of the store."""
 CONNECTS = named("mapreduce", "cluster reuse.cluster runners.cluster.connections")

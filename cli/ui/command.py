@@ -5,13 +5,13 @@ from pathlib import Path
 
 import click
 
-from dynamo import ending
+from dynamo import atomic, ending
 from dynamo.cli.options import config_file_option, ready_option, say_ready
 from dynamo.config import ClusterConfig
 from dynamo.config.keys import address as checked
 from dynamo.config.keys import check_open, check_reach, public_url
 from dynamo.errors import RequestError
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, write_atomically
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 
 ADDRESS = "127.0.0.1:7480"
 PACKAGES = ("jinja2", "starlette", "uvicorn")
@@ -58,7 +58,7 @@ def ui(address: str | None, url: str | None, ready_fd: int | None, config: Clust
     ready = say_ready(f"the dashboard answers on {address}", ready_fd)
     try:
         server.serve(
-            config, address, url, lambda link: write_atomically(file, link.encode(), 0o600), ready
+            config, address, url, lambda link: atomic.write(file, link.encode(), 0o600), ready
         )
     finally:
         file.unlink(missing_ok=True)

@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
+from dynamo import atomic
 from dynamo.backup import format
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, SavedKey
 from dynamo.errors import CorruptData, DynamoError, RequestError
@@ -183,11 +184,7 @@ class Folder:
 
 
 def _write_locally(partial: Path, path: Path, parts: Iterable[bytes]) -> None:
-    try:
-        with partial.open("wb") as file:
-            file.writelines(parts)
-            file.flush()
-            os.fsync(file.fileno())
-        partial.replace(path)
-    finally:
-        partial.unlink(missing_ok=True)
+    with atomic.replacing(path, partial), partial.open("wb") as file:
+        file.writelines(parts)
+        file.flush()
+        os.fsync(file.fileno())

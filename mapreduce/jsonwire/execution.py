@@ -21,6 +21,7 @@ from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import IO, Any, BinaryIO
 
+from dynamo import atomic
 from mapreduce.errors import ProgramFailed
 from mapreduce.jsonwire.files import program
 from mapreduce.jsonwire.messages import NewSortJob, Task
@@ -244,8 +245,7 @@ def scratch(target: Path) -> Iterator[Path]:
     folder = parent / f".worker-{os.getpid()}"
     folder.mkdir(exist_ok=True)
     try:
-        part = folder / target.name
-        yield part
-        part.replace(target)
+        with atomic.replacing(target, folder / target.name) as part:
+            yield part
     finally:
         shutil.rmtree(folder, ignore_errors=True)

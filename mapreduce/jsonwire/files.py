@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from dynamo import atomic
 from mapreduce.errors import JobError
 from mapreduce.jsonwire import actions
 from mapreduce.jsonwire.sorting import names_for_sort, sort_command, sort_environment
@@ -74,12 +75,8 @@ def copy(files: list[str], folder: Path) -> None:
     """Copy files into a folder, which is created if needed. No partial file is ever visible."""
     folder.mkdir(parents=True, exist_ok=True)
     for file in map(Path, files):
-        part = folder / f".{file.name}.{os.getpid()}"
-        try:
-            shutil.copyfile(file, part)
-            part.replace(folder / file.name)
-        finally:
-            part.unlink(missing_ok=True)
+        with atomic.replacing(folder / file.name) as partial:
+            shutil.copyfile(file, partial)
 
 
 def older(files: list[str], folder: Path) -> tuple[str, ...]:

@@ -6,7 +6,6 @@ are the key of the cluster's servers, and those of `dynamo.people`.
 """
 
 import logging
-import os
 import socket
 from collections import Counter
 from collections.abc import Callable, Iterable
@@ -21,6 +20,7 @@ from zmq.error import ZMQError
 from zmq.utils import z85
 
 import dynamo.people as people
+from dynamo import atomic
 from dynamo.errors import DynamoError, NotPermitted
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.transport import tcp
@@ -153,10 +153,8 @@ class AccessControl:
             gevent.sleep(REFRESH_S)
 
     def _save(self) -> None:
-        partial = self._file.with_suffix(f".{os.getpid()}")
         with suppress(OSError):  # the file only helps the next start
-            partial.write_bytes(people.encode(self._people))
-            partial.replace(self._file)
+            atomic.write(self._file, people.encode(self._people))
 
     def _report(self) -> None:
         while True:

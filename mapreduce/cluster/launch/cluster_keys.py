@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from dynamo import keyfiles
+from dynamo import atomic, keyfiles
 from dynamo.config import ClusterConfig
 from dynamo.config.sections import read_sections
 from dynamo.errors import ConfigError
@@ -66,7 +66,6 @@ def add_setting(path: Path) -> None:
         lines[header] = lines[header].rstrip("\r\n") + f"{line_end}{SETTING}{line_end}"
     else:
         lines.append(f"{line_end}[cluster]{line_end}{SETTING}{line_end}")
-    partial = path.with_name(f".{path.name}.new")
-    partial.write_bytes("".join(lines).encode(encoding))
-    shutil.copymode(path, partial)
-    partial.replace(path)
+    with atomic.replacing(path) as partial:
+        partial.write_bytes("".join(lines).encode(encoding))
+        shutil.copymode(path, partial)

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import msgspec
 
-from dynamo import addresses, ending
+from dynamo import addresses, atomic, ending
 from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE, DynamoError
 from mapreduce.cluster.launch import processes
@@ -252,7 +252,7 @@ class ClusterProcesses:
         finally:
             os.close(writing)
         record = Record(process.pid, process.started, server.host, str(self._record(server)))
-        write_atomically(self._record(server), msgspec.json.encode(record))
+        atomic.write(self._record(server), msgspec.json.encode(record))
         return reading
 
     def _as_they_answer(
@@ -337,12 +337,3 @@ def _end_of(log: Path, start: int) -> str:
     """The last lines of a log after byte `start`."""
     lines = log.read_bytes()[start:].decode(errors="replace").rstrip().splitlines()
     return "\n".join(f"    {line}" for line in lines[-LOG_LINES:]) or "    (nothing)"
-
-
-def write_atomically(path: Path, data: bytes, mode: int = 0o666) -> None:
-    """Replace a file atomically, so that no process reads a part of it."""
-    partial = path.with_name(f"{path.name}.new")
-    partial.unlink(missing_ok=True)
-    partial.touch(mode, exist_ok=False)
-    partial.write_bytes(data)
-    partial.replace(path)

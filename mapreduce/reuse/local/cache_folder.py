@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from dynamo import atomic
 from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
 
@@ -105,15 +106,12 @@ class CacheFolder:
             return False
         seed = zlib.crc32(name.encode())
         handle, writing = tempfile.mkstemp(prefix=_WRITING, dir=self.path)
-        try:
+        with atomic.replacing(self.path / name, Path(writing)):
             with os.fdopen(handle, "wb") as file:
                 for data in (one for some in ([job.encode()], frames) for one in some):
                     file.writelines((_HEAD.pack(len(data), zlib.crc32(data, seed)), data))
                 self._size_bytes += file.tell()
             self._set_expiry(writing, ttl_s)
-            Path(writing).replace(self.path / name)
-        finally:
-            Path(writing).unlink(missing_ok=True)
         return True
 
     def touch(self, name: str) -> None:

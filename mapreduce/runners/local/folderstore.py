@@ -4,12 +4,12 @@ import fcntl
 import hashlib
 import os
 import time
-import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import quote, unquote
 
+from dynamo import atomic
 from dynamo.errors import Conflict, RequestError
 from dynamo.options import PutOptions, ReadOptions
 from dynamo.store import Reading, Store, Written, check_key
@@ -98,16 +98,11 @@ class FolderStore(Store):
         return iter(sorted(key for key in keys if key.startswith(prefix) and key > after))
 
     def _write_file(self, path: Path, data: bytes) -> None:
-        """Write a file atomically."""
-        written = self._folder / f"writing-{os.getpid()}-{uuid.uuid4().hex}"
         try:
-            written.write_bytes(data)
+            atomic.write(path, data)
         except FileNotFoundError:
-            self._folder.mkdir(parents=True, exist_ok=True)
-            written.write_bytes(data)
-        if path.parent != self._folder:
             path.parent.mkdir(parents=True, exist_ok=True)
-        written.replace(path)
+            atomic.write(path, data)
 
     def _path(self, key: str) -> Path:
         """The path of a key, percent-encoded. File names begin with =, folder names with +."""

@@ -19,6 +19,7 @@ import msgspec
 
 import mapreduce.runners.spark.context as spark_context
 import mapreduce.runners.spark.tasks as spark_tasks
+from dynamo import atomic
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.data.locations import is_url
@@ -237,8 +238,8 @@ def _add_file(spark: "SparkContext", path: Path) -> str:
     copy = Path(SparkFiles.getRootDirectory(), "side-files", name).absolute()
     if not copy.exists():
         copy.parent.mkdir(exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=copy.parent) as unfinished:
-            Path(shutil.copy(path, unfinished)).replace(copy)
+        with atomic.replacing(copy) as partial:
+            shutil.copy(path, partial)
     spark.addFile(copy.as_uri())
     return name
 

@@ -19,7 +19,7 @@ from typing import Any
 
 import msgspec
 
-from dynamo import files
+from dynamo import atomic, files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
@@ -143,8 +143,7 @@ class SideFiles:
         path = self._folder / side.name
         if not path.exists():
             self._folder.mkdir(parents=True, exist_ok=True)
-            fetching = path.with_name(path.name + ".fetching")
-            with fetching.open("w+b") as file:
+            with atomic.replacing(path) as partial, partial.open("w+b") as file:
                 file.writelines(files.read(self._store, side.path))
                 file.seek(0)
                 if side.digest not in ("", hashlib.file_digest(file, "sha256").hexdigest()):
@@ -152,9 +151,8 @@ class SideFiles:
                         f"the file {side.path!r} in the store is not the one that was sent with "
                         "the job: create the job again"
                     )
-            if side.executable:
-                fetching.chmod(0o755)
-            fetching.replace(path)
+                if side.executable:
+                    partial.chmod(0o755)
         return path
 
 

@@ -13,12 +13,13 @@ import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
+from dynamo import atomic
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from mapreduce.cluster.launch import processes
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers, write_atomically
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.processes import Process
 from tests.waiting import wait_until
@@ -136,7 +137,7 @@ def test_files_of_one_server_are_written_at_the_same_time(tmp_path: Path) -> Non
 
     def write_often(path: Path) -> None:
         for _ in range(300):
-            write_atomically(path, path.name.encode())
+            atomic.write(path, path.name.encode())
 
     with ThreadPoolExecutor() as threads:
         list(threads.map(write_often, paths))

@@ -1,0 +1,129 @@
+"""Writes local files that appear complete or not at all: under another name first, then renamed.
+
+Nothing here syncs. A file that must outlast a power failure needs an fsync inside the block.
+"""
+
+# Paths are texts inside: pathlib would take longer than writing a small file.
+# ruff: noqa: PTH105, PTH108, PTH116, PTH120, PTH123
+
+import io
+import os
+import stat
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+_DESCRIPTORS = ("/dev/stdout", "/dev/stderr", "/dev/fd/", "/proc/self/fd/")
+
+
+@contextmanager
+def replacing(path: Path, partial: Path | None = None) -> Iterator[Path]:
+    """Yield the name of a file for the block to create. Then rename it to `path`, or after an error
+    delete it. A link at `path` is replaced, not followed.
+
+    The name is a hidden one next to `path`, or `partial`, which must be in the same file system. A
+    process that is killed leaves that file behind.
+    """
+    partial = partial or Path(_hidden_name(path))
+    with _renaming(str(partial), path):
+        yield partial
+
+
+def write(path: Path, data: bytes, mode: int = 0o666) -> None:
+    """Replace `path` with a new file, which has `mode` less the umask from its first byte."""
+    with _renaming(_hidden_name(path), path) as partial, _open_new(partial, mode) as file:
+        file.write(data)
+
+
+@contextmanager
+def _renaming(partial: str, path: Path) -> Iterator[str]:
+    try:
+        yield partial
+        os.replace(partial, path)
+    except BaseException as error:
+        with suppress(OSError):
+            os.unlink(partial)
+        if isinstance(error, OSError) and error.filename == partial:
+            error.filename = str(path)  # the name that the user knows
+        raise
+
+
+def _hidden_name(path: Path) -> str:
+    folder, slash, name = str(path).rpartition("/")
+    return f"{folder}{slash}.{name[:50]}.{os.urandom(6).hex()}"  # within 255 bytes
+
+
+def _open_new(path: str, mode: int) -> BinaryIO:
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    return open(descriptor, "wb", io.DEFAULT_BUFFER_SIZE)  # a size saves a system call
+
+
+# Paths that users name ---------------------------------------------------------------------------
+
+
+def create(path: Path) -> AbstractContextManager[BinaryIO]:
+    """Open a new file that will replace the file or link at `path`, as with `mv`. Pipes and devices
+    are written in place."""
+    old = _status(path)
+    return open(path, "wb") if old and _is_stream(path, old) else _open_replacement(path)
+
+
+def overwrite(path: Path) -> AbstractContextManager[BinaryIO]:
+    """Open a file for new contents, as with `cp`: links are followed, and permissions stay. It is
+    written in place only if a rename can't do that."""
+    old = _status(path)
+    if old and stat.S_ISLNK(old.st_mode):
+        if path.exists() and _is_stream(path, path.stat()):
+            return open(path, "wb")
+        path = Path(os.path.realpath(path))
+        old = _status(path)
+    if old and not _is_replaceable(path, old):
+        return open(path, "wb")
+    return _open_replacement(path, old)
+
+
+@contextmanager
+def _open_replacement(path: Path, old: os.stat_result | None = None) -> Iterator[BinaryIO]:
+    mode = 0o600 if old else 0o666
+    with _renaming(_hidden_name(path), path) as partial, _open_new(partial, mode) as file:
+        if old:
+            with suppress(OSError):  # some file systems have none
+                _copy_permissions(path, old, file.fileno())
+        yield file
+
+
+def _copy_permissions(path: Path, old: os.stat_result, descriptor: int) -> None:
+    os.fchown(descriptor, -1, old.st_gid)
+    os.fchmod(descriptor, old.st_mode & 0o777)
+    if sys.platform == "linux":
+        for name in os.listxattr(path):  # such as an access control list
+            with suppress(PermissionError):
+                os.setxattr(descriptor, name, os.getxattr(path, name))
+
+
+def _status(path: Path) -> os.stat_result | None:
+    try:
+        return os.lstat(path)
+    except FileNotFoundError:
+        return None
+
+
+def _is_stream(path: Path, status: os.stat_result) -> bool:
+    kind = stat.S_IFMT(status.st_mode)
+    return kind in (stat.S_IFIFO, stat.S_IFCHR) or str(path).startswith(_DESCRIPTORS)
+
+
+def _is_replaceable(path: Path, old: os.stat_result) -> bool:
+    """True if this process can put a file at `path` that differs only in its contents."""
+    folder = os.path.dirname(path) or "."
+    return (
+        stat.S_ISREG(old.st_mode)
+        and bool(old.st_mode & stat.S_IWUSR)
+        and old.st_nlink == 1
+        and old.st_uid == os.geteuid()
+        and (old.st_gid == os.getegid() or old.st_gid in os.getgroups())
+        and old.st_dev == os.stat(folder).st_dev  # containers mount single files
+        and os.access(folder, os.W_OK)
+    )
