@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from dynamo import atomic
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_store
 from dynamo.cli.plain_options import json_option
@@ -28,7 +29,8 @@ EXIT_CODES = {"conflict": 3, "unknown": 4}
     "-o",
     "--output",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Write the value to this file, and print only the version.",
+    help="Write the value to this file, and print only the version. If the key is absent, an "
+    "existing file is unchanged, and a new one is empty.",
 )
 @request_options("timeout_s")
 @json_option
@@ -53,7 +55,7 @@ def get_current(
         warning = f"warning: plain puts have left {key!r} with siblings; this is the newest"
         click.echo(warning, err=True)
     if output:
-        output.write_bytes(current.value or b"")
+        _save(key, current.value, output)
     described = {"version": current.version, **_described(current.value)}
     show.answer(as_json, described, [current.version or ABSENT])
     if current.value and not (output or as_json):
@@ -113,6 +115,16 @@ def compare_and_set(
             why = str(error).replace("`get_current`", "`dynamo get-current`")
             raise _failure("unknown", why, as_json) from error
     show.answer(as_json, {"outcome": "written", "version": written}, [written or ABSENT])
+
+
+def _save(key: str, value: bytes | None, output: Path) -> None:
+    if value is not None:
+        with atomic.overwrite(output) as file:
+            file.write(value)
+        return
+    output.open("ab").close()  # scripts read the file in any case
+    if output.stat().st_size:
+        click.echo(f"warning: {key!r} has no value; {output} keeps its old contents", err=True)
 
 
 def _failure(outcome: str, message: str, as_json: bool) -> CommandError:
