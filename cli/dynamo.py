@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from dynamo import ending, release
+from dynamo import atomic, ending, release
 from dynamo.cli.errors import CommandGroup, Later
 from dynamo.cli.options import (
     become_server,
@@ -332,7 +332,8 @@ def _get_value(
         _warn_of_siblings(key, reading)
         data = reading.value
     if output:
-        output.write_bytes(data)
+        with atomic.overwrite(output) as file:
+            file.write(data)
         return
     sys.stdout.buffer.write(data)
     if sys.stdout.isatty() and not data.endswith(b"\n"):
@@ -353,6 +354,7 @@ def _get_file(store: Store, path: str, output: Path | None) -> None:
     from dynamo import files
     from dynamo.cli.store import file_transfer
     from dynamo.files import paths
+    from dynamo.files.downloads import Download
 
     manifest = files.stat(store, path)
     if output is None:
@@ -362,7 +364,7 @@ def _get_file(store: Store, path: str, output: Path | None) -> None:
     if output.is_dir():
         paths.check_downloadable([path])
         output /= path.rpartition("/")[2]
-    file_transfer.download(store, [file_transfer.Download(path, manifest, output)])
+    file_transfer.download(store, [Download(path, manifest, output)])
 
 
 def _get_folder(store: Store, folder: str, target: Path, hide_s3: bool) -> None:

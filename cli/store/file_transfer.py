@@ -3,33 +3,22 @@
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
-from uuid import uuid4
 
 import click
-import msgspec
 
-from dynamo import files
+from dynamo import atomic, files
 from dynamo.cli.views import show
 from dynamo.errors import FileMissing, RequestError
 from dynamo.files import Manifest, Progress
+from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
-from dynamo.files.publishing import outdated_successes, successes_last
-from dynamo.files.smallfiles import in_batches, read_many
 from dynamo.store import Store
 from mapreduce.data.inputs import publishing
 from mapreduce.data.locations import PUBLISHING
 from mapreduce.runners.cluster.transfers import Upload, blocks_of, outlasting, transfer
-
-
-class Download(msgspec.Struct, frozen=True):
-    """One file of the store and the local file to write."""
-
-    path: str
-    manifest: Manifest
-    target: Path
-
 
 # Up ----------------------------------------------------------------------------------------------
 
@@ -115,48 +104,27 @@ def _published_paths(store: Store, folder: str) -> list[str]:
 def download(store: Store, downloads: Sequence[Download]) -> None:
     """Download all files, with a progress bar. Each appears only when complete, `_SUCCESS` last."""
     title = f"{show.number_of(len(downloads), 'file')} down"
-    for outdated in outdated_successes(str(one.target) for one in downloads):
-        Path(outdated).unlink(missing_ok=True)
-    others, successes = successes_last(downloads, lambda one: one.path)
-    for group, is_shown in ((others, True), (successes, False)):
-        total = sum(one.manifest.size_bytes for one in group)
-        batches = in_batches(group, lambda one: one.manifest.size_bytes)
-        transfer(title, total, lambda some, report: _fetch(store, some, report), batches, is_shown)
+    for batches, is_shown in zip(begin(downloads), (True, False), strict=True):
+        total = sum(file.manifest.size_bytes for batch in batches for file in batch)
+        transfer(title, total, partial(_fetch, store), batches, is_shown)
 
 
-def _fetch(store: Store, batch: Sequence[Download], report: Progress) -> None:
-    for one in batch:
-        one.target.parent.mkdir(parents=True, exist_ok=True)
-    if len(batch) == 1:
-        with appearing(batch[0].target) as file:
-            copy_to(store, batch[0].manifest, file, report)
-        return
-    manifests = {one.path: one.manifest for one in batch}
-    contents = outlasting(lambda: read_many(store, manifests), report)
-    for one in batch:
-        with appearing(one.target) as file:
-            file.write(contents[one.path])
-        report(one.manifest.size_bytes)
+def _fetch(store: Store, batch: Batch, report: Progress) -> None:
+    fetch(store, batch, appearing, report, partial(outlasting, report=report))
 
 
 @contextmanager
 def appearing(target: Path) -> Iterator[BinaryIO]:
     """A file that appears at `target` when the block ends without an error."""
-    partial = target.with_name(f".{target.name[:50]}.{uuid4().hex[:8]}")  # within 255 bytes
+    file = None
     try:
-        file = partial.open("wb")
-    except OSError as error:
-        raise RequestError(f"{target} can't be written: {error.strerror}") from None
-    try:
-        with file:
+        with atomic.create(target) as file:
             yield file
-        partial.replace(target)
-    finally:
-        partial.unlink(missing_ok=True)
+    except OSError as error:
+        if file is not None:
+            raise
+        raise RequestError(f"{target} can't be written: {error.strerror}") from None
 
 
-def copy_to(
-    store: Store, manifest: Manifest, target: BinaryIO, progress: Progress = lambda moved: None
-) -> None:
-    for block in blocks_of(store, manifest, progress):
-        target.write(block)
+def copy_to(store: Store, manifest: Manifest, target: BinaryIO) -> None:
+    target.writelines(blocks_of(store, manifest))

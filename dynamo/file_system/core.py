@@ -272,7 +272,12 @@ class DynamoFileSystem(FileTree):
         maxdepth: int | None = None,
         **options: Any,
     ) -> None:
-        """Download files, and with `recursive` folders, from `rpath` to the local `lpath`."""
+        """Download files, and with `recursive` folders, from `rpath` to the local `lpath`.
+
+        A file appears only when it is complete. Links are followed, and permissions stay. Targets
+        that a rename would change, or can't replace, are written in place: pipes, devices, and
+        files with hard links, of another owner or group, or in a read-only folder.
+        """
         selector = Selector(self, recursive, maxdepth, missing_ok=recursive)
         with self._whole_outputs(selector, rpath) as planned:
             planned += selector.plan(rpath, lpath, LocalFileSystem())

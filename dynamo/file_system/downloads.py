@@ -1,4 +1,4 @@
-"""Copies files to the local disk: small ones in batches, large ones in parallel."""
+"""Runs the downloads of `get` in parallel, and reports to fsspec's callback."""
 
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -6,11 +6,10 @@ from pathlib import Path
 
 from fsspec.callbacks import Callback
 
-from dynamo import files
+from dynamo import atomic, files
 from dynamo.file_system.selection import Pair
+from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
-from dynamo.files.publishing import outdated_successes, successes_last
-from dynamo.files.smallfiles import in_batches, read_many
 from dynamo.store import Store
 
 FILES_AT_ONCE = 4
@@ -34,30 +33,19 @@ def download(
     for folder in folders:
         Path(folder.target).mkdir(parents=True, exist_ok=True)
     callback.relative_update(len(folders))
-    for outdated in outdated_successes(pair.target for pair in copies):
-        Path(outdated).unlink(missing_ok=True)
+    downloads = [
+        Download(pair.source, manifests[pair.source], Path(pair.target)) for pair in copies
+    ]
 
-    def copy(batch: list[Pair]) -> None:
-        for pair in batch:
-            Path(pair.target).parent.mkdir(parents=True, exist_ok=True)
+    def copy(batch: Batch) -> None:
         if len(batch) == 1:
-            with callback.branched(batch[0].source, batch[0].target) as branch:
-                _stream(store, manifests[batch[0].source], Path(batch[0].target), branch)
+            with callback.branched(batch[0].path, str(batch[0].target)) as branch:
+                branch.set_size(batch[0].manifest.size_bytes)
+                fetch(store, batch, atomic.overwrite, branch.relative_update)
         else:
-            contents = read_many(store, {pair.source: manifests[pair.source] for pair in batch})
-            for pair in batch:
-                Path(pair.target).write_bytes(contents[pair.source])
+            fetch(store, batch, atomic.overwrite)
         callback.relative_update(len(batch))
 
     with ThreadPoolExecutor(FILES_AT_ONCE, thread_name_prefix="get") as threads:
-        for group in successes_last(copies, lambda pair: pair.source):
-            batches = in_batches(group, lambda pair: manifests[pair.source].size_bytes)
+        for batches in begin(downloads):
             list(threads.map(copy, batches))
-
-
-def _stream(store: Store, manifest: files.Manifest, target: Path, callback: Callback) -> None:
-    callback.set_size(manifest.size_bytes)
-    with target.open("wb") as file:
-        for block in files.read_range(store, manifest, 0, manifest.size_bytes):
-            file.write(block)
-            callback.relative_update(len(block))

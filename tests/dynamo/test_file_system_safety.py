@@ -68,6 +68,20 @@ def test_no_lost_reply_loses_data(action):
     assert replies > 3
 
 
+def test_a_failed_download_leaves_the_old_file(tmp_path):
+    fs, new = in_memory(Unreliable()), bytes(files.CHUNK_BYTES) + ONE
+    fs.pipe("/a", new)
+    (tmp_path / "a").write_bytes(TWO)
+    for replies in itertools.count():
+        fs.store.replies = replies
+        with suppress(DynamoError):
+            fs.get("/a", str(tmp_path / "a"))
+            break
+        assert [path.read_bytes() for path in tmp_path.iterdir()] == [TWO]
+    assert replies > 2
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [new]
+
+
 def test_a_read_after_a_failed_one_returns_the_right_bytes():
     fs = in_memory(Unreliable())
     fs.pipe("/a", bytes(files.CHUNK_BYTES) + ONE)

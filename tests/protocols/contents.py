@@ -156,7 +156,7 @@ def _public(cls):
 
 IN_NO_PROTOCOL = {
     "they stay in one process": """
-        dynamo.cli.store.file_transfer.Download dynamo.disk.record.VersionView dynamo.options
+        dynamo.disk.record.VersionView dynamo.options
         dynamo.protocol.replica.acknowledgements dynamo.simulation.network dynamo.store
         mapreduce.jobs.plan mapreduce.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
         mapreduce.runners.cluster.transfers.Upload mapreduce.runs.subjob.Layout

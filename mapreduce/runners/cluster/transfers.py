@@ -14,6 +14,7 @@ from dynamo import files
 from dynamo.errors import BatchFailed, DynamoError
 from dynamo.files import Manifest, Progress, outputs
 from dynamo.files.catalog import folders
+from dynamo.files.downloads import read_blocks
 from dynamo.files.paths import check_writable
 from dynamo.files.publishing import successes_last
 from dynamo.files.smallfiles import in_batches, write_many
@@ -154,21 +155,7 @@ def blocks_of(
     store: Store, manifest: Manifest, report: Progress = lambda moved: None
 ) -> Iterator[bytes]:
     """The contents of a file. After an outage they go on where they were."""
-    position, size_bytes = 0, manifest.size_bytes
-    blocks = files.read_range(store, manifest, position, size_bytes)
-
-    def next_block() -> bytes | None:
-        nonlocal blocks
-        try:
-            return next(blocks, None)
-        except DynamoError:
-            blocks = files.read_range(store, manifest, position, size_bytes)
-            raise
-
-    while (block := outlasting(next_block, report)) is not None:
-        position += len(block)
-        yield block
-        report(len(block))
+    return read_blocks(store, manifest, report, partial(outlasting, report=report))
 
 
 def _store_small(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:

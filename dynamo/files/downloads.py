@@ -1,0 +1,79 @@
+"""Copies files to the local disk, small ones in batches. Callers bring the threads."""
+
+import posixpath
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from operator import call
+from pathlib import Path
+from typing import Any, BinaryIO, NamedTuple
+
+from dynamo.errors import DynamoError
+from dynamo.files import Manifest, Progress, read_range
+from dynamo.files.publishing import outdated_successes, successes_last
+from dynamo.files.smallfiles import in_batches, read_many
+from dynamo.store import Store
+
+
+class Download(NamedTuple):
+    """One file of the store and the local file to write."""
+
+    path: str
+    manifest: Manifest
+    target: Path
+
+
+Batch = Sequence[Download]
+Retry = Callable[[Callable[[], Any]], Any]
+"""Calls a function that reads from the store, perhaps several times, and returns its result."""
+
+
+def begin(downloads: Sequence[Download]) -> list[list[Batch]]:
+    """Delete each local `_SUCCESS` that the downloads outdate, and return two rounds of batches.
+    The second has the new `_SUCCESS`: fetch it only when all of the first has arrived."""
+    for outdated in outdated_successes(str(file.target) for file in downloads):
+        Path(outdated).unlink(missing_ok=True)
+    rounds = successes_last(downloads, lambda file: file.path)
+    return [list(in_batches(files, lambda file: file.manifest.size_bytes)) for files in rounds]
+
+
+def fetch(
+    store: Store,
+    batch: Batch,
+    open_target: Callable[[Path], AbstractContextManager[BinaryIO]],
+    progress: Progress = lambda moved: None,
+    retry: Retry = call,
+) -> None:
+    """Write the files of a batch, and create their folders. `dynamo.atomic` has two functions for
+    `open_target`."""
+    for folder in {posixpath.dirname(file.target) for file in batch}:
+        Path(folder).mkdir(parents=True, exist_ok=True)
+    if len(batch) == 1:
+        with open_target(batch[0].target) as target:
+            target.writelines(read_blocks(store, batch[0].manifest, progress, retry))
+        return
+    contents = retry(lambda: read_many(store, {file.path: file.manifest for file in batch}))
+    for file in batch:
+        with open_target(file.target) as target:
+            target.write(contents[file.path])
+        progress(file.manifest.size_bytes)
+
+
+def read_blocks(
+    store: Store, manifest: Manifest, progress: Progress, retry: Retry
+) -> Iterator[bytes]:
+    """Read a file. If `retry` repeats a read that has failed, it continues where it was."""
+    position, size_bytes = 0, manifest.size_bytes
+    blocks = read_range(store, manifest, position, size_bytes)
+
+    def next_block() -> bytes | None:
+        nonlocal blocks
+        try:
+            return next(blocks, None)
+        except DynamoError:
+            blocks = read_range(store, manifest, position, size_bytes)
+            raise
+
+    while (block := retry(next_block)) is not None:
+        position += len(block)
+        yield block
+        progress(len(block))
