@@ -23,9 +23,9 @@ def named(package: str, names: str) -> tuple[str, ...]:
 # From the lowest to the highest. A layer imports only those before it.
 STORE = named(
     "dynamo",
-    """release errors interrupts ending cpus sizes finalizers atomic asgi addresses keyfiles inifile
-    config values disk protocol options store update people files manifest fencing backup simulation
-    net file_system s3""",
+    """release errors interrupts ending cpus sizes finalizers atomic crc malloc asgi addresses
+    keyfiles inifile config values disk protocol options store update people files manifest fencing
+    backup simulation net file_system s3""",
 )
 ENGINE = named(
     "mapreduce",
@@ -47,8 +47,8 @@ BELOW_THE_STORE = named("dynamo", "disk protocol")
 DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
 STORE_INTERFACE = named(
     "dynamo",
-    """release errors interrupts ending cpus sizes finalizers atomic options store people files
-    fencing values.versions""",
+    """release errors interrupts ending cpus sizes finalizers atomic crc malloc options store people
+    files fencing values.versions""",
 )
 """All that mapreduce sees of the store."""
 CONNECTS = named("mapreduce", "cluster reuse.cluster runners.cluster.connections")
@@ -76,6 +76,7 @@ USED_ONLY_IN = {
     "starlette": ("dynamo.cli.ui",),
     "jinja2": ("dynamo.cli.ui",),
     "uvicorn": ("dynamo.cli.ui", "dynamo.s3.server", "dynamo.s3.connections"),
+    "zlib_ng": ("dynamo.crc",),
     "anycrc": ("dynamo.s3.checksums",),
 }
 

@@ -8,11 +8,11 @@ The *outline* of a record is the same with b"" for each value. A disk keeps the 
 records in its database, for readers that need only the versions.
 """
 
-import zlib
 from typing import Any
 
 import msgspec
 
+from dynamo.crc import crc32
 from dynamo.errors import UNDECODABLE, CorruptData
 from dynamo.values.versions import Context, Dot, Siblings, Version
 
@@ -98,12 +98,12 @@ def without_values(siblings: Siblings) -> Siblings:
 
 def seal(body: bytes) -> bytes:
     """`body` with its checksum in front."""
-    return zlib.crc32(body).to_bytes(4, "big") + body
+    return crc32(body).to_bytes(4, "big") + body
 
 
 def unseal(sealed: bytes) -> memoryview:
     """The body of a result of `seal`; raises `CorruptData` if the checksum is wrong."""
     body = memoryview(sealed)[4:]
-    if zlib.crc32(body) != int.from_bytes(sealed[:4], "big"):
+    if crc32(body) != int.from_bytes(sealed[:4], "big"):
         raise CorruptData(f"a stored copy of {len(sealed):,} bytes fails its checksum")
     return body

@@ -1,9 +1,9 @@
 """Reads single chunks, and checks them against their manifest."""
 
-import zlib
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from dynamo.crc import crc32
 from dynamo.errors import CorruptData
 from dynamo.files.manifest import Chunk, Manifest, digest_of, restored
 from dynamo.store import Reading, Store
@@ -50,7 +50,7 @@ def checked(key: str, chunk: Chunk, reading: Reading, digest: bytes | None = Non
             "deleted while it was read, or its replicas are lost; read it again"
         )
     data = restored(data, chunk.size_bytes)
-    is_intact = zlib.crc32(data) == chunk.crc32 if digest is None else digest_of(data) == digest
+    is_intact = crc32(data) == chunk.crc32 if digest is None else digest_of(data) == digest
     if not is_intact:
         raise CorruptData(f"chunk {key} from {', '.join(reading.nodes)} fails its checksum")
     return data

@@ -9,13 +9,13 @@ Offsets are those in the whole file. The digest of a section covers the digests 
 manifest at the path seals all contents.
 """
 
-import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 
 import msgspec
 
+from dynamo.crc import crc32
 from dynamo.errors import UNDECODABLE, CorruptData
 from dynamo.files.catalog import keys
 from dynamo.files.chunks import Expected, checked, expected_of
@@ -67,7 +67,7 @@ class Builder:
         section = msgspec.structs.replace(self._manifest(depth), modified_at=0.0)
         self._levels[depth] = []
         data, first, last = msgspec.msgpack.encode(section), section.extents[0], section.extents[-1]
-        chunks = (Chunk(len(data), zlib.crc32(data)),)
+        chunks = (Chunk(len(data), crc32(data)),)
         extent = Extent(
             self._keep(data), first.offset, section.size_bytes, last.ends_record, chunks
         )

@@ -14,7 +14,6 @@ whoever has the manifest reads the bytes that it was made for, or gets an error.
 
 import hashlib
 import time
-import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Annotated
@@ -23,6 +22,7 @@ from uuid import uuid4
 import lz4.block
 import msgspec
 
+from dynamo.crc import crc32
 from dynamo.errors import UNDECODABLE, CorruptData, FileMissing
 from dynamo.store import Reading
 
@@ -184,7 +184,7 @@ def of_small_file(data: bytes, writer: str = "") -> Manifest:
 def of_one_chunk(data: bytes, stored: bytes = b"", upload: str = "", writer: str = "") -> Manifest:
     """The manifest of a file with one chunk, or with none if it is empty. Without `stored`, the
     chunk has to be stored under its key, as part of `upload`."""
-    chunk = Chunk(len(data), zlib.crc32(data), stored)
+    chunk = Chunk(len(data), crc32(data), stored)
     extent = Extent(f"{upload or uuid4().hex}:00000", 0, len(data), True, (chunk,))
     return of_extents([extent], digest_of(data), writer) if data else of_extents([], b"", writer)
 

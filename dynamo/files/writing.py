@@ -3,7 +3,6 @@
 import io
 import time
 import weakref
-import zlib
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
@@ -15,6 +14,7 @@ from uuid import uuid4
 import msgspec
 
 import dynamo.files.index as index
+from dynamo.crc import crc32
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import keys, leases, naming
 from dynamo.files.catalog.conditional import Condition
@@ -224,7 +224,7 @@ class Writer(AbstractContextManager["Writer"]):
             self._open,
             size_bytes=self._open.size_bytes + size_bytes,
             ends_record=data.endswith(b"\n"),
-            chunks=(*self._open.chunks, Chunk(size_bytes, zlib.crc32(data))),
+            chunks=(*self._open.chunks, Chunk(size_bytes, crc32(data))),
         )
         self._chunk_counts[self._open.route] += 1
         self._digests += digest_of(data)

@@ -7,7 +7,9 @@ from tests.integration import test_package as package
 
 pytestmark = pytest.mark.systems
 
-LIBRARIES = "click cloudpickle lz4 msgspec numpy psutil pytest pytest-timeout rich zstandard"
+LIBRARIES = (
+    "click cloudpickle lz4 msgspec numpy psutil pytest pytest-timeout rich zlib-ng zstandard"
+)
 TESTS = (
     "tests/mapreduce/data/test_once.py",
     "tests/mapreduce/own_modules",

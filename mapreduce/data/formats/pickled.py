@@ -16,11 +16,11 @@ contain files of this format.
 
 import pickle
 import struct
-import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from dynamo.crc import crc32
 from mapreduce.api import Pair
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import codecs, columnar
@@ -190,7 +190,7 @@ def _framed(body: bytes, column_types: str = "") -> bytes:
         body += text + _TYPES.pack(len(text), b"T")
     if MARK in body:
         body = body.replace(MARK, ESCAPED)
-    return _HEAD.pack(MAGIC, zlib.crc32(body), len(body)) + body
+    return _HEAD.pack(MAGIC, crc32(body), len(body)) + body
 
 
 def _joined(frames: Iterator[Frame]) -> Iterator[Frame]:
@@ -219,7 +219,7 @@ def _body(window: "_Window", part: Slice) -> bytes:
     if magic != MAGIC or not window.fill(size):
         raise _corrupt(part, start)
     body = window.take(size)
-    if zlib.crc32(body) != checksum:
+    if crc32(body) != checksum:
         raise _corrupt(part, start)
     return body.replace(ESCAPED, MARK) if MARK in body else body
 

@@ -7,12 +7,12 @@ A request costs a round trip, and a source fetches several MiB ahead up to the e
 import contextlib
 import io
 import tempfile
-import zlib
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import IO
 
+from dynamo.crc import crc32
 from mapreduce.data.slices import Reader, Slice
 
 Ranges = Callable[[int, int], Iterator[bytes]]
@@ -99,7 +99,7 @@ class Window(SeekableFile):
     def _read(self, start: int, stop: int) -> Iterator[bytes]:
         for block in self._file.ranges(self._offset + start, self._offset + stop):
             if start <= self._summed_bytes < start + len(block):
-                self._crc32 = zlib.crc32(block[self._summed_bytes - start :], self._crc32)
+                self._crc32 = crc32(block[self._summed_bytes - start :], self._crc32)
                 self._summed_bytes = start + len(block)
             start += len(block)
             yield block

@@ -19,13 +19,13 @@ import itertools
 import pickle
 import struct
 import threading
-import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import zstandard
 
 import mapreduce.data.shuffle.codes as codes
+from dynamo.crc import crc32
 from dynamo.store import VALUE_LIMIT_BYTES
 from mapreduce.api import Pair
 from mapreduce.data import columnar
@@ -227,9 +227,7 @@ def unpacked(data: bytes) -> Any:
 def is_intact(data: bytes) -> bool:
     """True if the checksum of a block is correct."""
     size = _CHECKSUM.size
-    return len(data) >= size and _CHECKSUM.unpack_from(data)[0] == zlib.crc32(
-        memoryview(data)[size:]
-    )
+    return len(data) >= size and _CHECKSUM.unpack_from(data)[0] == crc32(memoryview(data)[size:])
 
 
 def lists(columns: Columns) -> Iterator[list[Any]]:
@@ -369,7 +367,7 @@ def encoded_content(content: bytes, records: int, key: Any) -> Block | None:
         if records > 1:
             return None
         _check_fits(packed, key)
-    return Block(_CHECKSUM.pack(zlib.crc32(packed)) + packed, records, len(content))
+    return Block(_CHECKSUM.pack(crc32(packed)) + packed, records, len(content))
 
 
 def _compressed(content: bytes) -> bytes:
@@ -383,13 +381,13 @@ def _compressed(content: bytes) -> bytes:
 
 def without_pairs() -> Block:
     """A block for a piece that has only column types. Nothing decodes it."""
-    return Block(_CHECKSUM.pack(zlib.crc32(b"")), 0, 0)
+    return Block(_CHECKSUM.pack(crc32(b"")), 0, 0)
 
 
 def spilled_content(content: bytes, records: int) -> Block:
     """A block for the local disk, of any size. It is read once, so it is compressed in a hurry."""
     packed = _zstd.compress_quickly(content)
-    return Block(_CHECKSUM.pack(zlib.crc32(packed)) + packed, records, len(content))
+    return Block(_CHECKSUM.pack(crc32(packed)) + packed, records, len(content))
 
 
 def _check_fits(packed: bytes, key: Any) -> None:

@@ -1,0 +1,17 @@
+"""Earlier releases wrote their checksums with zlib."""
+
+import zlib
+from random import Random
+
+import pytest
+
+from dynamo.crc import crc32
+
+
+@pytest.mark.parametrize("size_bytes", [0, 1, 15, 16, 63, 64, 257, 5121, (1 << 20) + 3])
+def test_the_values_are_those_of_zlib_at_any_alignment_and_from_any_start(size_bytes):
+    data = Random(size_bytes).randbytes(size_bytes)
+    assert crc32(data) == zlib.crc32(data)
+    for offset in range(17):
+        view, start = memoryview(data)[offset:], 0xFFFFFFFF >> offset
+        assert crc32(view, start) == zlib.crc32(view, start)
