@@ -60,7 +60,8 @@ class Siblings(NamedTuple):
     def values(self) -> tuple[bytes, ...]:
         """The live values, newest write first, without tombstones and duplicates."""
         newest_first = sorted(self.versions, key=lambda v: (v.written_at, v.dot), reverse=True)
-        return tuple(dict.fromkeys(v.value for v in newest_first if v.value is not None))
+        live = tuple(v.value for v in newest_first if v.value is not None)
+        return live if len(live) < 2 else tuple(dict.fromkeys(live))  # a hash reads all of a value
 
 
 EMPTY = Siblings({}, ())

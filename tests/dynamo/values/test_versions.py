@@ -327,3 +327,12 @@ def test_values_are_newest_first_and_without_duplicates() -> None:
     copy = update(copy, NOTHING_SEEN, "b", b"other", 2.0)
     copy = update(copy, NOTHING_SEEN, "c", b"same", 1.0)
     assert copy.values == (b"same", b"other")
+
+
+def test_a_single_value_is_read_without_hashing_it():
+    class Unhashable(bytes):
+        __hash__ = None
+
+    copy = update(EMPTY, None, "", b"chunk", 1.0)
+    version = copy.versions[0]._replace(value=Unhashable(b"chunk"))
+    assert copy._replace(versions=(version,)).values == (b"chunk",)
