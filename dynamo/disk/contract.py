@@ -32,6 +32,7 @@ from typing import Literal, NamedTuple, Protocol
 
 from dynamo.disk import record
 from dynamo.errors import CorruptData, ReadOnly
+from dynamo.values.versions import is_ephemeral
 
 LARGE_BYTES = 128 << 10
 """A record of this size or more is large. For smaller ones a file with its own fsync takes longer
@@ -97,7 +98,11 @@ class Disk(Protocol):
         """Apply all of `writes` or none. With `sync`, return only when these and all earlier
         commits would survive a power failure. Raises `ReadOnly` if the disk rejects writes, or is
         full: only its reserve is left, or with `use_reserve` not even that. After a restart or
-        `recover` the writes may turn out to be applied."""
+        `recover` the writes may turn out to be applied.
+
+        A later `sync` need not cover a large ephemeral copy that was written without one, under a
+        key that had no record. After a power failure it is intact or absent; its outline may stay.
+        """
 
     def accepts_deletes(self) -> bool:
         """After `ReadOnly`: True if small commits with `use_reserve` are still accepted."""
@@ -266,6 +271,12 @@ BOOTSTRAPS = (b"p", b"q")
 """Start and stop of a scan over the partitions that are being bootstrapped."""
 
 
+def is_ephemeral_copy(key: bytes, stored: bytes) -> bool:
+    """True if `stored`, a record or its outline, is a purely ephemeral copy, and not a hint."""
+    siblings = record.siblings_in(stored) if key.startswith(COPIES[0]) else None
+    return siblings is not None and is_ephemeral(siblings)
+
+
 def until_corrupt(items: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
     """A scan that ends at the first corrupt data. The other replicas have the rest."""
     with suppress(CorruptData):
@@ -292,6 +303,8 @@ class MemoryDisk:
         self._now: dict[bytes, bytes] = {}
         self._before_sync: dict[bytes, bytes | None] = {}
         """The old values of the keys written since the last sync."""
+        self._never_synced: set[bytes] = set()
+        """The keys that a later sync does not cover: see `Disk.commit`."""
         self._keys: list[bytes] = []
         """All keys, in order."""
         self.refuses = ""
@@ -332,10 +345,18 @@ class MemoryDisk:
         if self.refuses or not use_reserve:
             self.recover()
         for key, value in writes:
+            if value and not sync and self._may_skip_sync(key, value):
+                self._never_synced.add(key)
+            else:
+                self._never_synced.discard(key)
             self._before_sync.setdefault(key, self._now.get(key))
             self._set(key, value)
         if sync:
             self._before_sync.clear()
+
+    def _may_skip_sync(self, key: bytes, value: bytes) -> bool:
+        is_large = len(value) >= self.large_bytes
+        return is_large and key not in self._now and is_ephemeral_copy(key, value)
 
     def recover(self) -> None:
         if self.refuses or self.full:
@@ -348,9 +369,10 @@ class MemoryDisk:
         return False
 
     def crash(self) -> None:
-        """Lose every commit since the last one with `sync`."""
-        for key, value in self._before_sync.items():
+        """Lose every commit since the last one with `sync`, and the copies that none covers."""
+        for key, value in (dict.fromkeys(self._never_synced) | self._before_sync).items():
             self._set(key, value)
+        self._never_synced.clear()
         self._before_sync.clear()
 
     def snapshot(self) -> dict[bytes, bytes]:
@@ -359,6 +381,7 @@ class MemoryDisk:
     def restore(self, snapshot: Mapping[bytes, bytes]) -> None:
         """Replace the disk's contents by a snapshot."""
         self._now, self._keys = dict(snapshot), sorted(snapshot)
+        self._never_synced.clear()
         self._before_sync.clear()
 
     def flip_bit(self, key: bytes, place: int) -> None:

@@ -80,7 +80,7 @@ def _copy(old: Disk, new: Disk, copied: Callable[[int], object]) -> None:
         writes.append(Write(key, value))
         size_bytes += len(key) + len(value)
         if size_bytes >= BATCH_BYTES:
-            new.commit(writes, sync=False)
+            new.commit(writes, sync=True)  # the last sync would not cover ephemeral copies
             copied(size_bytes)
             writes, size_bytes = [], 0
     new.commit(writes, sync=True)

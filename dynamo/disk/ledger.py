@@ -5,6 +5,7 @@ They are in the database, and change in the same batch as the records. Scans don
     0xff | b"released" | number      a file that is no longer named, and may still exist
     0xff | b"totals"                 `Totals`, with a checksum
     0xff | b"size" | partition       bytes of the partition's copies, 8 bytes big-endian
+    0xff | b"unsynced" | number      a file that was not synced; the key of its record
     b"mscrubbed" | 0xff 0xff 0xff    `FORMAT`
 
 A commit has three steps. After a crash between any two, the accounts say which files to delete:
@@ -16,11 +17,15 @@ A commit has three steps. After a crash between any two, the accounts say which 
 To delete a file can take milliseconds, so the third step deletes only a few. The others follow in
 slices between commits.
 
+A commit that need not be durable syncs nothing if all its files are new ephemeral copies, such as
+the pieces of a shuffle. It marks them as *unsynced*. A power failure may then keep the reference
+and lose the file, or its end. Such a record is absent, not corrupt: nothing durable is gone.
+
 A database without totals is *upgraded* while it is in use: a walk over its records counts them, and
 moves the large ones to files.
 
-After a start, a node compares the size of its files with the accounts, and scrubs at once if some
-are lost.
+After a start, a node drops the records whose unsynced files are incomplete. Then it compares the
+size of its files with the accounts, and scrubs at once if some are lost.
 """
 
 from collections import deque
@@ -31,7 +36,16 @@ from itertools import chain, islice
 import msgspec
 
 from dynamo.disk import record
-from dynamo.disk.contract import COPIES, HINTS, LARGE_BYTES, RECORD_KEYS, Write, partition_of
+from dynamo.disk.contract import (
+    COPIES,
+    HINTS,
+    LARGE_BYTES,
+    RECORD_KEYS,
+    Write,
+    is_ephemeral_copy,
+    partition_of,
+    until_corrupt,
+)
 from dynamo.disk.value_files import MARK, Reference, ValueFiles, reference_in
 from dynamo.errors import UNDECODABLE, CorruptData
 
@@ -39,6 +53,7 @@ OWN_KEYS = b"\xff"
 TOTALS = OWN_KEYS + b"totals"
 RELEASED = OWN_KEYS + b"released"
 SIZE = OWN_KEYS + b"size"
+UNSYNCED = OWN_KEYS + b"unsynced"
 FORMAT_KEY = b"mscrubbed\xff\xff\xff"
 FORMAT = b"this data has format 5, which needs a newer release of dynamo-mapreduce: upgrade it"
 """Earlier releases end with this text before they write anything: they know another one, or read a
@@ -54,6 +69,8 @@ SLICE_BYTES = 2 << 20
 """One slice of an upgrade ends after this many records or bytes."""
 SLICE_FILES = 16
 """Files deleted at a time."""
+SLICE_UNSYNCED = 128
+"""Unsynced files checked at a time, while commits wait."""
 
 Get = Callable[[bytes], bytes | None]
 Scan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
@@ -99,6 +116,8 @@ class Ledger:
         unnamed = [*files.numbers(self.totals.next_file)] if self.is_stored else self._begin_anew()
         self.released.extendleft(unnamed)
         self.totals.next_file = max(self.totals.next_file, max(self.released, default=-1) + 1)
+        self.first_new_file = self.totals.next_file
+        """Files with lower numbers were written before the database was opened."""
         self.delete_released(len(unnamed) + SLICE_FILES)
 
     def _load(self) -> bool:
@@ -142,9 +161,35 @@ class Ledger:
     def is_upgrading(self) -> bool:
         return self.totals.counted_to != OWN_KEYS
 
-    def change(self, writes: Iterable[Write]) -> "Change":
-        """The change that applies `writes`."""
-        change = Change(self)
+    def is_unsynced(self, key: bytes, reference: Reference) -> bool:
+        """True if the file of the record of `key` is known to be unsynced."""
+        with suppress(CorruptData):
+            return self.get(_unsynced_key(reference.number)) == key
+        return False
+
+    def may_have_lost(self, key: bytes, reference: Reference) -> bool:
+        """True if a power failure can explain damage to the file of the record of `key`."""
+        return reference.number < self.first_new_file and self.is_unsynced(key, reference)
+
+    def drop_incomplete(self, first: int) -> tuple["Change", int | None]:
+        """Check a slice of the unsynced files from the number `first` on. Returns the change that
+        drops the incomplete ones, and where the next slice begins; None after the last."""
+        change, following = Change(self), None
+        marks = self._scan(_unsynced_key(first), _unsynced_key(self.first_new_file))
+        for mark, key in islice(until_corrupt(marks), SLICE_UNSYNCED):
+            number = int.from_bytes(mark[len(UNSYNCED) :], "big")
+            following = number + 1
+            with suppress(CorruptData):
+                reference = reference_in(self.get(key) or b"")
+                if reference is None or reference.number != number:
+                    change.writes.append(Write(mark, None))  # release 0.2.0 has deleted the file
+                elif self.files.size(number) != reference.size_bytes:
+                    change.replace(key, None)
+        return change, following
+
+    def change(self, writes: Iterable[Write], *, sync: bool = False) -> "Change":
+        """The change that applies `writes`, with `sync` durably."""
+        change = Change(self, sync=sync)
         records: dict[bytes, bytes | None] = {}  # of several writes of a key the last counts
         for write in writes:
             if write.key.startswith(RECORD_KEYS):
@@ -199,8 +244,11 @@ class Ledger:
 class Change:
     """One commit, divided between the files and the database. Making it changes nothing."""
 
-    def __init__(self, ledger: Ledger) -> None:
+    def __init__(self, ledger: Ledger, *, sync: bool = False) -> None:
         self._ledger = ledger
+        self._is_durable = sync
+        self._ephemeral: dict[int, bytes] = {}
+        """The new files that need no sync, each with its key."""
         self.writes: list[Write] = []
         self.files: dict[int, bytes] = {}
         """The new files by number."""
@@ -211,9 +259,10 @@ class Change:
         """The new sizes of the partitions that change."""
 
     @property
-    def touches_files(self) -> bool:
-        """True if the batch must be synced: a file must not be deleted before its reference."""
-        return bool(self.files or self.released)
+    def must_sync(self) -> bool:
+        """True if the files and the batch must be synced, also when the writer does not ask for it:
+        a lasting record must not lack its file, nor a file be deleted before its reference."""
+        return self._is_durable or bool(self.released) or len(self.files) > len(self._ephemeral)
 
     @property
     def is_accounted(self) -> bool:
@@ -236,23 +285,29 @@ class Change:
             )
         for numbers, mark in (self.released, b""), (ledger.deleted, None):
             accounts += [Write(RELEASED + number.to_bytes(8, "big"), mark) for number in numbers]
+        if not self.must_sync:
+            accounts += [Write(_unsynced_key(n), key) for n, key in self._ephemeral.items()]
         return self.writes + accounts
 
     def replace(self, key: bytes, value: bytes | None) -> None:
         """Give `key` another record, or none."""
         try:
             old = self._ledger.get(key)
+            is_new = old is None
         except CorruptData:
-            old = None
+            old, is_new = None, False
         if old is not None:
             reference = reference_in(old)
-            if reference and self._has(reference, value):
+            if reference and self._has(key, reference, value):
                 return  # a copy that was sent again
             self._release(key, old, reference)
         if value is not None:
             self.count(key, len(key) + len(value))
             if len(value) >= LARGE_BYTES or value.startswith(MARK):
-                value = self._new_file(value).encode()
+                new = self._new_file(value)
+                if is_new and is_ephemeral_copy(key, new.outline):  # an old one may be durable
+                    self._ephemeral[new.number] = key
+                value = new.encode()
         self.writes.append(Write(key, value))
 
     def count(self, key: bytes, size_bytes: int) -> None:
@@ -262,8 +317,10 @@ class Change:
             before = self.sizes.get(partition, self._ledger.sizes.get(partition, 0))
             self.sizes[partition] = max(before + size_bytes, 0)
 
-    def _has(self, reference: Reference, value: bytes | None) -> bool:
+    def _has(self, key: bytes, reference: Reference, value: bytes | None) -> bool:
         if value is None or not value.startswith(reference.checksum):
+            return False
+        if self._is_durable and self._ledger.is_unsynced(key, reference):
             return False
         return self._ledger.files.read(reference) == value
 
@@ -271,6 +328,8 @@ class Change:
         self.count(key, -_size(key, old))
         self.totals.dead_bytes += 2 * len(key) + len(old) + ENTRIES_BYTES
         if reference:
+            if self._ledger.is_unsynced(key, reference):
+                self.writes.append(Write(_unsynced_key(reference.number), None))
             self.released.append(reference.number)
             self.released_bytes += reference.size_bytes
             self.totals.file_bytes = max(self.totals.file_bytes - reference.size_bytes, 0)
@@ -304,6 +363,10 @@ class Inventory:
     def missing_bytes(self) -> int:
         """At the end: at least this much is lost. Ask between two commits."""
         return max(self._unseen_bytes - self._ledger.released_bytes, 0)
+
+
+def _unsynced_key(number: int) -> bytes:
+    return UNSYNCED + number.to_bytes(8, "big")
 
 
 def _size(key: bytes, stored: bytes) -> int:

@@ -7,7 +7,7 @@ Large records are in files beside the database (`value_files`), which stays the 
     no space, or read-only `commit` raises `ReadOnly`, if possible before the engine fails: after a
                            failed write an engine rejects all writes until it is opened again, and
                            opening needs space to write out its log
-    a corrupt or lost file its record fails its checksum
+    a corrupt or lost file its record fails its checksum, or is absent if the file was never synced
     a corrupt block        `get` raises `CorruptData`; a scan does so after it has returned the data
                            before the block
     a corrupt log          the engine drops the unreadable records; `records_lost`, and a warning
@@ -26,6 +26,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
 
+from dynamo.disk import record
 from dynamo.disk.compaction import Compaction
 from dynamo.disk.contract import RECORD_KEYS, Usage, Write
 from dynamo.disk.folder import DATA_SUFFIXES, Anchor, database_files, move_aside
@@ -44,6 +45,9 @@ REOPENING_BYTES = 2 * WRITE_BUFFER_BYTES
 PROBE_BYTES = 4096
 RECOVERED_RESERVES = 1.5
 """A disk without inodes accepts writes again with this many times its reserve of them."""
+
+Read = Callable[[bytes, Reference], bytes | None]
+"""What a reader gets for the reference of a key; None if the record is absent."""
 
 
 class EngineError(Exception):
@@ -83,6 +87,8 @@ class LocalDisk(ABC):
         self._recovered_bytes = reserve_bytes + REOPENING_BYTES
         """A full disk accepts writes again with this much free space: not after each delete."""
         self._remedy = f"{REMEDY}, until {mib(self._recovered_bytes)} are free"
+        self._next_unsynced: int | None = None
+        """The number at which the check of unsynced files continues; None once it has ended."""
         self._inventory: Inventory | None = None
         """None once it has ended."""
         self._broken = ""
@@ -154,16 +160,18 @@ class LocalDisk(ABC):
         return self._resolved_scan(start, stop, _outline_of)
 
     def _resolved_scan(
-        self, start: bytes, stop: bytes, read: Callable[[Reference], bytes]
+        self, start: bytes, stop: bytes, read: Read
     ) -> Iterator[tuple[bytes, bytes]]:
         for key, stored in self._scan(start, min(stop, OWN_KEYS)):
-            if key != FORMAT_KEY:
-                yield key, _resolved(key, stored, read)
+            if key != FORMAT_KEY and (value := _resolved(key, stored, read)) is not None:
+                yield key, value
 
-    def _read_file(self, reference: Reference) -> bytes:
+    def _read_file(self, key: bytes, reference: Reference) -> bytes | None:
         data = self._files.read(reference)
         if not data:
             self._anchor.check()  # then the file is not lost, but elsewhere
+        if self._ledger.may_have_lost(key, reference) and record.siblings_in(data) is None:
+            return None
         return data
 
     def partition_bytes(self) -> Mapping[int, int]:
@@ -178,9 +186,9 @@ class LocalDisk(ABC):
 
     def commit(self, writes: Sequence[Write], *, sync: bool, use_reserve: bool = False) -> None:
         with self._writing:
-            self._apply(self._ledger.change(writes), sync=sync, use_reserve=use_reserve)
+            self._apply(self._ledger.change(writes, sync=sync), use_reserve=use_reserve)
 
-    def _apply(self, change: Change, *, sync: bool = False, use_reserve: bool = False) -> None:
+    def _apply(self, change: Change, *, use_reserve: bool = False) -> None:
         """The three steps of a commit: see `dynamo.disk.ledger`."""
         self._anchor.check()
         if use_reserve:
@@ -193,8 +201,8 @@ class LocalDisk(ABC):
             if self._broken:  # the failed batch may name the files that this one would write
                 raise EngineError(self._broken)
             if change.files:
-                self._write_files(change.files, use_reserve)
-            self._write(change.batch(), sync=self._fsync and (sync or change.touches_files))
+                self._write_files(change, use_reserve)
+            self._write(change.batch(), sync=self._fsync and change.must_sync)
         except (EngineError, OSError) as error:
             self._anchor.check()
             self._broken = str(error)
@@ -206,11 +214,11 @@ class LocalDisk(ABC):
         if change.released:
             self._ledger.delete_released()
 
-    def _write_files(self, records: Mapping[int, bytes], use_reserve: bool) -> None:
+    def _write_files(self, change: Change, use_reserve: bool) -> None:
         try:
-            self._files.write(records)
+            self._files.write(change.files, sync=change.must_sync)
         except OSError as error:
-            self._files.delete(records)
+            self._files.delete(change.files)
             if error.errno != errno.ENOSPC or use_reserve:
                 raise
             raise ReadOnly(f"the disk of {self._folder} is full; {self._remedy}") from error
@@ -264,10 +272,20 @@ class LocalDisk(ABC):
                 return False
             if self._ledger.is_upgrading:
                 return self._upgrade()
+            if self._next_unsynced is not None:
+                return self._drop_incomplete(self._next_unsynced)
             if self._inventory:
                 return self._take_inventory(self._inventory)
             return self._free_dead_space()
         return False  # the next commit reports the error
+
+    def _drop_incomplete(self, first: int) -> bool:
+        with self._writing:
+            change, following = self._ledger.drop_incomplete(first)
+            if change.writes:
+                self._apply(change, use_reserve=True)
+        self._next_unsynced = following
+        return True
 
     def _take_inventory(self, inventory: Inventory) -> bool:
         if not inventory.advance():
@@ -357,6 +375,7 @@ class LocalDisk(ABC):
         """Read the accounts, and delete the files that a crash has left."""
         self._ledger = Ledger(self._get, self._scan, self._files, recount=recount)
         self._compaction = Compaction()
+        self._next_unsynced = 0
         self._inventory = Inventory(self._ledger)
 
     def _open_or_replace(self) -> None:
@@ -404,11 +423,11 @@ class LocalDisk(ABC):
         return aside
 
 
-def _resolved(key: bytes, stored: bytes, read: Callable[[Reference], bytes]) -> bytes:
+def _resolved(key: bytes, stored: bytes, read: Read) -> bytes | None:
     """A value of the database, with `read` applied if it is a reference."""
     reference = reference_in(stored) if key.startswith(RECORD_KEYS) else None
-    return read(reference) if reference else stored
+    return read(key, reference) if reference else stored
 
 
-def _outline_of(reference: Reference) -> bytes:
+def _outline_of(key: bytes, reference: Reference) -> bytes:
     return reference.outline

@@ -80,26 +80,28 @@ class ValueFiles:
         matches = len(data) == reference.size_bytes and data.startswith(reference.checksum)
         return data if matches else b""
 
-    def write(self, records: Mapping[int, bytes]) -> None:
-        """Store records under their numbers, durably. Raises `OSError`, and may leave some."""
+    def write(self, records: Mapping[int, bytes], *, sync: bool) -> None:
+        """Store records under their numbers, with `sync` durably. Raises `OSError`, and may leave
+        some."""
         numbers = list(records)
         folders = self._folders_of(numbers)
         for folder in (self._root, *folders):
             if not folder.is_dir():
                 folder.mkdir()
-                self._sync(folder.parent)
+                self._sync(folder.parent)  # in any case: later files in it may be durable
         for start in range(0, len(numbers), OPEN_FILES):
-            self._write_together({n: records[n] for n in numbers[start : start + OPEN_FILES]})
-        for folder in folders:
-            self._sync(folder)
+            self._write_together({n: records[n] for n in numbers[start : start + OPEN_FILES]}, sync)
+        if sync:
+            for folder in folders:
+                self._sync(folder)
 
-    def _write_together(self, records: Mapping[int, bytes]) -> None:
+    def _write_together(self, records: Mapping[int, bytes], sync: bool) -> None:
         with ExitStack() as stack:
             files = [stack.enter_context(self._path(number).open("wb")) for number in records]
             for file, record in zip(files, records.values()):
                 file.write(record)
                 file.flush()
-            if self._fsync:
+            if self._fsync and sync:
                 for file in files:
                     os.fsync(file.fileno())
 
@@ -125,9 +127,10 @@ class ValueFiles:
     def folder_bytes(self, stop: int) -> Iterator[int]:
         """For each folder the size of its files with numbers below `stop`."""
         for folder in _numbered(self._root):
-            yield sum(self._size(n) for n in _numbered(self._root / str(folder)) if n < stop)
+            yield sum(self.size(n) for n in _numbered(self._root / str(folder)) if n < stop)
 
-    def _size(self, number: int) -> int:
+    def size(self, number: int) -> int:
+        """Bytes of a file; 0 if it is missing."""
         try:
             return self._path(number).stat().st_size
         except FileNotFoundError:

@@ -1,6 +1,6 @@
 """Records for tests of disks, and what a disk's folder has of them."""
 
-from dynamo.disk import record
+from dynamo.disk import ledger, record
 from dynamo.disk.contract import LARGE_BYTES
 from dynamo.values.versions import EMPTY, update
 
@@ -20,6 +20,12 @@ def value_files(folder):
 def in_files(folder):
     """The contents of all files of large values, sorted."""
     return sorted(path.read_bytes() for path in value_files(folder))
+
+
+def unsynced(disk):
+    """Number of each file that is marked as unsynced -> key of its record."""
+    marks = disk._scan(ledger.UNSYNCED, ledger.UNSYNCED + b"\xff")
+    return {int.from_bytes(mark[-8:]): key for mark, key in marks}
 
 
 def folder_bytes(folder):

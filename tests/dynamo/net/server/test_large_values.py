@@ -2,14 +2,16 @@
 
 import os
 import shutil
+from contextlib import closing
 
 import pytest
 
-from dynamo.disk.contract import LARGE_BYTES
+from dynamo.disk.contract import LARGE_BYTES, key_of_copy
+from dynamo.disk.engines import disk_class, engine_of
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from tests.dynamo.disk.records import in_files, value_files
+from tests.dynamo.disk.records import in_files, unsynced, value_files
 from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
 from tests.waiting import wait_until
@@ -54,6 +56,34 @@ def test_a_node_that_starts_without_its_files_fetches_them_unasked(config):
     shutil.rmtree(n1 / "values")
     ClusterProcesses(config).up(say=lambda line: None)
     wait_until(lambda: in_files(n1) == before, "the repair")
+
+
+def test_ephemeral_values_that_a_power_failure_has_cut_are_absent_and_not_corrupt(config):
+    values = {f"piece {number}": os.urandom(LARGE_BYTES) for number in range(12)}
+    with Client(addresses(config)) as client:
+        for key, value in values.items():
+            client.put(key, value, w=3, ttl_s=3600, ephemeral=True)
+    ClusterProcesses(config).down(say=lambda line: None)
+    lost = set.intersection(*(cut_unsynced_files(node.data) for node in config.nodes))
+    assert lost  # the others have shared a commit with a durable write
+    ClusterProcesses(config).up(say=lambda line: None)
+    with Client(addresses(config)) as client:
+        found = {key: reading.value for key, reading in client.multi_get(values, r=3).items()}
+        assert found == values | dict.fromkeys(lost)
+        wait_until(lambda: lost.isdisjoint(client.list("piece")), "the end of the lost copies")
+        client.multi_put(values, w=3, ttl_s=3600, ephemeral=True)
+        assert {key: found.value for key, found in client.multi_get(values).items()} == values
+        assert all(status["damaged"]["found"] == 0 for status in client.status().values())
+
+
+def cut_unsynced_files(folder):
+    """Returns their keys."""
+    with closing(disk_class(engine_of(folder))(folder)) as disk:
+        marks = unsynced(disk)
+    for path in value_files(folder):
+        if int(path.name) in marks:
+            os.truncate(path, 4096)
+    return set(map(key_of_copy, marks.values()))
 
 
 def test_an_idle_node_frees_the_space_of_small_values(config):
