@@ -25,6 +25,7 @@ import msgspec
 
 from dynamo import people
 from dynamo.errors import CorruptData, DynamoError
+from dynamo.malloc import keep_freed_memory
 from dynamo.store import Store
 from mapreduce.diagnostics.metering import Meter, process_cpu_s
 from mapreduce.environments import masking
@@ -52,6 +53,8 @@ _THREAD_LEFT = (
     "warning: a thread still runs the job's code after its task has ended, and what it emits is "
     "lost: join it in cleanup()"
 )
+_KEPT_BYTES = 64 << 20
+"""As much as glibc keeps on its own, once a process has freed a buffer of nearly 32 MiB."""
 _EXIT_S = 60.0
 """How long a task pauses so that its process can clean up and exit."""
 
@@ -250,6 +253,7 @@ class Child:
             self._store = pickle.loads(self._config.open_store)()
             # Before any user code runs, and after the threads of this package have started.
             worker_limits.apply_rlimits(self._config.allowance)
+            _tune_malloc(self._config.allowance, subjob)
             self._threads = self._threads or threading.active_count()
         tell = functools.partial(self._tell_of_installing, task_spec.attempt)
         load = functools.partial(self._code.load, subjob, self._store, tell)
@@ -291,6 +295,13 @@ def within(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> SubjobSpe
         return subjob
     spec = msgspec.structs.replace(subjob.spec, memory_bytes=limit)
     return msgspec.structs.replace(subjob, spec=spec)
+
+
+def _tune_malloc(allowed: worker_limits.WorkerLimits, subjob: SubjobSpec) -> None:
+    """Keep freed buffers in a worker's tasks, unless they would count against a limit. Local tasks
+    receive no chunks: they would gain little time, for a higher peak."""
+    if allowed.worker and not (allowed.memory_mb or subjob.spec.memory_limit_bytes):
+        keep_freed_memory(_KEPT_BYTES)
 
 
 def full_disk(error: BaseException) -> bool:

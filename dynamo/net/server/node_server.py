@@ -1,7 +1,5 @@
 """A node as a server: the calls that it offers to zerorpc clients, and its start."""
 
-import contextlib
-import ctypes
 import gc
 import logging
 import os
@@ -25,6 +23,7 @@ from dynamo.files.catalog import folders
 from dynamo.files.catalog.leases import PATIENCE
 from dynamo.files.listing import summarize
 from dynamo.keyfiles import Role
+from dynamo.malloc import keep_freed_memory
 from dynamo.net import layout, wire
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
@@ -205,7 +204,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     # Reference counting frees nearly all objects of a request. Looking for cycles after each 700
     # new objects, as by default, would cost an eighth of the put rate.
     gc.set_threshold(100_000, 20, 20)
-    _keep_freed_memory()
+    keep_freed_memory(32 << 20)
     log.info("node %s listens on %s", name, node.listen or node.address)
     announcement = gevent.spawn(_announce, config, loop, ready)
     try:
@@ -293,12 +292,3 @@ def _node_of(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str) 
         incarnation=secrets.randbits(38),
         read_only=read_only,
     )
-
-
-def _keep_freed_memory() -> None:
-    """Let malloc keep up to 32 MiB of freed buffers. By default it returns large ones to the
-    kernel, which then clears new pages for each chunk and piece: see mallopt(3)."""
-    trim_threshold, mmap_threshold = -1, -3
-    with contextlib.suppress(OSError, AttributeError):  # only glibc has it
-        for parameter in trim_threshold, mmap_threshold:
-            ctypes.CDLL(None).mallopt(parameter, 32 << 20)
