@@ -48,10 +48,20 @@ def workers(
             prefix = f"{host.replace(':', '_')}-" if several else ""
             names = (f"{prefix}w{n}" for n in itertools.count(1))
             placements = _with_count(placements, on_host, host, count, names)
+    return tuple(map(_worker, placements, _default_slots(placements)))
+
+
+def _default_slots(placements: Sequence[Placement]) -> Iterator[int]:
+    """Each worker's share of the CPUs. The first workers of a host get those that are left over,
+    unless they have limits: with a further slot, each task would get less of these."""
+    cpus = usable_cpus()
     workers_on = Counter(worker.host for worker in placements)
-    return tuple(
-        _worker(worker, max(1, usable_cpus() // workers_on[worker.host])) for worker in placements
-    )
+    before: Counter[str] = Counter()
+    for worker in placements:
+        share, left_over = divmod(cpus, workers_on[worker.host])
+        has_limits = worker.section is not None and any(map(worker.section.has, LIMITS))
+        yield max(1, share + (before[worker.host] < left_over and not has_limits))
+        before[worker.host] += 1
 
 
 def _with_count(

@@ -73,13 +73,16 @@ def test_one_node_alone_needs_no_quorums_in_the_file(tmp_path: Path) -> None:
     assert config.masters == config.workers == ()
 
 
-@pytest.mark.parametrize(("cpus", "slots"), [(7, 3), (1, 1)])
+@pytest.mark.parametrize(
+    ("cpus", "limits", "slots"),
+    [(7, "", [4, 3]), (1, "", [1, 1]), (7, "sandbox = limits\nmemory_mb = 384", [3, 3])],
+)
 def test_slots_share_the_machine(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cpus: int, slots: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cpus: int, limits: str, slots: list[int]
 ) -> None:
     monkeypatch.setattr("dynamo.config.layout.usable_cpus", lambda: cpus)
-    text = THREE_NODES.replace("slots = 5", "") + "[worker x]\nnode = a\n"
-    assert [worker.slots for worker in load_text(tmp_path, text).workers] == [slots, slots]
+    text = THREE_NODES.replace("slots = 5", limits) + "[worker x]\nnode = a\n"
+    assert [worker.slots for worker in load_text(tmp_path, text).workers] == slots
 
 
 def test_a_donor_says_what_a_worker_s_tasks_may_take(tmp_path: Path) -> None:

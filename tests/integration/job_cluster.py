@@ -228,8 +228,8 @@ class JobCluster:
     def wait_for_workers(self) -> None:
         """Wait until all workers are known and idle."""
         wait_until(
-            lambda: [w["running"] for w in self.master.workers()] == [0, 0, 0],
-            "three idle workers",
+            lambda: [w["running"] for w in self.master.workers()] == [0] * len(self.config.workers),
+            "idle workers",
         )
 
     def wait_until_no_orphan(self) -> None:

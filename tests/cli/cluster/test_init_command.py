@@ -79,6 +79,15 @@ def test_hosts_get_nodes_and_workers_in_turn_and_masters_that_survive_a_loss(
     assert [master.host for master in config.masters] == hosts[:masters]
 
 
+def test_three_workers_on_each_host_use_all_its_cores(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dynamo.config.layout.usable_cpus", lambda: 8)
+    hosts = ["127.0.0.2", "127.0.0.3", "127.0.0.4"]
+    done(mapreduce("init", "--hosts", ",".join(hosts), "--nodes", "9"))
+    workers = load("cluster.ini").workers
+    for host in hosts:
+        assert [worker.slots for worker in workers if worker.host == host] == [3, 3, 2]
+
+
 def test_servers_that_other_machines_reach_have_keys_unless_their_network_is_trusted(
     folder: Path,
 ) -> None:
