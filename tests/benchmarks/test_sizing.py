@@ -1,0 +1,27 @@
+"""The model of a cluster's speed, and its table in the manual."""
+
+import pytest
+
+from benchmarks import sizing
+from benchmarks.measured import ROOT
+
+
+def test_the_manual_has_the_table_of_the_model(capsys):
+    sizing.main()
+    assert f"\n\n{capsys.readouterr().out}\n" in (ROOT / "docs/operating/sizing.md").read_text()
+
+
+def test_three_machines_read_locally_and_send_two_of_three_copies(monkeypatch):
+    monkeypatch.setattr(sizing, "SKEW", 1)
+    machines = sizing.Machines(number=3, cores=8, disk_mb_s=100, gbit_s=1, nodes=1)
+    rates = sizing.rates_mb_s(sizing.Work(own_ms=1, pieces_mb=0, output_mb=1), machines)
+    assert (rates["network"], rates["disks"]) == pytest.approx((3 * 117 / 2, 3 * 100 / 4))
+
+
+@pytest.mark.parametrize(
+    ("argument", "says"), [("--machines=2", "at least 3 machines"), ("--map-ms=0", "positive")]
+)
+def test_impossible_numbers_are_refused(capsys, argument, says):
+    with pytest.raises(SystemExit):
+        sizing.main([argument])
+    assert says in capsys.readouterr().err
