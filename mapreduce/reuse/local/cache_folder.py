@@ -15,12 +15,12 @@ import shutil
 import struct
 import tempfile
 import time
-import zlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple, Self
 
 from dynamo import atomic
+from dynamo.crc import crc32
 from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
 
@@ -79,7 +79,7 @@ class CacheFolder:
         return frames
 
     def _frames(self, name: str) -> Iterator[bytes]:
-        seed = zlib.crc32(name.encode())
+        seed = crc32(name.encode())
         with (self.path / name).open("rb") as file:
             status = os.fstat(file.fileno())
             # Results are pickles, which can run code.
@@ -88,7 +88,7 @@ class CacheFolder:
             while head := file.read(_HEAD.size):
                 length, checksum = _HEAD.unpack(head.ljust(_HEAD.size, b"\xff"))
                 data = file.read(min(length, status.st_size))
-                if len(data) != length or zlib.crc32(data, seed) != checksum:
+                if len(data) != length or crc32(data, seed) != checksum:
                     raise Damaged(f"{self.path / name} is damaged")
                 yield data
 
@@ -104,12 +104,12 @@ class CacheFolder:
         is_full = disk.free - size_bytes < min(_SPARED_BYTES, disk.total // 20)
         if is_full or size_bytes > self.limits.size_bytes or not self._make_room(size_bytes):
             return False
-        seed = zlib.crc32(name.encode())
+        seed = crc32(name.encode())
         handle, writing = tempfile.mkstemp(prefix=_WRITING, dir=self.path)
         with atomic.replacing(self.path / name, Path(writing)):
             with os.fdopen(handle, "wb") as file:
                 for data in (one for some in ([job.encode()], frames) for one in some):
-                    file.writelines((_HEAD.pack(len(data), zlib.crc32(data, seed)), data))
+                    file.writelines((_HEAD.pack(len(data), crc32(data, seed)), data))
                 self._size_bytes += file.tell()
             self._set_expiry(writing, ttl_s)
         return True
