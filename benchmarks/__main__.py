@@ -31,6 +31,7 @@ BENCHMARKS = {
     "processes": "the processor time of a cold command, and of actions with libraries",
     "jobs": "word count and sort on a cluster of three nodes, beside the local runner",
     "pieces": "the processor time to delete the pieces of a shuffle, beside that to put them",
+    "sizing": "a calculation: MB of input a second on ten machines, and what limits it",
     "deaths": "a word count in whose middle a worker, a node or the leading master is killed",
     "promises": "the time until another master leads, and until a killed job is gone",
     "straggler": "a job with one worker ten times slower than the others, with backups and without",
