@@ -5,7 +5,7 @@ a folder of sources, adds what only the site has, runs Sphinx there and checks t
 
     pages       which files the site has, and the links between them
     navigation  the sidebar, from docs/README.md
-    api         a page for each public module
+    api         a page for each public module and each large class
     commands    a page for each program, from the help of its commands
     docstrings  docstrings as Markdown
     extension   makes Sphinx read that Markdown

@@ -38,7 +38,7 @@ def main(folder: Path) -> None:
 def write_sources(folder: Path) -> None:
     written = pages.read(ROOT)
     sidebar = navigation.toctrees(written)
-    files = pages.for_sphinx(ROOT, written)
+    files = pages.for_sphinx(ROOT, written, api.source_files())
     for page, toctrees in sidebar.items():
         files[pages.name_on_site(page)] += toctrees.encode()
     for reference in (api, commands):

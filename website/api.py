@@ -1,4 +1,4 @@
-"""A page for each public module, with exactly the public names.
+"""A page for each public module and each large class, with exactly the public names.
 
 `tests.public.names` decides which names and members are public, so the site shows what its record
 promises. autodoc then fetches the signature and the docstring of each.
@@ -9,14 +9,18 @@ import inspect
 import re
 import sys
 import textwrap
+from pathlib import Path
 
 from tests.public import names
+from website import ROOT
 from website.docstrings import as_directive
 from website.navigation import toctree
 
 PAGE = "docs/reference/api.md"
 MODULES = sorted(names.MODULES, key=lambda module: not module.startswith("mapreduce"))
 """Those for jobs come first."""
+MANY_MEMBERS = 10
+"""A class with so many public members has a page of its own."""
 
 _exported = functools.cache(names.exported)
 _members = functools.cache(names.members)
@@ -48,12 +52,7 @@ def is_undocumented_member(path: str) -> bool:
 
 def overview() -> str:
     """What the site appends to `PAGE`."""
-    rows = [
-        f"| [`{module}`](api/{module}.md) | "
-        + ", ".join(f"{{py:obj}}`~{path}`" for path in _inside(module))
-        + " |"
-        for module in MODULES
-    ]
+    rows = [f"| [`{one}`](api/{one}.md) | {_links(_inside(one))} |" for one in MODULES]
     table = "\n".join(["", "| module | names |", "|---|---|", *rows, ""])
     return table + toctree(f"api/{module}" for module in MODULES)
 
@@ -61,9 +60,59 @@ def overview() -> str:
 def subpages() -> dict[str, str]:
     pages = {}
     for module in MODULES:
-        body = "\n\n".join([f".. automodule:: {module}", *map(_directive, _inside(module))])
-        pages[f"docs/reference/api/{module}.md"] = f"# {module}\n\n```{{eval-rst}}\n{body}\n```\n"
-    return pages
+        large = [path for path in _inside(module) if len(_inside(path)) >= MANY_MEMBERS]
+        small = [path for path in _inside(module) if path not in large]
+        pages[module] = [
+            f"# {module}",
+            _as_block(f".. automodule:: {module}"),
+            f"On pages of their own: {_links(large)}.\n{toctree(large)}" if large else "",
+            *(_as_block(_directive(path)) for path in small),
+        ]
+        for path in large:
+            name = path.rpartition(".")[2]
+            pages[path] = [
+                f"# {name}",
+                f"`from {module} import {name}`",
+                _as_block(f".. currentmodule:: {module}\n\n{_directive(path)}"),
+            ]
+    return {f"docs/reference/api/{name}.md": "\n\n".join(parts) for name, parts in pages.items()}
+
+
+@functools.cache
+def source_of(path: str) -> tuple[str, int] | None:
+    """The file and the line of a public class, function or property.
+
+    None for a variable, and for what a class inherits from a library.
+    """
+    parent, _, name = path.rpartition(".")
+    value = _exported().get(path) or inspect.getattr_static(_exported().get(parent), name, None)
+    if isinstance(value, property | functools.cached_property):
+        value = value.fget if isinstance(value, property) else value.func
+    value = inspect.unwrap(value)
+    is_code = inspect.isclass(value) or inspect.isfunction(value)
+    if not is_code or value.__module__.partition(".")[0] not in ("dynamo", "mapreduce"):
+        return None
+    file = Path(inspect.getfile(value)).relative_to(ROOT)
+    return file.as_posix(), inspect.getsourcelines(value)[1]
+
+
+def source_files() -> set[str]:
+    """The files that the reference links to."""
+    return {source[0] for source in map(source_of, public_names()) if source}
+
+
+def link_to_source(domain: str, signature: dict[str, str]) -> str | None:
+    """Where "[source]" leads from a page of the reference. Sphinx's linkcode calls this."""
+    source = source_of(f"{signature['module']}.{signature['fullname']}")
+    return source and f"../../../{source[0]}.html#line-{source[1]}"
+
+
+def _links(paths: list[str]) -> str:
+    return ", ".join(f"{{py:obj}}`~{path}`" for path in paths)
+
+
+def _as_block(restructured_text: str) -> str:
+    return f"```{{eval-rst}}\n{restructured_text}\n```\n"
 
 
 def _inside(parent: str) -> list[str]:

@@ -1,11 +1,11 @@
 """The settings of Sphinx."""
 
 from dynamo.release import VERSION
-from website import ROOT
+from website import ROOT, api
 
 project = "dynamo-mapreduce"
 release = VERSION
-extensions = ["myst_parser", "sphinx.ext.autodoc", "website.extension"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.linkcode", "website.extension"]
 
 # Pages look as they do on a forge.
 myst_heading_anchors = 6
@@ -19,6 +19,7 @@ add_module_names = False
 python_use_unqualified_type_names = True
 maximum_signature_line_length = 95
 toc_object_entries_show_parents = "hide"
+linkcode_resolve = api.link_to_source
 
 html_theme = "furo"
 html_title = f"{project} {release}"

@@ -1,4 +1,4 @@
-"""An extension of Sphinx: docstrings are Markdown.
+"""An extension of Sphinx: docstrings are Markdown, and links can lead to a line of code.
 
 autodoc finds the members, signatures and docstrings, and writes reStructuredText. Each docstring is
 wrapped in the directive `markdown`, which hands it to the parser of the other pages.
@@ -58,8 +58,17 @@ def _trim_code(app: Sphinx, document: nodes.document) -> None:
         block[:] = [nodes.Text(block.rawsource)]
 
 
+def _number_lines(app: Sphinx, document: nodes.document) -> None:
+    """On the page of a Python file, each line gets its number and an anchor such as #line-7."""
+    if app.env.docname.endswith(".py"):
+        for block in document.findall(nodes.literal_block):
+            block["linenos"] = True
+            block["highlight_args"] = {"linespans": "line"}
+
+
 def setup(app: Sphinx) -> dict[str, Any]:
     app.add_directive("markdown", Markdown)
     app.connect("autodoc-process-docstring", _wrap_docstring)
     app.connect("doctree-read", _trim_code)
+    app.connect("doctree-read", _number_lines)
     return {"parallel_read_safe": True}

@@ -6,7 +6,7 @@ work on the site, README.md becomes index.md, and each linked file or folder get
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from pygments.lexers import find_lexer_class_for_filename
@@ -35,15 +35,17 @@ def name_on_site(page: str) -> str:
     return re.sub(r"(?<![^/])README\.md$", "index.md", page)
 
 
-def for_sphinx(root: Path, pages: Mapping[str, str]) -> dict[str, bytes]:
-    """The pages and all that they link to, by their names on the site.
+def for_sphinx(
+    root: Path, pages: Mapping[str, str], sources: Iterable[str] = ()
+) -> dict[str, bytes]:
+    """The pages, all that they link to and the files `sources`, by their names on the site.
 
     A dead link stays as it is, for Sphinx to report with its line.
     """
     files: dict[str, bytes] = {}
     names = {page: name_on_site(page) for page in pages}
     linked = {name for page, text in pages.items() for name in linked_from(page, text)}
-    for name in linked - set(pages):
+    for name in linked.union(sources) - set(pages):
         if (readme := f"{name}/README.md") in pages:
             names[name] = name_on_site(readme)
         elif name.endswith(PICTURES) and (root / name).exists():

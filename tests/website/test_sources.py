@@ -6,7 +6,7 @@ import click
 import pytest
 from markdown_it import MarkdownIt
 
-from website import ROOT, commands, navigation, pages
+from website import ROOT, api, commands, navigation, pages
 from website.docstrings import as_markdown
 
 
@@ -113,3 +113,22 @@ def test_each_flag_is_in_the_section_of_its_command(program):
         for option in context.command.params:
             if isinstance(option, click.Option) and not option.hidden:
                 assert any(option.opts[-1] in term for term in terms), option
+
+
+@pytest.mark.slow
+def test_a_large_class_has_a_page_of_its_own():
+    written = api.subpages()
+    for name, page in [("Dataset", "mapreduce.Dataset"), ("Mapper", "mapreduce")]:
+        found = [one for one, text in written.items() if f"autoclass:: mapreduce::{name}" in text]
+        assert found == [f"docs/reference/api/{page}.md"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name", ["Dataset", "Dataset.read", "Dataset.collect", "RunResult.rejected", "per_process"]
+)
+def test_the_source_of_a_name_is_its_definition(name):
+    file, number = api.source_of(f"mapreduce.{name}")
+    lines = (ROOT / file).read_text("utf-8").splitlines()[number - 1 :]
+    definition = next(line for line in lines if not line.lstrip().startswith("@"))
+    assert definition.split()[1].startswith(f"{name.rpartition('.')[2]}(")
