@@ -24,8 +24,9 @@ def rows(paper: str) -> Iterator[tuple[Path, list[str]]]:
     """The file of each row of a path, and the names that are to be read there."""
     for line in chapter(paper).splitlines():
         if line.startswith("| ") and not line.startswith("| section |"):
-            _, _, file, names, _, _ = line.split("|")
-            yield ROOT / paper.lower() / file.strip(" `"), re.findall(r"`(.+?)`", names)
+            [(label, file, names)] = re.findall(r"\| \[(\S+)\]\(\.\./\.\./(\S+)\): (.*?) \|", line)
+            assert file == f"{paper.lower()}/{label}"
+            yield ROOT / file, re.findall(r"`(.+?)`", names)
 
 
 def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, range]]:

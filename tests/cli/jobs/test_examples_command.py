@@ -54,8 +54,9 @@ def test_an_unknown_name_is_an_error_with_close_names(name: str, advice: str) ->
 
 def test_links_in_the_manual_lead_to_files_of_the_package() -> None:
     assert call("--docs").stdout == f"{MANUAL}\n"
-    # Those of the benchmarks also have links to their source, which only a checkout has.
+    # The benchmarks and the papers' paths also link to source files, by their places in a checkout.
     pages = [path for path in _pages(MANUAL) if path.parent.name != "benchmarks"]
+    pages.remove(MANUAL / "docs/internals/papers.md")
     assert MANUAL / "docs/guides/jobs.md" in pages
     links = {
         # Without normpath, .. would lead from the linked folder into the checkout.
