@@ -79,7 +79,7 @@ demo: $(CORE)  ## Start a cluster, count the words of Python's own library on it
 	$(BIN)/python -m examples.demo
 
 docs: $(SPHINX)  ## The manual as a site with search, in build/site; a warning or a dead link fails
-	$(BIN)/python -m website
+	$(BIN)/python -m docs._website
 
 # Tests start hundreds of processes, which should find their modules compiled.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist worksteal
@@ -162,7 +162,7 @@ bench: $(DEVELOPERS)  ## Every benchmark, side by side in one run (about ten min
 	$(BIN)/python -m benchmarks
 
 picture: $(DEVELOPERS)  ## The picture of the dashboard in README.md (needs chromium)
-	$(BIN)/python pictures/dashboard.py
+	$(BIN)/python -m docs._website.screenshot
 
 clean:  ## Remove the environment and caches
 	rm -rf $(VENV) .ci/pythons build *.egg-info mapreduce/data/shuffle/pairs/core/*.so .pytest_cache .mypy_cache .ruff_cache .hypothesis

@@ -14,17 +14,7 @@ import pytest
 from dynamo.cli import dynamo, mapreduce
 
 ROOT = Path(__file__).parents[1]
-FOLDERS = (
-    "benchmarks",
-    "cli",
-    "docs",
-    "dynamo",
-    "examples",
-    "mapreduce",
-    "pictures",
-    "tests",
-    "website",
-)
+FOLDERS = ("benchmarks", "cli", "docs", "dynamo", "examples", "mapreduce", "tests")
 FILES = sorted(
     [path for path in ROOT.iterdir() if path.is_file()]
     + [

@@ -11,10 +11,11 @@ a folder of sources, adds what only the site has, runs Sphinx there and checks t
     extension   makes Sphinx read that Markdown
     conf        the settings of Sphinx; static/ and scorer.js adjust the theme and the search
     check       what must be true of the finished site
+    screenshot  the picture of the dashboard: `make picture`
 
 Paths of pages are relative to the checkout, as in "docs/guides/jobs.md".
 """
 
 from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]

@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 from sphinx.cmd.build import build_main
 
-from website import ROOT, api, check, commands, navigation, pages
+from docs._website import ROOT, api, check, commands, navigation, pages
 
 
 @click.command()
@@ -16,7 +16,7 @@ def main(folder: Path) -> None:
 
     \b
     Example:
-      python -m website build
+      python -m docs._website build
     """
     sources, site = folder / "site-sources", folder / "site"
     for old in (sources, site):
@@ -24,7 +24,8 @@ def main(folder: Path) -> None:
             shutil.rmtree(old)
     write_sources(sources)
 
-    settings = ["--conf-dir", str(ROOT / "website"), "--doctree-dir", str(sources / ".doctrees")]
+    here = Path(__file__).parent
+    settings = ["--conf-dir", str(here), "--doctree-dir", str(sources / ".doctrees")]
     if build_main([*settings, "--quiet", "--fail-on-warning", str(sources), str(site)]):
         raise click.ClickException(
             f"Sphinx reported the problems above. The pages in {sources} are copies: "

@@ -11,10 +11,10 @@ import sys
 import textwrap
 from pathlib import Path
 
+from docs._website import ROOT
+from docs._website.docstrings import as_directive
+from docs._website.navigation import toctree
 from tests.public import names
-from website import ROOT
-from website.docstrings import as_directive
-from website.navigation import toctree
 
 PAGE = "docs/reference/api.md"
 MODULES = sorted(names.MODULES, key=lambda module: not module.startswith("mapreduce"))

@@ -8,7 +8,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from website import api, commands
+from docs._website import api, commands
 
 
 class Page(HTMLParser):

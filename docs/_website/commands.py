@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 
 import click
 
+from docs._website.docstrings import with_links
+from docs._website.navigation import toctree
 from dynamo.cli import dynamo, mapreduce
-from website.docstrings import with_links
-from website.navigation import toctree
 
 PAGE = "docs/reference/commands.md"
 PROGRAMS = {"mapreduce": mapreduce.main, "dynamo": dynamo.main}

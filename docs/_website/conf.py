@@ -1,11 +1,11 @@
 """The settings of Sphinx."""
 
+from docs._website import ROOT, api
 from dynamo.release import VERSION
-from website import ROOT, api
 
 project = "dynamo-mapreduce"
 release = VERSION
-extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.linkcode", "website.extension"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.linkcode", "docs._website.extension"]
 
 # Pages look as they do on a forge.
 myst_heading_anchors = 6
@@ -26,7 +26,7 @@ html_title = f"{project} {release}"
 html_static_path = ["static"]
 html_css_files = ["manual.css"]
 html_js_files = ["manual.js"]
-html_search_scorer = str(ROOT / "website/scorer.js")
+html_search_scorer = str(ROOT / "docs/_website/scorer.js")
 html_copy_source = False
 html_show_copyright = False
 html_domain_indices = False

@@ -7,14 +7,14 @@ fence, lists of terms in two aligned columns, and the bare paths of pages.
 import re
 import textwrap
 
-from website.pages import name_on_site
+from docs._website.pages import name_on_site
 
 _TERM = r"(`[^`]+`(?:,? `[^`]+`)*)"
 _DOCTEST_OR_CODE = re.compile(r"(?ms)(^ *```.*?^ *```|^ *>>> .*?(?=\n\n(?! *>>> )|\Z))")
 
 
 def as_directive(docstring: str) -> str:
-    """A docstring for use in reStructuredText. `website.extension` has the directive."""
+    """A docstring for use in reStructuredText. `docs._website.extension` has the directive."""
     markdown = as_markdown(docstring)
     return markdown and f".. markdown::\n\n{textwrap.indent(markdown, '   ')}\n"
 

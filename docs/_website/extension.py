@@ -15,8 +15,8 @@ from sphinx.addnodes import pending_xref
 from sphinx.application import Sphinx
 from sphinx.util.docutils import SphinxDirective
 
-from website import api
-from website.docstrings import as_directive
+from docs._website import api
+from docs._website.docstrings import as_directive
 
 _CLASS_OR_DOTTED_NAME = re.compile(r"[A-Z]\w+|\w+(\.\w+)+")
 """A single lower-case word is usually a parameter, even if a method has the same name."""

@@ -8,7 +8,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Mapping
 
-from website.pages import linked_from, name_on_site
+from docs._website.pages import linked_from, name_on_site
 
 FRONT_PAGE = "README.md"
 INDEX = "docs/README.md"

@@ -1,7 +1,6 @@
 """Takes the README's picture of the dashboard: the demo's word count, during which a worker dies.
 
-`make picture` runs it. It needs the browser chromium. The picture is outside docs/, because the
-manual uses that folder as the text input of jobs.
+`make picture` runs it. It needs the browser chromium.
 """
 
 import shutil
@@ -11,6 +10,7 @@ from pathlib import Path
 
 from playwright.sync_api import sync_playwright
 
+from docs._website import ROOT
 from dynamo.cli import options
 from dynamo.config import ClusterConfig
 from examples import demo
@@ -19,7 +19,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.runners.cluster import transfers
 
-PICTURE = Path(__file__).with_suffix(".png")
+PICTURE = ROOT / "docs/_pictures/dashboard.png"
 WIDTH, HEIGHT = 1100, 1000
 MARGIN = 8
 VICTIM = "w2"

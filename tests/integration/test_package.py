@@ -112,13 +112,13 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
         "cluster.ini",
         "docs/reference/commands.md",
         "docs/guides/jobs.md",
-        "pictures/dashboard.png",
+        "docs/_pictures/dashboard.png",
         "examples/wordcount.py",
     }
     for names in (in_wheel, in_sdist):
         assert {"dynamo/cli/mapreduce.py", "mapreduce/py.typed"} <= names
         assert {f"mapreduce/manual/{name}" for name in manual} <= names
-        assert not [name for name in names if "__pycache__" in name]
+        assert not [name for name in names if "__pycache__" in name or "_website" in name]
     assert [name for name in in_wheel if name.endswith(".so")]
     assert not [name for name in in_sdist if name.endswith(".so")]
     folders = {name.partition("/")[0] for name in in_wheel}

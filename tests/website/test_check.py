@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from website import api, check, commands
+from docs._website import api, check, commands
 
 
 @pytest.mark.parametrize(

@@ -9,9 +9,9 @@ import sys
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
+from docs._website import ROOT, check, pages
 from tests.test_manual import anchor_of, prose
 from tests.waiting import DEADLINE_S
-from website import ROOT, check, pages
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 
@@ -25,7 +25,7 @@ pytestmark = [
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     folder = tmp_path_factory.mktemp("build")
-    subprocess.run([sys.executable, "-m", "website", folder], cwd=ROOT, check=True)
+    subprocess.run([sys.executable, "-m", "docs._website", folder], cwd=ROOT, check=True)
     return folder / "site"
 
 

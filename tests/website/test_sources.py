@@ -6,8 +6,8 @@ import click
 import pytest
 from markdown_it import MarkdownIt
 
-from website import ROOT, api, commands, navigation, pages
-from website.docstrings import as_markdown
+from docs._website import ROOT, api, commands, navigation, pages
+from docs._website.docstrings import as_markdown
 
 
 def files_for_sphinx(root: Path, checkout: dict[str, str]) -> dict[str, str]:
