@@ -194,3 +194,5 @@ def test_jobs_that_may_pause_continue_with_the_same_results(old, tmp_path, jobs)
     assert steps_in(report) == ["node-n1", "master-m1 worker-w1"]
     await_version(tmp_path, __version__)
     run(THIS, tmp_path, f"python {OLD_JOBS} finish {jobs}")
+    with Client(config.node_addresses.values(), timeout_s=DEADLINE_S) as store:
+        wait_until(lambda: not list(store.list("piece:{")), "the deletion of all pieces")
