@@ -16,7 +16,7 @@ BIN := $(VENV)/bin
 READY := $(VENV)/installed
 DEVELOPERS := $(VENV)/installed-dev
 CORE := $(VENV)/built-core
-CORE_SOURCES := setup.py $(wildcard mapreduce/data/shuffle/pairs/core/*.pyx mapreduce/data/shuffle/pairs/core/*.pxi)
+CORE_SOURCES := setup.py $(shell find mapreduce -name '*.pyx' -o -name '*.pxi')
 SPHINX := $(VENV)/installed-docs
 LARGE := $(VENV)/installed-large
 
@@ -150,7 +150,8 @@ fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSani
 	cd build/fuzz && LD_PRELOAD="$$(gcc -print-file-name=libasan.so)" \
 		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
 		$(abspath $(BIN))/python $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
-		tests/mapreduce/data/shuffle/test_core.py -k 'not other_sources' $(if $(SHORT),-m 'hypothesis and not long')
+		tests/mapreduce/data/shuffle/test_core.py tests/mapreduce/data/test_row_loops.py \
+		-k 'not other_sources' $(if $(SHORT),-m 'hypothesis and not long')
 
 soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --seed $(SEED)
@@ -165,4 +166,5 @@ picture: $(DEVELOPERS)  ## The picture of the dashboard in README.md (needs chro
 	$(BIN)/python -m docs._website.screenshot
 
 clean:  ## Remove the environment and caches
-	rm -rf $(VENV) .ci/pythons build *.egg-info mapreduce/data/shuffle/pairs/core/*.so .pytest_cache .mypy_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) .ci/pythons build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis
+	find mapreduce -name '*.so' -delete

@@ -1,22 +1,33 @@
-"""Builds the compiled core of the shuffle. All else is in pyproject.toml.
+"""Compiles the core of the shuffle, and the loops over rows. All else is in pyproject.toml.
 
-Without a C compiler the build warns and goes on: the package then shuffles in plain Python.
+Without a C compiler the build warns and goes on: the package then runs them in plain Python.
 """
 
 import runpy
+from pathlib import Path
 
 from Cython.Build import cythonize
 from setuptools import Extension, setup
 
-FOLDER = "mapreduce/data/shuffle/pairs/core"
-checksum = runpy.run_path(f"{FOLDER}/checksum.py")["source_checksum"]()
-core = Extension(
-    f"{FOLDER.replace('/', '.')}._core",
-    [f"{FOLDER}/_core.pyx"],
-    define_macros=[("SOURCE_CHECKSUM", f"{checksum}UL")],
-    extra_compile_args=["-fno-strict-aliasing"],
+source_checksum = runpy.run_path("mapreduce/data/extensions.py")["source_checksum"]
+
+
+def extension(source: str) -> Extension:
+    described = Extension(
+        source.removesuffix(".pyx").replace("/", "."),
+        [source],
+        define_macros=[("SOURCE_CHECKSUM", f"{source_checksum(Path(source).parent)}UL")],
+        extra_compile_args=["-fno-strict-aliasing"],
+    )
+    # By force, so that old C code never gets the checksum of new sources.
+    [built] = cythonize([described], build_dir="build/cython", force=True)
+    built.optional = True
+    return built
+
+
+setup(
+    ext_modules=[
+        extension("mapreduce/data/shuffle/pairs/core/_core.pyx"),
+        extension("mapreduce/data/_row_loops.pyx"),
+    ]
 )
-# By force, so that old C code never gets the checksum of new sources, whatever the files' times.
-[built] = cythonize([core], build_dir="build/cython", force=True)
-built.optional = True
-setup(ext_modules=[built])

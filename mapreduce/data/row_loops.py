@@ -1,10 +1,10 @@
-"""Loops that look at every value of every row. The compiled core replaces them, if it is there."""
+"""Loops that look at every value of every row. _row_loops.pyx replaces them, if it is compiled."""
 
 from collections.abc import Iterable
 from operator import itemgetter
 from typing import Any
 
-from mapreduce.data.shuffle.pairs.core import IS_COMPILED
+from mapreduce.data import extensions
 from mapreduce.snapshots import are_plain
 
 
@@ -33,10 +33,10 @@ def opening_brackets(text: bytes) -> int:
     return text.count(b"[") + text.count(b"{")
 
 
-if IS_COMPILED:
-    import mapreduce.data.shuffle.pairs.core._core as _core
+if not extensions.why_missing("mapreduce.data._row_loops"):
+    from mapreduce.data import _row_loops
 
-    classes_of = _core.classes_of
-    has_plain_values = _core.has_plain_values
-    alike_columns = _core.alike_columns
-    opening_brackets = _core.opening_brackets
+    classes_of = _row_loops.classes_of
+    has_plain_values = _row_loops.has_plain_values
+    alike_columns = _row_loops.alike_columns
+    opening_brackets = _row_loops.opening_brackets

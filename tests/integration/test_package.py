@@ -119,7 +119,7 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
         assert {"dynamo/cli/mapreduce.py", "mapreduce/py.typed"} <= names
         assert {f"mapreduce/manual/{name}" for name in manual} <= names
         assert not [name for name in names if "__pycache__" in name or "_website" in name]
-    assert [name for name in in_wheel if name.endswith(".so")]
+    assert len([name for name in in_wheel if name.endswith(".so")]) == 2
     assert not [name for name in in_sdist if name.endswith(".so")]
     folders = {name.partition("/")[0] for name in in_wheel}
     assert {name for name in folders if ".dist-info" not in name} == {"dynamo", "mapreduce"}

@@ -4,22 +4,26 @@ import random
 import runpy
 from collections import defaultdict
 from datetime import date
-from types import NoneType, SimpleNamespace
+from types import FunctionType, NoneType, SimpleNamespace
 
 import pytest
 
 from mapreduce.data import row_loops
-from tests.mapreduce.data.shuffle.paths import on_path
+from tests.mapreduce.data.shuffle.paths import compiled
 
 
 class Text(str):
     """Its objects may have attributes, which can change."""
 
 
-@pytest.fixture(params=["bytes", "objects"], ids=["compiled", "python"])
-def loops(request):
-    with on_path(request.param):
-        return SimpleNamespace(**runpy.run_path(row_loops.__file__))
+@pytest.fixture(params=["compiled", "python"])
+def loops(request, monkeypatch):
+    if request.param == "compiled":
+        compiled("mapreduce.data._row_loops")
+    monkeypatch.setenv("MAPREDUCE_CORE", request.param)
+    loops = SimpleNamespace(**runpy.run_path(row_loops.__file__))
+    assert isinstance(loops.classes_of, FunctionType) == (request.param == "python")
+    return loops
 
 
 @pytest.mark.parametrize("container", [list, tuple, iter])

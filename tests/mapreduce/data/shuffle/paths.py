@@ -5,18 +5,21 @@ import importlib
 
 import pytest
 
+from mapreduce.data import extensions
 from mapreduce.data.shuffle.pairs import core
 
 
+def compiled(name):
+    """An extension module, also if it is turned off. Skips the test if there is none."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("MAPREDUCE_CORE", raising=False)
+        if extensions.why_missing(name):
+            pytest.skip("needs the compiled core: make core", allow_module_level=True)
+    return importlib.import_module(name)
+
+
 def compiled_core():
-    """The compiled module, also if it is turned off. Skips the test if there is none."""
-    try:
-        module = importlib.import_module(f"{core.__name__}._core")
-    except ImportError:
-        module = None
-    if module is None or module.source_checksum != core.source_checksum():
-        pytest.skip("needs the compiled core: make core", allow_module_level=True)
-    return module
+    return compiled(f"{core.__name__}._core")
 
 
 @contextlib.contextmanager

@@ -27,7 +27,7 @@ from mapreduce.data.shuffle.blocks import CorruptBlock, unpicklable
 from mapreduce.data.shuffle.codes import copies, singleton_of
 from mapreduce.data.shuffle.combining import fold_failed
 from mapreduce.errors import is_pair
-from mapreduce.snapshots import IMMUTABLE, snapshot
+from mapreduce.snapshots import snapshot
 
 cdef extern from *:
     const unsigned long SOURCE_CHECKSUM  # setup.py defines it
@@ -45,4 +45,3 @@ include "chunks.pxi"
 include "queue.pxi"
 include "buffer.pxi"
 include "merge.pxi"
-include "rows.pxi"

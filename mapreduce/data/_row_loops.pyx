@@ -1,4 +1,14 @@
-# The loops of mapreduce.data.row_loops, which describes them and has the same in plain Python.
+# cython: language_level=3, infer_types=True, boundscheck=False, wraparound=False
+"""The loops of `mapreduce.data.row_loops`, which describes them and has the same in plain Python."""
+
+from libc.stdint cimport uint8_t
+
+from mapreduce.snapshots import IMMUTABLE
+
+cdef extern from *:
+    const unsigned long SOURCE_CHECKSUM  # setup.py defines it
+
+source_checksum = SOURCE_CHECKSUM
 
 
 def classes_of(values):
@@ -35,12 +45,12 @@ def alike_columns(list rows not None, list names not None):
 
 
 def opening_brackets(bytes text not None):
-    cdef Span span = span_of(text)
-    cdef size_t start, at, total = 0
+    cdef const uint8_t* data = text
+    cdef size_t size = len(text), start, at, total = 0
     cdef uint8_t count  # with a counter of one byte, the compiler compares many bytes at once
-    for start in range(0, span.size, 128):
+    for start in range(0, size, 128):
         count = 0
-        for at in range(start, min(start + 128, span.size)):
-            count += (span.data[at] == c"[") + (span.data[at] == c"{")
+        for at in range(start, min(start + 128, size)):
+            count += (data[at] == c"[") + (data[at] == c"{")
         total += count
     return total
