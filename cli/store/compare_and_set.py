@@ -29,8 +29,7 @@ EXIT_CODES = {"conflict": 3, "unknown": 4}
     "-o",
     "--output",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Write the value to this file, and print only the version. If the key is absent, an "
-    "existing file is unchanged, and a new one is empty.",
+    help="Write the value to this file, and print only the version. An absent key makes it empty.",
 )
 @request_options("timeout_s")
 @json_option
@@ -55,7 +54,8 @@ def get_current(
         warning = f"warning: plain puts have left {key!r} with siblings; this is the newest"
         click.echo(warning, err=True)
     if output:
-        _save(key, current.value, output)
+        with atomic.overwrite(output) as file:
+            file.write(current.value or b"")
     described = {"version": current.version, **_described(current.value)}
     show.answer(as_json, described, [current.version or ABSENT])
     if current.value and not (output or as_json):
@@ -115,16 +115,6 @@ def compare_and_set(
             why = str(error).replace("`get_current`", "`dynamo get-current`")
             raise _failure("unknown", why, as_json) from error
     show.answer(as_json, {"outcome": "written", "version": written}, [written or ABSENT])
-
-
-def _save(key: str, value: bytes | None, output: Path) -> None:
-    if value is not None:
-        with atomic.overwrite(output) as file:
-            file.write(value)
-        return
-    output.open("ab").close()  # scripts read the file in any case
-    if output.stat().st_size:
-        click.echo(f"warning: {key!r} has no value; {output} keeps its old contents", err=True)
 
 
 def _failure(outcome: str, message: str, as_json: bool) -> CommandError:

@@ -23,22 +23,9 @@ def test_a_lock_is_taken_renewed_and_given_back(dynamo, store):
     assert store.get("lock").value is None
 
 
-def test_an_absent_key_leaves_the_output_file_unchanged(dynamo):
-    Path("settings").write_text("mine")
-    result = done(dynamo("get-current", "k", "-o", "settings"))
-    assert result.stdout == "absent\n"
-    assert "settings keeps its old contents" in result.stderr
-    for key in ("k", "/k"):
-        assert dynamo("get", key, "-o", "settings").exit_code
-    assert Path("settings").read_text() == "mine"
-
-
-def test_the_output_file_is_empty_if_it_is_new_or_the_value_is_empty(dynamo):
-    assert done(dynamo("get-current", "k", "-o", "settings")).stderr == ""
-    assert Path("settings").read_text() == ""
-    Path("settings").write_text("mine")
-    done(dynamo("compare-and-set", "k", "absent", ""))
-    done(dynamo("get-current", "k", "-o", "settings"))
+def test_the_output_file_keeps_no_stale_value_of_an_absent_key(dynamo):
+    Path("settings").write_text("read before the key was deleted")
+    assert done(dynamo("get-current", "k", "-o", "settings")).stdout == "absent\n"
     assert Path("settings").read_text() == ""
 
 
