@@ -83,7 +83,9 @@ USED_ONLY_IN = {
 PURE = (
     *named("dynamo", "values protocol"),
     *named("mapreduce", "scheduling diagnostics.stragglers"),
-    *named("mapreduce.runs", "journal_entries lifecycle procedures requests run subjob tracker"),
+    *named(
+        "mapreduce.runs", "commit journal_entries lifecycle procedures requests run subjob tracker"
+    ),
     *named("mapreduce.jsonwire", "actions master messages tables worker"),
 )
 """State machines and values: time is an argument, randomness is injected, nothing is sent."""

@@ -19,17 +19,15 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from dynamo.errors import DynamoError
 from mapreduce.data.locations import KEYS
-from mapreduce.data.outputs import Part, is_main
-from mapreduce.errors import JobFailed, OutputExists
 from mapreduce.jobs.specs import TaskResult
-from mapreduce.runs import journal_entries, requests, schemas
+from mapreduce.runs import journal_entries, requests
+from mapreduce.runs.commit import Committer
 from mapreduce.runs.hooks import Hooks, Reporter, as_won
 from mapreduce.runs.journal_entries import Entry, JournalState
 from mapreduce.runs.procedures import Procedure, Procedures, Request, Steps
 from mapreduce.runs.requests import Commit, StoredRun
-from mapreduce.runs.run import End, Run, digests_of
+from mapreduce.runs.run import End, Run
 from mapreduce.runs.subjob import Subjob, WholeSubjob
 from mapreduce.scheduling import events
 from mapreduce.scheduling.events import AttemptId, JobState
@@ -105,8 +103,11 @@ class Lifecycle:
         self._actions: list[Action] = []
         self._procedures = Procedures(self._emit)
         self._now = self._began_at = 0.0
-        self._decided: Mapping[str, requests.Decision] = {}
-        """What earlier leaders have decided, by subjob."""
+        self._committer = Committer(
+            run,
+            summarize=lambda: reporter.summary(run, self._now - self._began_at),
+            on_killed=lambda: self._end(End(JobState.KILLED)),
+        )
         self._kill_reason = ""
         self._unused: list[tuple[AttemptId, TaskResult]] = []
 
@@ -252,7 +253,7 @@ class Lifecycle:
             named = (part for result in stored.results.values() for part in result.named_parts)
             own = (part for won in winners for part in won.result.parts)
             run.visible = tuple(run.published((*own, *named)))
-            reason = yield from self._retract("the output could not be committed")
+            reason = yield from self._committer.retract("the output could not be committed")
             decided = End(JobState.FAILED, reason)
         self.is_loading = False
         if isinstance(decided, End):
@@ -280,7 +281,7 @@ class Lifecycle:
     def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
         """Bring the run to the stored state. Returns the subjobs that have to continue."""
         self.run.replaces_output |= stored.replaces_output
-        self._decided = stored.decisions
+        self._committer.decided = stored.decisions
         journals = {}
         for name, subjob in self.run.subjobs.items():
             subjob.result = stored.results.get(name)
@@ -295,80 +296,15 @@ class Lifecycle:
     # Committing ----------------------------------------------------------------------------------
 
     def _commit(self, subjob: Subjob) -> Procedure:
-        """Publish the output of a subjob whose tasks are done, for users or for later steps."""
+        """Commit a subjob whose tasks are done, and tell the scheduler how that has ended."""
         try:
             yield from self.hooks.subjob_is_done(subjob)
-            commit = yield from self._decide_commit(subjob)
-            if subjob is self.run.last:
-                yield from self._publish_output(commit)
-            elif not subjob.sampling:
-                parts = [part for part in subjob.parts() if is_main(part.name)]
-                subjob.digests = digests_of(parts, "")
-                yield from requests.Publish(subjob, parts, commit.summary)
+            yield from self._committer.commit(subjob)
         except Exception as error:
             self._emit(events.CommitFailed(subjob.name, str(error)))
         else:
             self.hooks.subjob_is_published(subjob)
             self._emit(events.JobCommitted(subjob.name))
-
-    def _decide_commit(self, subjob: Subjob) -> Steps[Commit]:
-        """Have the masters agree on the winners, unless an earlier leader has done so."""
-        decision = self._decided.get(subjob.name)
-        if decision is None:
-            entries = yield from requests.LastEntries(subjob)
-            proposal = Commit({"job": self.run.spec.name}, entries)
-            if subjob is self.run.last:
-                parts, rewritten = self.run.output_parts(), b""
-                if self.run.writes_files:
-                    yield from requests.CheckNames([part.name for part in parts])
-                yield from self._look_at_old_output(parts)
-                if self.run.update or schemas.differing(parts):
-                    rewritten = yield from self._unify_schemas(parts)
-                summary = self._reporter.summary(self.run, self._now - self._began_at)
-                proposal = Commit(summary, entries, rewritten)
-            decision = yield from requests.Decide(subjob, proposal)
-        if not isinstance(decision, Commit):
-            raise DynamoError("an earlier master has ended the job")
-        return decision
-
-    def _look_at_old_output(self, parts: Sequence[Part]) -> Procedure:
-        if self.run.update:
-            yield from requests.AwaitTurn()
-        elif self.run.replaces_output and self.run.spec.partition_by:
-            self.run.driver_notes += yield from requests.FindDropped(parts)
-
-    def _unify_schemas(self, parts: Sequence[Part]) -> Steps[bytes]:
-        """Rewrite parts to one schema. This waits for tasks, so the user can still kill the run."""
-        try:
-            return (yield from requests.UnifySchemas(parts))
-        except Exception:
-            if self.run.kill_wanted:
-                self._end(End(JobState.KILLED))
-            raise
-
-    def _publish_output(self, commit: Commit) -> Procedure:
-        run = self.run
-        try:
-            if commit.rewritten:
-                run.rewritten = yield from requests.ReadRewritten(commit.rewritten)
-            run.visible = tuple(run.output_parts())
-            run.last.digests = digests_of(run.visible, run.merged_name)
-            yield from requests.Publish(run.last, run.visible, commit.summary, run.merged_name)
-        except OutputExists:
-            raise  # another job has written there, and keeps its files
-        except Exception as error:
-            yield from requests.DecideRetraction()
-            raise DynamoError((yield from self._retract(str(error)))) from error
-
-    def _retract(self, reason: str) -> Steps[str]:
-        """Remove the visible output of a commit that failed for `reason`. Returns the reason, with
-        a note if something could not be removed."""
-        try:
-            yield from requests.Retract(reason)
-        except JobFailed as failed:
-            self.run.keep_parts = True
-            return str(failed)
-        return reason
 
     def _on_subjob_ended(self, subjob: Subjob, end: End) -> None:
         if end.state is JobState.FAILED and len(self.run.spec.steps) > 1:
