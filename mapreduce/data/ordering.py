@@ -71,17 +71,17 @@ class Ordering(NamedTuple):
         if self.sort_key is None:
             rank: Rank = order(key)
         else:
-            chosen = comparable(asked(self.sort_key, key))
+            chosen = comparable(call_for(self.sort_key, key))
             rank = chosen, isinstance(key, str), portable_hash.written(key), _tie_break(key)
-        return rank if self.group_key is None else (order(asked(self.group_key, key)), rank)
+        return rank if self.group_key is None else (order(call_for(self.group_key, key)), rank)
 
     def value_rank(self, value: Any) -> Rank:
         """The rank of a value, if values are sorted."""
         if callable(self.sort_values):
-            return comparable(asked(self.sort_values, value, "value"))
+            return comparable(call_for(self.sort_values, value, "value"))
         return order(value)
 
-    def arranged(self, values: list[Any]) -> list[Any]:
+    def arrange(self, values: list[Any]) -> list[Any]:
         """The values of one key in the order for the reducer. May return the same list."""
         if not self.sort_values:
             return values
@@ -110,7 +110,7 @@ class Ordering(NamedTuple):
 PLAIN = Ordering()
 
 
-def asked(function: Callable[[Any], Any], item: Any, what: str = "key") -> Any:
+def call_for(function: Callable[[Any], Any], item: Any, what: str = "key") -> Any:
     """Call a user's function with a key or value. An error names the function and the item."""
     try:
         return function(item)

@@ -100,7 +100,7 @@ def job_of(
     )
 
 
-def run(
+def compute(
     last: Node,
     options: Options,
     output: str | None = None,

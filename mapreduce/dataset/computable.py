@@ -46,7 +46,7 @@ class Computable(Generic[T_co]):
         return Computable(Apply((self._node,), chain))
 
     def _result(self, options: actions.Options) -> Iterable[Any]:
-        result = actions.run(self._node, options)
+        result = actions.compute(self._node, options)
         report(result)
         return result
 
@@ -200,7 +200,9 @@ class Computable(Generic[T_co]):
         """The items as the rows of a DataFrame. `columns` names the fields of tuples, or selects
         those of dicts. `options` are those of `collect`."""
         import_pandas()
-        result = actions.run(self._node, {"runner": runner, **options}, None, actions.WITH_TABLES)
+        result = actions.compute(
+            self._node, {"runner": runner, **options}, None, actions.WITH_TABLES
+        )
         report(result)
         return frames.frame_of_parts(list(result._frames()), columns)
 
@@ -246,7 +248,7 @@ class Computable(Generic[T_co]):
             options["partition_by"] = partition_by
         if not (path := os.fspath(output)):
             raise JobError("write needs the name of a folder")
-        result = actions.run(self._node, {"runner": runner, **options}, path, format)
+        result = actions.compute(self._node, {"runner": runner, **options}, path, format)
         warn(result)
         return result
 

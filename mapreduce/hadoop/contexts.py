@@ -13,7 +13,7 @@ import greenlet
 from mapreduce.api import Context, Pair
 from mapreduce.data.batching import Batcher
 from mapreduce.data.once import Once
-from mapreduce.data.ordering import asked
+from mapreduce.data.ordering import call_for
 from mapreduce.errors import JobError
 from mapreduce.hadoop.settings import Configuration, PairPartitioner, Settings
 from mapreduce.hadoop.writables import Writable, reader_of, wrapped
@@ -275,7 +275,7 @@ class ReduceContext(TaskContext):
         self, groups: Iterable[tuple[Any, Iterable[Any]]], rank: Callable[[Any], Any]
     ) -> Iterator[Iterator[Any]]:
         """Join the groups of adjacent keys with the same rank."""
-        for _, same in itertools.groupby(groups, lambda group: asked(rank, group[0])):
+        for _, same in itertools.groupby(groups, lambda group: call_for(rank, group[0])):
             key, values = next(same)
             self.current_key = self._read_key(key)
             yield Once(self._read(values), self._others(same))  # noqa: B031

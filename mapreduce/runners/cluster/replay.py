@@ -99,9 +99,7 @@ class _Replay(NamedTuple):
             for pair in map(calling.check_pair, mapping.map_split(task)):
                 pairs.append(snapshot(pair))
                 yield pair
-            attempts.store_pairs(
-                task, pairs
-            )  # detects errors that occur only when pairs are stored
+            attempts.store_pairs(task, pairs)  # some errors occur only when pairs are stored
 
     def reduced(self) -> Iterator[Pair]:
         pieces = []

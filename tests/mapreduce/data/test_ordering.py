@@ -178,4 +178,4 @@ def test_what_has_no_order_is_named_with_the_remedy() -> None:
     with pytest.raises(BadPair, match=r"the keys 1 and 'a' can't be compared: .*sort_key"):
         Ordering(sort_key=lambda key: key).sorted([1, "a"])
     with pytest.raises(BadPair, match=r"values can't be sorted: .*sort_values"):
-        Ordering(sort_values=True).arranged([{"a": 1}, {"b": 2}])
+        Ordering(sort_values=True).arrange([{"a": 1}, {"b": 2}])

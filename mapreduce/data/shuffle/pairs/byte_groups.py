@@ -10,7 +10,7 @@ from typing import Any
 
 import mapreduce.data.shuffle.pairs.core._core as _core
 from mapreduce.api import Pair
-from mapreduce.data.ordering import asked
+from mapreduce.data.ordering import call_for
 from mapreduce.data.shuffle.blocks import (
     Block,
     Columns,
@@ -75,7 +75,7 @@ class ByteGroups(Runs):
         while (batch := merge.take_groups(_DECODED_BYTES))[0]:
             keys, lists = batch
             if group_key is not None:
-                keys = [asked(group_key, key) for key in keys]
+                keys = [call_for(group_key, key) for key in keys]
             if not merge.is_in_group:
                 yield zip(keys, lists)
                 continue

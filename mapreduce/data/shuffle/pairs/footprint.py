@@ -8,7 +8,7 @@ core/table.pxi, sorting.pxi and ranks.pxi; a property test compares the two.
 import contextlib
 from typing import Any
 
-from mapreduce.data.ordering import Ordering, asked
+from mapreduce.data.ordering import Ordering, call_for
 from mapreduce.data.portable_hash import written
 from mapreduce.data.shuffle.codes import code_of
 from mapreduce.data.shuffle.sizes import deep_size
@@ -49,9 +49,9 @@ class KeyFootprint:
 
     def _results_bytes(self, key: Any) -> int:
         """What the functions of the ordering add to a key's order."""
-        size = 0 if self._group_key is None else _bytes_of(asked(self._group_key, key))
+        size = 0 if self._group_key is None else _bytes_of(call_for(self._group_key, key))
         if self._sort_key is not None:
-            size += _bytes_of(asked(self._sort_key, key))
+            size += _bytes_of(call_for(self._sort_key, key))
             with contextlib.suppress(TypeError):  # partitioning says why it can't be a key
                 size += _rank_bytes(written(key))
         return size

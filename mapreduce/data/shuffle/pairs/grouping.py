@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import mapreduce.data.shuffle.pairs.core as core
 from mapreduce.api import Pair
-from mapreduce.data.ordering import asked
+from mapreduce.data.ordering import call_for
 from mapreduce.data.pieces import Group
 from mapreduce.data.portable_hash import order
 from mapreduce.data.shuffle.blocks import Columns, separate_columns_of
@@ -93,7 +93,7 @@ class SortedGroups(Iterator[Group]):
         for key, values in held.groups():
             if isinstance(values, list):
                 if sorts:
-                    values = ordering.arranged(values)
+                    values = ordering.arrange(values)
                 # As in `progress.unread_part`, but without a call for each key.
                 progress.reduced += (size := len(values))
                 if size > progress.largest_size:
@@ -118,7 +118,7 @@ def _checked(runs: SomeRuns) -> Iterator[SomeRuns]:
 
 def _by_group(groups: Iterator[Group], group_key: Callable[[Any], Any]) -> Iterator[Group]:
     """Merge the groups of all keys that have the same `group_key`."""
-    named = ((asked(group_key, key), values) for key, values in groups)
+    named = ((call_for(group_key, key), values) for key, values in groups)
     for _, same in itertools.groupby(named, lambda entry: order(entry[0])):
         yield _joined(same)
 

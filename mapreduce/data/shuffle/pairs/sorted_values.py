@@ -42,14 +42,14 @@ class SortedValues(Runs):
                 self._spill(held)
                 held, held_bytes = [], 0
         if not self._runs:
-            return iter([self._options.ordering.arranged(held)])
+            return iter([self._options.ordering.arrange(held)])
         if held:
             self._spill(held)
         self._merge_in_passes(self._merged_run)
         return ([value] for value in self._merge(self._runs))
 
     def _spill(self, values: list[Any]) -> None:
-        values = self._options.ordering.arranged(values)
+        values = self._options.ordering.arrange(values)
         blocks = encoded([None], lambda _: ([len(values)], values), self._block_bytes)
         self._runs.append(self._store_run(blocks))
         self._options.counters.update(spills=1, spilled_records=len(values))

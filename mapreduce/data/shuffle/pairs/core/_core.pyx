@@ -21,7 +21,7 @@ from itertools import chain, repeat, starmap
 from pickle import dumps, loads
 
 from mapreduce.data.ordering import PLAIN as PLAIN_ORDER
-from mapreduce.data.ordering import asked
+from mapreduce.data.ordering import call_for
 from mapreduce.data.portable_hash import written
 from mapreduce.data.shuffle.blocks import CorruptBlock, unpicklable
 from mapreduce.data.shuffle.codes import copies, singleton_of

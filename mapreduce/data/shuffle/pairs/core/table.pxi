@@ -74,7 +74,7 @@ cdef class KeyTable:
     cdef bint add(self, key, Span rank) except -1:
         cdef Item item = Item(0, self.keys.size // UNIT, 0)
         cdef Key head = Key(0, 0, rank.size, 0, 0, 0, 0)
-        group = key if self.group_key is None else asked(self.group_key, key)
+        group = key if self.group_key is None else call_for(self.group_key, key)
         self.order.size = 0
         if self.group_key is not None and not add_rank(self.order, group, 0):
             return False
@@ -103,7 +103,7 @@ cdef class KeyTable:
 
     cdef bint add_sort_rank(self, key) except -1:
         """As in `Ordering.rank`."""
-        chosen = asked(self.sort_key, key)
+        chosen = call_for(self.sort_key, key)
         if not add_rank(self.order, chosen, 0):
             return False
         if self.example is NOTHING:
