@@ -36,9 +36,16 @@ class Change(NamedTuple):
 
 def check_protocols(installed: Mapping[str, Inventory], found: Health) -> list[Change]:
     """The changes for which masters and workers must be restarted together. Raises `CommandError`
-    if the release that is installed on a host needs a stop."""
+    if the release that is installed on a host needs a stop, or does not fit the other hosts'."""
     changes = (_check_host(host, inventory, found) for host, inventory in installed.items())
-    return sorted({change for of_host in changes for change in of_host})
+    needed = sorted({change for of_host in changes for change in of_host})
+    if len({frozenset(inventory.protocols.items()) for inventory in installed.values()}) > 1:
+        listed = ", ".join(f"{there.version} on {host}" for host, there in installed.items())
+        raise CommandError(
+            f"the installed releases have different protocol numbers ({listed}), so their masters "
+            "and workers would refuse each other: install the new release on every host first"
+        )
+    return needed
 
 
 def _check_host(host: str, inventory: Inventory, found: Health) -> Iterator[Change]:

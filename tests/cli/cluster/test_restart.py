@@ -312,6 +312,17 @@ def test_a_server_without_protocol_numbers_is_of_the_first_release() -> None:
         check_protocols(installed, Health(HEALTHY))
 
 
+def test_an_upgrade_is_refused_while_a_host_lacks_the_new_release() -> None:
+    old = release.PROTOCOLS | {"worker": 14}
+    installed = {
+        "a": hosts.Inventory("0.3.0", release.PROTOCOLS, [], []),
+        "b": hosts.Inventory("0.2.0", old, [], []),
+    }
+    running = Health({server: status | {"protocols": old} for server, status in HEALTHY.items()})
+    with pytest.raises(CommandError, match=r"0\.3\.0 on a, 0\.2\.0 on b.* on every host first"):
+        check_protocols(installed, running)
+
+
 def test_a_restarted_server_must_have_the_installed_release() -> None:
     worker = [Server("worker", "w1", "a")]
     assert Health(HEALTHY).outdated(worker, "1.0") == []
