@@ -19,7 +19,7 @@ from mapreduce.api import Context, Pair
 from mapreduce.data import formats
 from mapreduce.data.formats import typed_output
 from mapreduce.data.formats.contract import blocks_for
-from mapreduce.data.shuffle import Files
+from mapreduce.data.shuffle.columns import Files
 from mapreduce.dataset.joins import UsesSmallSide
 from mapreduce.dataset.operations import Items, Operation, label_of
 from mapreduce.errors import JobError

@@ -16,7 +16,7 @@ from mapreduce.data.formats.separators import separator
 from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.locations import KEYS
 from mapreduce.data.row_loops import has_plain_values
-from mapreduce.data.shuffle import Copies, TextLines
+from mapreduce.data.shuffle.columns import Copies, TextLines
 from mapreduce.dataset.operations import ExpectPairs, Items, Operation
 from mapreduce.dataset.records import Pack
 from mapreduce.errors import JobError

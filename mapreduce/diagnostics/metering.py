@@ -10,7 +10,8 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from mapreduce.data.shuffle import CORE, ReduceProgress
+from mapreduce.data.shuffle.pairs.core import CORE
+from mapreduce.data.shuffle.progress import ReduceProgress
 from mapreduce.diagnostics import profiles
 from mapreduce.jobs.notes import Note
 from mapreduce.outcomes import FullResult, HeavyKey, HotLine, LargestKey

@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from mapreduce.data.formats import Batch
-from mapreduce.data.shuffle import Group
+from mapreduce.data.pieces import Group
 from mapreduce.jobs.specs import JobSpec
 from mapreduce.outcomes import FullResult, Skipped
 from mapreduce.skipping.selection import LIMITS, SelectedTask, limits_of

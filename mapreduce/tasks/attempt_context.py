@@ -12,7 +12,8 @@ from mapreduce.api import Context, Step
 from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.ordering import Ordering
-from mapreduce.data.shuffle import Group, ReduceProgress
+from mapreduce.data.pieces import Group
+from mapreduce.data.shuffle.progress import ReduceProgress
 from mapreduce.jobs.specs import MapOutputUpdate, MapTask, SubjobSpec, TaskSpec, slices_of
 from mapreduce.tasks.attempt_output import AttemptOutput
 from mapreduce.usercode.shipping.loading import Program

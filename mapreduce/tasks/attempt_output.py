@@ -20,7 +20,8 @@ from mapreduce.data.formats.pickled import StepEncoder, TypedEncoder, WritePickl
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Output, Part, PartWriter, listed, partitions
 from mapreduce.data.outputs.parts import USER_NAMED
-from mapreduce.data.shuffle import Copies, Files, LinePairs, Lines, Results, TextLines
+from mapreduce.data.shuffle.columns import Copies, Files, Results, TextLines
+from mapreduce.data.shuffle.lines.text import LinePairs, Lines
 from mapreduce.errors import BadPair, BadRecord, JobError
 from mapreduce.jobs.specs import SubjobSpec
 from mapreduce.scheduling.events import AttemptId

@@ -14,10 +14,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from mapreduce.api import Pair, Reducer, check_partition_reducer, is_partition_reducer
-from mapreduce.data import outputs, shuffle
+from mapreduce.data import outputs
 from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
-from mapreduce.data.shuffle import Piece
+from mapreduce.data.pieces import Piece
+from mapreduce.data.shuffle.columns import ReducedGroups, Results
+from mapreduce.data.shuffle.gathering import (
+    group_by_key,
+    group_by_map,
+    group_in_ranges,
+    reduce_or_group,
+)
+from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.errors import BadPair
 from mapreduce.jobs import notes
 from mapreduce.jobs.specs import OUR_FILES, MapTask, SubjobSpec, TaskResult, TaskSpec
@@ -202,7 +210,7 @@ def store_pairs(task: AttemptContext, pairs: Iterable[Pair]) -> tuple[Piece, ...
         partitioner = totalorder.range_partitioner(task)
     combiner = step.combiner
     assert not isinstance(combiner, str)  # a `Step` replaces names by classes
-    partitioning = shuffle.Partitioning(reducers, partitioner, step.group_key)
+    partitioning = Partitioning(reducers, partitioner, step.group_key)
     pairs = output_types.noted(task, pairs)
     return shuffle_io.store_map_output(task, pairs, partitioning, combiner)
 
@@ -211,20 +219,20 @@ def reduce_partition(task: AttemptContext) -> Iterator[Pair]:
     """Fetch the partition and call the reducer. It runs while the returned pairs are read."""
     assert task.step.reducer is not None and not isinstance(task.step.reducer, str)
     reducer = calling.instantiate(functions.factory(task.step.reducer, Reducer), task.context)
-    gather: shuffle_io.Gather = shuffle.group_by_key
+    gather: shuffle_io.Gather = group_by_key
     if is_partition_reducer(reducer):
         check_partition_reducer(task.step, task.selection.may_leave_out)
-        gather = shuffle.group_by_map
+        gather = group_by_map
     if isinstance(reducer, ExecutableTask):
         return reducer.run_reducer(shuffle_io.fetch_groups(task, gather), task.counters)
-    if aggregate := shuffle_io.aggregate_of(task):
-        gather = functools.partial(shuffle.reduce_or_group, aggregate)
+    if aggregate := shuffle_io.named_reducer(task):
+        gather = functools.partial(reduce_or_group, aggregate)
         groups = shuffle_io.fetch_groups(task, gather)
-        if isinstance(groups, shuffle.ReducedGroups):
+        if isinstance(groups, ReducedGroups):
             return _keep_table(groups.pairs, task.subjob)
         return calling.reduce_pairs(reducer, groups, task.counters)
     if calling.reduces_tables(reducer) and not task.selection.may_leave_out:
-        gather = functools.partial(shuffle.group_in_ranges, task.context)
+        gather = functools.partial(group_in_ranges, task.context)
         return calling.reduce_pairs(reducer, shuffle_io.fetch_groups(task, gather), task.counters)
     # While pieces are on their way, `setup` can run, unless the reducer does nothing.
     waits_now = calling.takes_pairs(reducer)
@@ -238,4 +246,4 @@ def _keep_table(pairs: Iterable[Pair], subjob: SubjobSpec) -> Iterator[Pair]:
         return iter(pairs)
     from mapreduce.data.formats.arrow import table_frames  # it needs pyarrow
 
-    return shuffle.Results(iter([table_frames.with_plain_types(pairs.table)]))
+    return Results(iter([table_frames.with_plain_types(pairs.table)]))

@@ -15,10 +15,11 @@ import msgspec
 
 from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.data import formats, inputs, shuffle
+from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import typed_output
 from mapreduce.data.locations import file_name
+from mapreduce.data.shuffle.columns import Results
 from mapreduce.data.slices import Slice
 from mapreduce.jobs.notes import Note
 from mapreduce.jobs.specs import MapTask
@@ -55,7 +56,7 @@ def for_reducers(task: AttemptContext) -> KnownTypes | None:
 def noted(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
     """The same pairs of a map task. The types of its tables become known while they are read."""
     is_job = task.context.output_types is None
-    if not (is_job and isinstance(pairs, shuffle.Results) and _open_parquet(task)):
+    if not (is_job and isinstance(pairs, Results) and _open_parquet(task)):
         return pairs
     from mapreduce.data.formats.arrow.tables import TablePairs  # it needs pyarrow
 
@@ -65,7 +66,7 @@ def noted(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
             task.context.returned_types.add(str(_types().line_for(schema)))
         return result
 
-    return shuffle.Results(map(note, pairs.results))
+    return Results(map(note, pairs.results))
 
 
 def warnings(task: AttemptContext) -> tuple[Note, ...]:

@@ -12,8 +12,7 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from dynamo.store import Store
-from mapreduce.data import shuffle
-from mapreduce.data.pieces import PIECE_TTL_S, BlockId, Piece
+from mapreduce.data.pieces import PIECE_TTL_S, BlockId, Fetch, Piece
 from mapreduce.data.shuffle.blocks import is_intact
 from mapreduce.jobs import store_keys
 from mapreduce.scheduling.events import AttemptId
@@ -64,7 +63,7 @@ class PieceSink:
         self._waiting, self._waiting_bytes = {}, 0
 
 
-def make_fetch(store: Store, job: str) -> shuffle.Fetch:
+def make_fetch(store: Store, job: str) -> Fetch:
     """Make a function that reads blocks: first from one replica, then missing and corrupt ones
     from a quorum, then from all replicas. Those that are corrupt everywhere are returned, too."""
 

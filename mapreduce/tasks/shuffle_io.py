@@ -11,14 +11,19 @@ import msgspec
 
 from mapreduce.api import Context, Pair, Step
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.data import shuffle
 from mapreduce.data.columnar.stream import TableStream, has_kernels
 from mapreduce.data.ordering import PLAIN
-from mapreduce.data.pieces import KEPT_PIECE_TTL_S, PIECE_TTL_S
-from mapreduce.data.shuffle import Gather as Gather
-from mapreduce.data.shuffle import Piece, blocks, can_be_sorted, contract
-from mapreduce.data.shuffle.lines.collector import LineCollector
+from mapreduce.data.pieces import KEPT_PIECE_TTL_S, PIECE_TTL_S, Group, LineForm, Piece
+from mapreduce.data.shuffle import blocks, contract
+from mapreduce.data.shuffle.columns import Results
+from mapreduce.data.shuffle.combining import CombineAll, Combiner, Fold
+from mapreduce.data.shuffle.contract import Gather as Gather
+from mapreduce.data.shuffle.gathering import group_by_key
+from mapreduce.data.shuffle.lines.collector import LineCollector, can_be_sorted
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partial_aggregation import aggregate_of, partial_aggregation
+from mapreduce.data.shuffle.partitioning import HashPartitioner, Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.data.shuffle.tables.item_collector import ItemCollector
 from mapreduce.jobs.specs import ReduceTask
 from mapreduce.tasks import output_types, piece_fetcher
@@ -32,7 +37,7 @@ from mapreduce.usercode.executables.streaming import Executable
 def store_map_output(
     task: AttemptContext,
     pairs: Iterable[Pair],
-    partitioning: shuffle.Partitioning,
+    partitioning: Partitioning,
     combiner: Callable[..., Any] | None = None,
 ) -> tuple[Piece, ...]:
     """Store a map task's pairs as pieces."""
@@ -40,7 +45,7 @@ def store_map_output(
     store = task.environment.pieces if task.selection.keeps_output else None
     are_kept = task.environment.keeps_pieces
     sink = PieceSink(store, attempt, KEPT_PIECE_TTL_S if are_kept else PIECE_TTL_S)
-    writer = shuffle.PieceWriter(attempt.task.index, attempt.number, sink.put)
+    writer = PieceWriter(attempt.task.index, attempt.number, sink.put)
     collector = _make_collector(task, pairs, writer, partitioning, combiner)
     stays_here = task.environment.files == "local" and not are_kept
     in_a_hurry = blocks.for_one_machine(task.subjob.uncompressed_bytes)
@@ -55,7 +60,7 @@ def store_map_output(
 
 
 def _add_types(
-    pieces: tuple[Piece, ...], known: KnownTypes | None, writer: shuffle.PieceWriter
+    pieces: tuple[Piece, ...], known: KnownTypes | None, writer: PieceWriter
 ) -> tuple[Piece, ...]:
     """Add the known column types to the pieces. If there is none, write one without pairs."""
     if known is None or not (text := known.text):
@@ -71,15 +76,15 @@ def _add_types(
 def _make_collector(
     task: AttemptContext,
     pairs: Iterable[Pair],
-    writer: shuffle.PieceWriter,
-    partitioning: shuffle.Partitioning,
+    writer: PieceWriter,
+    partitioning: Partitioning,
     combiner: Callable[..., Any] | None,
 ) -> contract.Collector:
     """Make the collector for lines, tables or pairs."""
     bound, ordering = task.subjob.spec.memory_bytes, task.ordering
     combine: Any = _make_combiner(combiner, task.context)
     if can_be_sorted(pairs) and ordering == PLAIN and _preserves_form(combiner, pairs.form):
-        assert combine is None or isinstance(combine, shuffle.CombineAll)
+        assert combine is None or isinstance(combine, CombineAll)
         sorting = LineCollector(
             writer,
             partitioning,
@@ -92,13 +97,13 @@ def _make_collector(
         return sorting
     # The values of a sample are weights, which the step's reducer never gets.
     if combiner is None and not ordering.sort_values and not task.subjob.sampling:
-        combine = shuffle.partial_aggregation(task.step.reducer)
+        combine = partial_aggregation(task.step.reducer)
     collector = Collector(writer, partitioning, combine, ordering, bound)
     if isinstance(pairs, TableStream):
         return ItemCollector(writer, partitioning, ordering, collector)
-    if not (isinstance(pairs, shuffle.Results) and ordering == PLAIN and has_kernels()):
+    if not (isinstance(pairs, Results) and ordering == PLAIN and has_kernels()):
         return collector
-    aggregate = shuffle.aggregate_of(task.step.reducer, combiner)
+    aggregate = aggregate_of(task.step.reducer, combiner)
     has_combiner = combiner is not None
     if has_combiner and aggregate is None:
         return collector
@@ -107,26 +112,24 @@ def _make_collector(
     return TableCollector(writer, partitioning, collector, aggregate, has_combiner, bound)
 
 
-def _preserves_form(combiner: Any, form: shuffle.LineForm) -> bool:
+def _preserves_form(combiner: Any, form: LineForm) -> bool:
     """True if the combiner writes lines of the same form as it reads."""
     return combiner is None or (isinstance(combiner, Executable) and combiner.form == form)
 
 
-def aggregate_of(task: AttemptContext) -> str | None:
+def named_reducer(task: AttemptContext) -> str | None:
     """The name of Arrow's function that reduces the task's groups, or None. It gets all groups, in
     the plain order."""
     is_plain = task.selection.is_whole and task.ordering == PLAIN
-    return shuffle.aggregate_of(task.step.reducer) if is_plain else None
+    return aggregate_of(task.step.reducer) if is_plain else None
 
 
-def fetch_groups_lazily(
-    task: AttemptContext, gather: Gather = shuffle.group_by_key
-) -> Iterator[shuffle.Group]:
+def fetch_groups_lazily(task: AttemptContext, gather: Gather = group_by_key) -> Iterator[Group]:
     """Call `fetch_groups` only when the first group is read."""
     yield from fetch_groups(task, gather)
 
 
-def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group]:
+def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
     """Wait for the partition's pieces, and let `gather` fetch them and merge them into groups."""
     assert isinstance(task.task_spec, ReduceTask)
     fetch = make_fetch(task.environment.pieces, task.task_spec.attempt.task.job)
@@ -159,7 +162,7 @@ def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[shuffle.Group
 def make_partitioner(step: Step, reducers: int) -> Callable[[Any, int], int] | None:
     """Make a function of the user's partitioner, which may be a class or a `do_hash`."""
     if step.do_hash is not None:
-        return shuffle.HashPartitioner(step.do_hash, reducers)
+        return HashPartitioner(step.do_hash, reducers)
     partitioner: Any = step.partitioner
     partition: Callable[[Any, int], int] | None = partitioner
     if isinstance(partitioner, type) or hasattr(partitioner, "partition"):
@@ -168,23 +171,23 @@ def make_partitioner(step: Step, reducers: int) -> Callable[[Any, int], int] | N
     return partition
 
 
-def _make_combiner(combiner: Any, context: Context) -> shuffle.Combiner | None:
+def _make_combiner(combiner: Any, context: Context) -> Combiner | None:
     """Make the user's combiner from a class, an executable, or a function of two values."""
     if combiner is None:
         return None
     kind = getattr(combiner, "func", combiner)  # of a partial
     if not isinstance(kind, type | Executable):
-        return shuffle.Fold(combiner)
+        return Fold(combiner)
     instance = calling.instantiate(combiner, context)
     if isinstance(instance, ExecutableTask):
         instance.context = dataclasses.replace(context, where=None)  # the mapper has its own
-        return shuffle.CombineAll(instance.run_combiner)
+        return CombineAll(instance.run_combiner)
     if not hasattr(instance, "reduce_all"):
         return calling.set_up_combiner(instance)
     instance.context = dataclasses.replace(context, emitted=[], where=None)
-    return shuffle.CombineAll(functools.partial(_combine_all, instance))
+    return CombineAll(functools.partial(_combine_all, instance))
 
 
-def _combine_all(combiner: Any, groups: Iterable[shuffle.Group]) -> Iterator[Pair]:
+def _combine_all(combiner: Any, groups: Iterable[Group]) -> Iterator[Pair]:
     with error_context.with_error_context(combiner.context):
         yield from calling.reduce_pairs(combiner, groups, Counter())

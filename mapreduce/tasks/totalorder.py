@@ -17,8 +17,9 @@ from mapreduce.data import borders, sampling
 from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.data.formats import Batch
 from mapreduce.data.inputs import Split
+from mapreduce.data.pieces import Piece
 from mapreduce.data.reservoir import Record, Reservoir
-from mapreduce.data.shuffle import Partitioning, Piece
+from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.errors import JobError
 from mapreduce.jobs import store_keys
 from mapreduce.tasks import mapping, shuffle_io

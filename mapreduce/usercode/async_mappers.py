@@ -14,7 +14,7 @@ from typing import Any
 from mapreduce.api import MAP_METHODS, Context, Mapper, Pair, check_methods, method_of
 from mapreduce.data.formats import Batch, TableBatch
 from mapreduce.data.once import Once
-from mapreduce.data.shuffle import Results
+from mapreduce.data.shuffle.columns import Results
 from mapreduce.errors import is_placed, place_of
 from mapreduce.jobs.options import CONCURRENCY
 from mapreduce.snapshots import snapshot

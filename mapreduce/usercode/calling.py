@@ -28,7 +28,9 @@ from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats import Batch
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.once import Once
-from mapreduce.data.shuffle import Group, Results, SortedGroups
+from mapreduce.data.pieces import Group
+from mapreduce.data.shuffle.columns import Results
+from mapreduce.data.shuffle.pairs.grouping import SortedGroups
 from mapreduce.errors import (
     BadPair,
     NotAPair,

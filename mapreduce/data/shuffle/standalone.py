@@ -1,4 +1,4 @@
-"""The map side of the shuffle for programs that use it without a job.
+"""The shuffle for programs that use it without a job. They import these names from the package.
 
 These collectors need only the numbers of the map task and its attempt, the number of partitions,
 and a function that stores blocks.
@@ -10,8 +10,14 @@ from typing import Any
 import mapreduce.data.shuffle.lines.collector as linecollector
 import mapreduce.data.shuffle.pairs.collector as collector
 from mapreduce.data.pieces import Put
+from mapreduce.data.shuffle.combining import Fold
+from mapreduce.data.shuffle.gathering import group_by_key as grouped
+from mapreduce.data.shuffle.gathering import group_by_map as by_map
+from mapreduce.data.shuffle.lines.text import LinePairs
 from mapreduce.data.shuffle.partitioning import Partitioning
 from mapreduce.data.shuffle.piece_writer import PieceWriter
+
+__all__ = ["Collector", "Fold", "LineCollector", "LinePairs", "by_map", "grouped"]
 
 
 class _Standalone:

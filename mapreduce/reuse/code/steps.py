@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from mapreduce.api import Mapper, Step, TaskObject
-from mapreduce.data import shuffle
 from mapreduce.data.locations import ITEMS
+from mapreduce.data.shuffle.partial_aggregation import aggregate_of
 from mapreduce.jobs.plan import Plan
 from mapreduce.jobs.specs import OUR_FILES, JobSpec
 from mapreduce.outcomes import CodePrint, StepPrints
@@ -132,7 +132,7 @@ class _Job:
         return {
             **{name: getattr(step, name) for name in NAMED},
             "mapper": self._program.mappers[mapper] if mapper else step.mapper,
-            "reducer": shuffle.aggregate_of(step.reducer) if step.reducer else None,
+            "reducer": aggregate_of(step.reducer) if step.reducer else None,
             "keeping of the input's column types": only_copies and not step.reducer,
         }
 

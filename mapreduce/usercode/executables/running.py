@@ -11,7 +11,8 @@ from typing import Literal, NamedTuple
 
 from mapreduce.api import Context, Pair
 from mapreduce.data.formats import Batch
-from mapreduce.data.shuffle import Group, LineForm, LineGroups, LinePairs, whole_lines
+from mapreduce.data.pieces import Group, LineForm
+from mapreduce.data.shuffle.lines.text import LineGroups, LinePairs, whole_lines
 from mapreduce.data.slices import Slice
 from mapreduce.errors import ProgramFailed
 from mapreduce.usercode.executables import fields, grep

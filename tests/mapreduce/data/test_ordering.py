@@ -14,9 +14,12 @@ from hypothesis import strategies as st
 
 from mapreduce.api import Pair
 from mapreduce.data.ordering import Ordering
+from mapreduce.data.pieces import Piece
 from mapreduce.data.portable_hash import partition_of
-from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped, runs
+from mapreduce.data.shuffle import grouped, runs
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadPair
 
 Groups = list[tuple[Any, list[Any]]]

@@ -5,7 +5,7 @@ import pytest
 from dynamo.errors import RequestError
 from dynamo.store import check_key
 from dynamo.values.ring import routing_part
-from mapreduce.data.shuffle import Piece
+from mapreduce.data.pieces import Piece
 from mapreduce.jobs import store_keys
 
 

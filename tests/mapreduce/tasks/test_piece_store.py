@@ -7,8 +7,11 @@ from typing import Any
 import pytest
 
 from dynamo.store import MemoryStore, Reading, Written
-from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped
+from mapreduce.data.pieces import Piece
+from mapreduce.data.shuffle import grouped
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import PieceLost
 from mapreduce.jobs import store_keys
 from mapreduce.scheduling.events import AttemptId, TaskId

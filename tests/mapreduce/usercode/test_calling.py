@@ -9,8 +9,10 @@ import pytest
 
 from mapreduce.api import Context, Mapper, Pair, Reducer
 from mapreduce.data.formats import Batch
-from mapreduce.data.shuffle import Fold, HashPartitioner, Partitioning, PieceWriter
+from mapreduce.data.shuffle.combining import Fold
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partitioning import HashPartitioner, Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadPair, JobError
 from mapreduce.usercode import calling, error_context
 

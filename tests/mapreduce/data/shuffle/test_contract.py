@@ -10,10 +10,17 @@ import pytest
 
 from mapreduce.data import shuffle
 from mapreduce.data.formats.arrow.tables import TablePairs
+from mapreduce.data.pieces import LineForm
 from mapreduce.data.portable_hash import partition_of
-from mapreduce.data.shuffle import LineForm, LinePairs, Partitioning, PieceWriter, Results, blocks
+from mapreduce.data.shuffle import blocks
+from mapreduce.data.shuffle.columns import ReducedGroups, Results
+from mapreduce.data.shuffle.gathering import group_by_map, reduce_or_group
 from mapreduce.data.shuffle.lines.collector import LineCollector
+from mapreduce.data.shuffle.lines.text import LinePairs
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
+from mapreduce.data.shuffle.progress import ReduceProgress
 from mapreduce.data.shuffle.tables.collector import TableCollector
 from mapreduce.errors import PieceLost
 from tests.mapreduce.data.shuffle.paths import on_path
@@ -97,8 +104,8 @@ def by_length(key, partitions):
 
 
 def listed(pieces, fetch, **options):
-    groups = shuffle.reduce_or_group("list", pieces, fetch, **options)
-    if isinstance(groups, shuffle.ReducedGroups):
+    groups = reduce_or_group("list", pieces, fetch, **options)
+    if isinstance(groups, ReducedGroups):
         return groups.pairs
     return groups
 
@@ -128,7 +135,7 @@ def test_each_piece_is_sorted_and_can_be_read_as_pairs(job):
 def test_pieces_can_be_read_by_map(job):
     maps = some_maps(50)
     job.map(maps, Partitioning(1))
-    assert job.reduce(0, shuffle.group_by_map) == [
+    assert job.reduce(0, group_by_map) == [
         (f"map-{index:05d}", sorted(pairs, key=lambda pair: pair[0]))
         for index, pairs in enumerate(maps)
     ]
@@ -140,7 +147,7 @@ def test_a_task_without_output_has_no_pieces(job):
     assert job.reduce(0) == []
 
 
-@pytest.mark.parametrize("gather", [shuffle.grouped, shuffle.group_by_map, listed])
+@pytest.mark.parametrize("gather", [shuffle.grouped, group_by_map, listed])
 @pytest.mark.parametrize("is_missing", [False, True])
 def test_a_lost_block_names_its_map_task(job, gather, is_missing):
     job.map(some_maps(50), Partitioning(1))
@@ -155,6 +162,6 @@ def test_a_lost_block_names_its_map_task(job, gather, is_missing):
 
 def test_progress_reaches_its_end(job):
     job.map(some_maps(50), Partitioning(1))
-    progress = shuffle.ReduceProgress(250)
+    progress = ReduceProgress(250)
     job.reduce(0, progress=progress)
     assert progress.fraction() == pytest.approx(1)

@@ -30,10 +30,14 @@ from mapreduce.data import shuffle
 from mapreduce.data.borders import RangePartitioner
 from mapreduce.data.ordering import PLAIN, Ordering
 from mapreduce.data.portable_hash import order, partition_of
-from mapreduce.data.shuffle import CombineAll, Fold, Partitioning, PieceWriter, codes, runs
+from mapreduce.data.shuffle import codes, runs
 from mapreduce.data.shuffle.blocks import Packed, unpacked
+from mapreduce.data.shuffle.combining import CombineAll, Fold
 from mapreduce.data.shuffle.pairs import core
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partial_aggregation import partial_aggregation
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadPair
 from tests import lengths
 from tests.mapreduce.data.shuffle.paths import compiled_core, on_path
@@ -228,7 +232,7 @@ def totals(groups):
 COMBINERS = st.sampled_from(
     [
         *(total, CombineAll(totals), Fold(operator.add), Fold(max), Fold(lambda *both: both)),
-        *map(shuffle.partial_aggregation, (Sum, Count)),
+        *map(partial_aggregation, (Sum, Count)),
     ]
 )
 SUMMANDS = st.sampled_from([1, 1, True, 0.1, -0.0, 2**62, -(2**63), 2**70, math.nan])

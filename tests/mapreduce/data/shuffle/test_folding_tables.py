@@ -19,22 +19,18 @@ from mapreduce.api import COMBINERS, REDUCERS, Count, Listed, Max, Mean, Min, Pa
 from mapreduce.data.columnar import hashing
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.arrow.tables import TablePairs
+from mapreduce.data.pieces import Piece
 from mapreduce.data.portable_hash import partitions_of
-from mapreduce.data.shuffle import (
-    Fold,
-    Partitioning,
-    Piece,
-    PieceWriter,
-    ReducedGroups,
-    ReduceProgress,
-    Results,
-    aggregate_of,
-    grouped,
-    reduce_or_group,
-    runs,
-)
+from mapreduce.data.shuffle import grouped, runs
+from mapreduce.data.shuffle.columns import ReducedGroups, Results
+from mapreduce.data.shuffle.combining import Fold
 from mapreduce.data.shuffle.contract import GroupingOptions
+from mapreduce.data.shuffle.gathering import reduce_or_group
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partial_aggregation import aggregate_of
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
+from mapreduce.data.shuffle.progress import ReduceProgress
 from mapreduce.data.shuffle.tables import reducing as reducing_tables
 from mapreduce.data.shuffle.tables.collector import TableCollector
 from mapreduce.data.shuffle.tables.key_ranges import key_ranges

@@ -17,24 +17,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce.data import shuffle
+from mapreduce.data.pieces import Group, LineForm, Piece
 from mapreduce.data.portable_hash import partition_of
-from mapreduce.data.shuffle import (
-    LineForm,
-    LineGroups,
-    LinePairs,
-    Lines,
-    Partitioning,
-    Piece,
-    PieceWriter,
-    Repeated,
-    can_be_sorted,
-    whole_lines,
-)
 from mapreduce.data.shuffle import blocks as blocks_module
+from mapreduce.data.shuffle.columns import Repeated
 from mapreduce.data.shuffle.lines import collector as linecollector
 from mapreduce.data.shuffle.lines import sort
-from mapreduce.data.shuffle.lines.collector import LineCollector
+from mapreduce.data.shuffle.lines.collector import LineCollector, can_be_sorted
+from mapreduce.data.shuffle.lines.text import LineGroups, LinePairs, Lines, whole_lines
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadPair, PieceLost, ScratchFailed
 
 Pairs = list[tuple[bytes, bytes | None]]
@@ -136,7 +129,7 @@ class Blocks:
     def fetch(self, wanted: Sequence[tuple[Piece, int]]) -> list[bytes | None]:
         return [self.stored.get((p.map_index, p.partition, p.run, block)) for p, block in wanted]
 
-    def grouped(self, pieces: Sequence[Piece], partition: int = 0) -> Iterator[shuffle.Group]:
+    def grouped(self, pieces: Sequence[Piece], partition: int = 0) -> Iterator[Group]:
         some = [piece for piece in pieces if piece.partition == partition]
         random.Random(1).shuffle(some)
         return shuffle.grouped(some, self.fetch, scratch=Path(tempfile.gettempdir()))

@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from mapreduce.data.shuffle import SortedGroups
 from mapreduce.data.shuffle.blocks import Values, decoded, encoded, flattened, lists
 from mapreduce.data.shuffle.contract import GroupingOptions
 from mapreduce.data.shuffle.pairs.core import IS_COMPILED
+from mapreduce.data.shuffle.pairs.grouping import SortedGroups
 from mapreduce.data.shuffle.sizes import deep_size
 from mapreduce.errors import ScratchFailed
 

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mapreduce.api import Count, Max, Mean, Min, Sum
-from mapreduce.data.shuffle import partial_aggregation
 from mapreduce.data.shuffle.columns import Repeated
+from mapreduce.data.shuffle.partial_aggregation import partial_aggregation
 
 INTEGERS = st.one_of(st.integers(-9, 9), st.integers(), st.booleans())
 FLOATS = st.one_of(

@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 
 from mapreduce.data import shuffle
-from mapreduce.data.shuffle import ReduceProgress
+from mapreduce.data.shuffle.gathering import group_by_map
 from mapreduce.data.shuffle.lines.collector import LineCollector
+from mapreduce.data.shuffle.progress import ReduceProgress
 from tests.mapreduce.data.shuffle import test_lines, test_shuffle
 
 RECORDS = 1000
@@ -57,7 +58,7 @@ def test_by_map_each_task_is_its_share(tmp_path: Path) -> None:
     progress = ReduceProgress(2 * RECORDS)
     pairs = [(number, None) for number in range(RECORDS)]
     at = []
-    for _, values in shuffle.group_by_map(**stored(pairs), scratch=tmp_path, progress=progress):
+    for _, values in group_by_map(**stored(pairs), scratch=tmp_path, progress=progress):
         list(values)
         at.append(progress.fraction())
     assert at == pytest.approx([0.5, 1], abs=0.01)

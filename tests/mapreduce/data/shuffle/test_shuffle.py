@@ -17,10 +17,16 @@ from hypothesis import strategies as st
 from mapreduce.api import Pair
 from mapreduce.data import shuffle
 from mapreduce.data.ordering import PLAIN
+from mapreduce.data.pieces import Fetch, Group, Piece
 from mapreduce.data.portable_hash import partition_of
-from mapreduce.data.shuffle import Fold, Partitioning, Piece, PieceWriter, piece_reader
 from mapreduce.data.shuffle import blocks as blocks_module
+from mapreduce.data.shuffle import piece_reader
+from mapreduce.data.shuffle.combining import Fold
+from mapreduce.data.shuffle.gathering import group_by_map
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.pairs.grouping import SortedGroups
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadRecord, PieceLost
 from tests import lengths
 
@@ -62,7 +68,7 @@ def shuffled(
     maps: Sequence[Sequence[Pair]],
     partitions: int,
     reduce_memory: int,
-    group: Callable[..., Iterator[shuffle.Group]] = shuffle.grouped,
+    group: Callable[..., Iterator[Group]] = shuffle.grouped,
     **options: Any,
 ) -> list[list[tuple[Any, list[Any]]]]:
     blocks = Blocks()
@@ -88,11 +94,11 @@ def shuffled(
 
 def grouped(
     pieces: Sequence[Piece],
-    fetch: shuffle.Fetch,
+    fetch: Fetch,
     memory_bytes: int = 1 << 20,
-    group: Callable[..., Iterator[shuffle.Group]] = shuffle.grouped,
+    group: Callable[..., Iterator[Group]] = shuffle.grouped,
     **options: Any,
-) -> Iterator[shuffle.Group]:
+) -> Iterator[Group]:
     scratch = Path(tempfile.gettempdir())
     return group(pieces, fetch, scratch=scratch, memory_bytes=memory_bytes, **options)
 
@@ -138,7 +144,7 @@ def test_by_map_each_task_comes_with_its_own_pairs_in_the_same_order(
     given_maps: list[list[Pair]], partitions: int, reduce_memory: int, map_memory: int
 ) -> None:
     found = shuffled(
-        given_maps, partitions, reduce_memory, group=shuffle.group_by_map, memory_bytes=map_memory
+        given_maps, partitions, reduce_memory, group=group_by_map, memory_bytes=map_memory
     )
     for partition, pieces in enumerate(found):
         assert pieces == [
@@ -155,7 +161,7 @@ def test_by_map_only_the_task_that_is_read_is_in_memory(monkeypatch: pytest.Monk
         piece for index in range(6) for piece in blocks.collect(index, 1, [("key", Living())] * 3)
     ]
     alive = []
-    for _, pairs in grouped(pieces, blocks.fetch, group=shuffle.group_by_map):
+    for _, pairs in grouped(pieces, blocks.fetch, group=group_by_map):
         held = list(pairs)
         alive.append((len(Living.all), blocks.fetches))
         del held
@@ -346,7 +352,7 @@ def test_a_reducer_that_changes_nothing_gets_all_pairs_in_order(
     blocks = Blocks()
     pieces = [p for i in range(2) for p in blocks.collect(i, 1, pairs[i::2])]
     groups = grouped(pieces, blocks.fetch, reduce_memory)
-    assert isinstance(groups, shuffle.SortedGroups)
+    assert isinstance(groups, SortedGroups)
     counters = Counter[str]()
     found = list(itertools.chain.from_iterable(groups.pairs(counters)))
     [expected_groups] = expected([pairs[::2], pairs[1::2]], 1)
@@ -358,6 +364,6 @@ def test_equal_keys_come_out_as_the_first_of_them() -> None:
     blocks = Blocks()
     pieces = blocks.collect(0, 1, [(2, "a"), (1.0, "b"), (2.0, "c"), (1, "d")])
     groups = grouped(pieces, blocks.fetch, 1 << 30)
-    assert isinstance(groups, shuffle.SortedGroups)
+    assert isinstance(groups, SortedGroups)
     found = list(itertools.chain.from_iterable(groups.pairs(Counter())))
     assert repr(found) == "[(1.0, 'b'), (1.0, 'd'), (2, 'a'), (2, 'c')]"

@@ -10,8 +10,11 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Job, Mapper, Reducer
-from mapreduce.data.shuffle import Partitioning, Piece, PieceWriter, grouped
+from mapreduce.data.pieces import Piece
+from mapreduce.data.shuffle import grouped
 from mapreduce.data.shuffle.pairs.collector import Collector
+from mapreduce.data.shuffle.partitioning import Partitioning
+from mapreduce.data.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import PieceLost
 from mapreduce.jobs import store_keys
 from mapreduce.runners.local.packstore import PackStore
